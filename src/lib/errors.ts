@@ -43,6 +43,21 @@ export function defineErrors<const Table extends Record<string, ErrorSpec>>(
   }
 }
 
+/**
+ * The error that `make` makes, without the calls that led there. For answers that are given by the thousand when there is least time,
+ * as "busy" is: to collect those calls costs more than all else of such an answer.
+ */
+export function withoutStack<Made extends Error>(make: () => Made): Made {
+  const { stackTraceLimit } = Error
+  // Not by assignment, which throws where a program has frozen `Error`.
+  Reflect.set(Error, 'stackTraceLimit', 0)
+  try {
+    return make()
+  } finally {
+    Reflect.set(Error, 'stackTraceLimit', stackTraceLimit)
+  }
+}
+
 /** The stable code of anything thrown, or undefined for a foreign error without one. Total: never throws. */
 export function errorCode(thrown: unknown): string | undefined {
   if (typeof thrown !== 'object' || thrown === null || !('code' in thrown)) return undefined

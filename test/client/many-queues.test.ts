@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest'
 import { Producer } from '../../src/client/producer/producer.ts'
 import type { ProducerOptions } from '../../src/client/producer/producer-options.ts'
+import { seededRandom } from '../../src/lib/prng.ts'
 import type { SendPart } from '../../src/message/send-parts.ts'
 import { RaftmqCode, RequestCode } from '../../src/remoting/codes.ts'
 import type { Call, Reply } from '../../src/remoting/route.ts'
@@ -155,6 +156,17 @@ test.each([
   const results = await Promise.all(TOPICS.map((topic) => producer.send({ topic, body: 'x' })))
   expect(results.every(({ mayBeTwice }) => !mayBeTwice)).toBe(true)
   for (const topic of TOPICS) expect(fake.bodies(topic).filter((body) => body === 'x')).toHaveLength(1)
+})
+
+test('the parts of a request that found its broker busy come back as one request', async () => {
+  const fake = await cluster()
+  takes(fake)
+  let draws = 0
+  const producer = await producerOf(fake, { random: { ...seededRandom(1), next: () => (draws++ % 2) * 0.9 } })
+  let refusals = 1
+  takes(fake, () => (refusals-- > 0 ? { code: 2, remark: 'busy' } : undefined))
+  await sendAll(producer, 'x')
+  expect(sends(fake)).toEqual([MANY, MANY])
 })
 
 test.each([

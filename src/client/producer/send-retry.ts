@@ -160,8 +160,8 @@ const LAST_PAUSE_MS = 2_000
 const BUSY_DECIDES_MS = 700
 
 /**
- * How long a send waits that found its broker busy `times` in a row. Half of it is chance: who was refused together does
- * not come back together. `draw`: a number from 0 to below 1.
+ * How long a send waits that found its broker busy `times` in a row. Half of it is chance: requests that were refused
+ * together do not come back together. `draw`: a number from 0 to below 1.
  */
 export function busyPauseMs(times: number, draw: number): number {
   const longest = Math.min(LAST_PAUSE_MS, FIRST_PAUSE_MS * 2 ** (times - 1))

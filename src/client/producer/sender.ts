@@ -9,7 +9,7 @@
 import { Alarm } from '../../lib/alarm.ts'
 import { present } from '../../lib/assert.ts'
 import type { Clock } from '../../lib/clock.ts'
-import { errorCode } from '../../lib/errors.ts'
+import { errorCode, withoutStack } from '../../lib/errors.ts'
 import { refusal } from '../core/broker-api.ts'
 import type { ClientCore } from '../core/client-core.ts'
 import { channels } from '../core/diagnostics.ts'
@@ -51,6 +51,8 @@ export class Sender {
   readonly #room: WaitingRoom<Send>
   readonly #courier: Courier
   #order = 0
+  /** Parts of a request that is refused as a whole have one answer. With one pause they come back as one request, too. */
+  #lastRefusal: { readonly answer: SendAnswer; readonly error: Error; readonly draw: number } | undefined
 
   constructor(core: ClientCore, options: ResolvedProducerOptions, inFlight: InFlight) {
     this.#core = core
@@ -171,7 +173,7 @@ export class Sender {
 
   #answered(send: Send, answer: SendAnswer): void {
     const status = sendStatus(answer.code)
-    if (status === undefined) return this.#judge(send, verdictOfResponse(answer.code), refusal(answer))
+    if (status === undefined) return this.#refused(send, answer)
     const queue = present(send.queue, 'what was answered went to a queue')
     const { offsetMessageId, queueId, queueOffset, recallHandle } = answer
     this.#end(send, undefined, {
@@ -183,6 +185,13 @@ export class Sender {
       mayBeTwice: send.sawUndecided,
       recallHandle,
     })
+  }
+
+  #refused(send: Send, answer: SendAnswer): void {
+    if (this.#lastRefusal?.answer !== answer) {
+      this.#lastRefusal = { answer, error: withoutStack(() => refusal(answer)), draw: this.#options.random.next() }
+    }
+    this.#judge(send, verdictOfResponse(answer.code), this.#lastRefusal.error, this.#lastRefusal.draw)
   }
 
   #unanswered(send: Send, error: Error | undefined): void {
@@ -197,7 +206,8 @@ export class Sender {
     this.#judge(send, verdictOfTrouble(trouble), error)
   }
 
-  #judge(send: Send, verdict: Verdict, error: Error | undefined): void {
+  /** `draw`: for its pause, see `busyPauseMs`. */
+  #judge(send: Send, verdict: Verdict, error: Error | undefined, draw?: number): void {
     if (send.done === undefined) return
     send.lastError = error
     send.lastVerdict = verdict
@@ -210,7 +220,7 @@ export class Sender {
     if (verdict.outcome === 'undecided') send.sawUndecided = true
     if (decision.action === 'fail') return this.#end(send, this.#failure(send, decision.error), undefined)
     send.backOff ??= new BackOff()
-    send.backOff.judged(decision, at, this.#options.random.next())
+    send.backOff.judged(decision, at, draw ?? this.#options.random.next())
     if (verdict.suspectMs > 0 && send.address !== '') this.#core.routes.suspect(send.address, verdict.suspectMs)
     this.#park(send, verdict.refreshRoute)
   }
