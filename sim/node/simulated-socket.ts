@@ -1,5 +1,6 @@
 /** One end of a simulated connection: a Node stream, so that it behaves as a socket does. */
 import { Duplex } from 'node:stream'
+import { assert } from '../../src/lib/assert.ts'
 import type { StreamSocket } from '../../src/remoting/sockets.ts'
 import type { Endpoint, StreamNetwork } from './stream-network.ts'
 
@@ -95,6 +96,13 @@ export class SimulatedSocket extends Duplex implements StreamSocket {
 
   /* The stream. */
 
+  /** As of the machine's sockets, the bytes of a `data` event are there for that call alone. */
+  override emit(event: string | symbol, ...args: unknown[]): boolean {
+    const isHeard = super.emit(event, ...args)
+    if (event === 'data' && Buffer.isBuffer(args[0])) args[0].fill(0xdd)
+    return isHeard
+  }
+
   override _write(chunk: Buffer, _encoding: string, done: () => void): void {
     this.#send([chunk], done)
   }
@@ -141,8 +149,13 @@ export class SimulatedSocket extends Duplex implements StreamSocket {
     for (const piece of this.#slices(bytes)) this.#network.carry(this, () => peer.#arrived(piece))
     peer.#unreadBytes += bytes.length
     this.#network.unread(this.link, peer.#unreadBytes)
-    if (peer.#unreadBytes < WINDOW_BYTES) done()
-    else peer.#waiting.push(() => this.#tell(done))
+    if (peer.#unreadBytes < WINDOW_BYTES) return done()
+    const written = Buffer.concat(chunks)
+    const taken = (): void => {
+      assert(written.equals(Buffer.concat(chunks)), 'what a socket is given stays as it is until it has taken it')
+      done()
+    }
+    peer.#waiting.push(() => this.#tell(taken))
   }
 
   #slices(bytes: Buffer): readonly Buffer[] {

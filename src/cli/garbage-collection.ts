@@ -1,8 +1,8 @@
 /**
  * How V8 collects the garbage of a node's process.
  *
- * It marks the whole heap seldom. Most bytes that a node meets live outside V8's heap for some milliseconds, what sockets
- * read above all. V8 counts them, and what grows by a fraction of the heap is soon there again at a hundred megabytes a
+ * It marks the whole heap seldom. Many bytes that a node meets live outside V8's heap for a short time, small requests and what
+ * checkpoints write. V8 counts them, and what grows by a fraction of the heap is soon there again at a hundred megabytes a
  * second. A node's heap is small, so letting it more than double costs little memory.
  *
  * And nothing is born old. Where much of what a piece of code made outlived a collection or two, as while a node starts or

@@ -1,6 +1,6 @@
 /**
- * The environment of a node's process. Most of a node's memory is bytes of the log outside V8's heap, in blocks of a
- * megabyte that come and go. glibc gives such blocks back to the system when they are freed, until it meets the first of
+ * The environment of a node's process. Much of a node's memory lies outside V8's heap, in large blocks that come and go: what is
+ * read of the log's files, what checkpoints write. glibc gives such blocks back to the system when they are freed, until it meets the first of
  * them: then it takes them for usual and keeps them (mallopt(3), M_MMAP_THRESHOLD, "dynamic"), up to 32 MiB each and
  * scattered. A threshold that is set stays. It is as low as frames are large that wait for a collection or for a slow
  * peer: where those grew the heap, what is small and lives long among them kept all of it. Other systems' allocators do not

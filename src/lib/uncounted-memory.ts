@@ -1,5 +1,5 @@
 /**
- * Memory for bytes of the log, which come and go at the rate of the log. V8 counts what an ArrayBuffer holds outside the
+ * Memory for what is read of the log's files, which comes and goes at the rate of the disk. V8 counts what an ArrayBuffer holds outside the
  * heap against the limit of the old generation, 16 MB above what lives there, and begins to mark the whole heap whenever
  * so much came since the last time, though young collections have freed nearly all of it. A SharedArrayBuffer is not
  * counted; it is freed like any other when its last view is gone. Nothing is shared: no other thread ever sees it.

@@ -2,6 +2,7 @@
  * What the Raft driver (`replica.ts`) needs of the world, as contracts. `broker/` adapts the real store and sockets to
  * them; the simulator hands in its own. `Draft` is what a proposal is made of and opaque here.
  */
+import type { Loan } from '../lib/blocks.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { Log } from '../lib/log.ts'
 import type { Random } from '../lib/prng.ts'
@@ -39,7 +40,7 @@ export interface LogStore<Draft> {
   /** Leader: a membership, as an entry. */
   appendMembership(id: EntryId, membership: Membership): void
   /**
-   * Follower: frames as received. Throws an error with code `RAFT_BAD_ENTRIES` (wire, not a bug) unless every frame is
+   * Follower: frames as received, which it copies. Throws an error with code `RAFT_BAD_ENTRIES` (wire, not a bug) unless every frame is
    * whole, its checksum right, and its index and term are those of `runs` (the pair assertion of the core's arithmetic),
    * and one with code `RAFT_LOG_FULL` when the disk has no room for them; in both cases nothing was appended.
    */
@@ -62,8 +63,14 @@ export interface LogStore<Draft> {
   /**
    * Entries from `first`, at most up to `last` and about `maxBytes` (at least one entry). Undefined if any of them is no
    * longer (or not yet) here: the caller looks again at what it wanted. Synchronous when the tail cache holds them.
+   * The bytes stay as they are until `loan` ends; a store that never uses memory again need not look at it.
    */
-  read(first: Index, last: Index, maxBytes: number): EntryBytes | undefined | Promise<EntryBytes | undefined>
+  read(
+    first: Index,
+    last: Index,
+    maxBytes: number,
+    loan: Loan,
+  ): EntryBytes | undefined | Promise<EntryBytes | undefined>
   /** Bytes of frames in `first..last`, an estimate good enough for windows. */
   byteLength(first: Index, last: Index): number
   /** A state to reset a follower with, which is behind the log's start: tables, runs, queue bounds (see `ResetSource`). */
@@ -101,7 +108,10 @@ export interface StableStore {
 /** A Raft message with the bytes it speaks of (appends that carry entries; chunks of a reset). */
 export interface Envelope {
   readonly message: Message
+  /** Of an append that is received, nothing is kept beyond the call. */
   readonly payload: readonly Uint8Array[]
+  /** Of the payload that is sent. A transport may end it once the bytes have left, and need not. */
+  readonly loan?: Loan | undefined
 }
 
 /**

@@ -5,6 +5,7 @@
  * One pass (`#run`) at the end of a turn of the event loop: appends to peers leave first, the log's sync begins beside
  * them (thesis §10.2.1), messages leave as what they stand on becomes durable, and the owner is told last.
  */
+import type { Loan } from '../lib/blocks.ts'
 import { oncePerTurn, type Timer } from '../lib/clock.ts'
 import { errorMessage, toError } from '../lib/errors.ts'
 import { Announcer } from './announcer.ts'
@@ -78,7 +79,7 @@ export class Replica<Draft> {
     this.#shipper = new Shipper({
       ...need,
       core: this.#core,
-      send: (message, payload) => this.#send(message, payload),
+      send: (message, payload, loan) => this.#send(message, payload, loan),
       later: (work) => {
         this.#guard(work)
         this.#run()
@@ -321,11 +322,11 @@ export class Replica<Draft> {
     this.#run()
   }
 
-  #send(message: Message, payload: readonly Uint8Array[]): void {
+  #send(message: Message, payload: readonly Uint8Array[], loan?: Loan): void {
     if (message.to === this.#need.id) return this.#core.step(message)
     // Said under a term that is over: whoever it was meant for has moved on, or will. Pre-votes are about a term to come.
     if (message.term < this.#core.term && !isBeforeTerms(message)) return
-    this.#need.transport.send(message.to, { message, payload })
+    this.#need.transport.send(message.to, { message, payload, loan })
   }
 
   #guard(run: () => void): void {

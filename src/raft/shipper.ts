@@ -2,6 +2,7 @@
  * What a leader's driver sends to each peer beside the core's own messages: entries, read from the store as each
  * window takes them, resets, and after a while a commit that no entries carried.
  */
+import { Loan } from '../lib/blocks.ts'
 import type { Clock, Timer } from '../lib/clock.ts'
 import type { Log } from '../lib/log.ts'
 import { errorMessage } from '../lib/errors.ts'
@@ -20,7 +21,7 @@ export interface ShipperNeeds {
   readonly config: RaftConfig
   readonly clock: Clock
   readonly log: Log
-  readonly send: (message: Message, payload: readonly Uint8Array[]) => void
+  readonly send: (message: Message, payload: readonly Uint8Array[], loan?: Loan) => void
   /** Does `work` in a turn of its own. */
   readonly later: (work: () => void) => void
 }
@@ -89,9 +90,10 @@ export class Shipper {
     const { store, config, later } = this.#need
     for (let want = leader.wants(peer); want !== undefined; want = leader.wants(peer)) {
       const wanted = want
-      const read = store.read(want.first, want.last, config.maxAppendBytes)
+      const loan = new Loan()
+      const read = store.read(want.first, want.last, config.maxAppendBytes, loan)
       if (!(read instanceof Promise)) {
-        if (!this.#append(leader, peer, wanted, read)) return
+        if (!this.#append(leader, peer, wanted, read, loan)) return
         continue
       }
       this.#reading.add(peer)
@@ -99,7 +101,7 @@ export class Shipper {
         (entries) => {
           this.#reading.delete(peer)
           this.#told.delete(peer)
-          later(() => this.#append(leader, peer, wanted, entries))
+          later(() => this.#append(leader, peer, wanted, entries, loan))
         },
         (error: unknown) => {
           // Tried again with the next tick, not in every turn.
@@ -112,7 +114,7 @@ export class Shipper {
   }
 
   /** A range is void once its term is over: bytes read for a leadership that ended are not sent. */
-  #append(leader: Leader, peer: NodeId, want: Wanted, entries: EntryBytes | undefined): boolean {
+  #append(leader: Leader, peer: NodeId, want: Wanted, entries: EntryBytes | undefined, loan: Loan): boolean {
     const { core, store, send } = this.#need
     if (this.#stopped || core.leading !== leader) return false
     if (entries === undefined) {
@@ -123,7 +125,7 @@ export class Shipper {
     for (const part of entries.bytes) bytes += part.byteLength
     const message = leader.append(peer, want, entries.last, bytes)
     if (message === undefined) return false
-    send(message, entries.bytes)
+    send(message, entries.bytes, loan)
     return true
   }
 

@@ -5,6 +5,7 @@
  * Back-pressure: a peer that has too much unanswered, or reads its answers too slowly, is not read on; one that keeps
  * too many bytes waiting for too long is cut off. TLS ends before this class: a TLSSocket is a Socket.
  */
+import type { Block } from '../lib/blocks.ts'
 import type { Clock } from '../lib/clock.ts'
 import { errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
@@ -106,7 +107,8 @@ export class Connection implements Origin {
     this.localAddress = `${plainHost(need.socket.localAddress)}:${need.socket.localPort ?? 0}`
     this.#splitter = new FrameSplitter({
       maxBytes: need.limits.frameBytesMax,
-      onFrame: (bytes, start, end) => this.#receive(bytes, start, end),
+      blocks: need.shared.blocks,
+      onFrame: (frame, block) => this.#receive(frame, block),
     })
     need.socket.setNoDelay(true)
     need.socket.on('data', (chunk: Buffer) => this.#read(chunk))
@@ -217,23 +219,23 @@ export class Connection implements Origin {
   readonly #giveUpFrame = (): void => this.#cut('too much is unfinished', {}, this.#warnings)
 
   /** Takes one frame from the splitter. False: read no further. */
-  #receive(bytes: Buffer, start: number, end: number): boolean {
+  #receive(frame: Buffer, block: Block | undefined): boolean {
     let command: RemotingCommand
     try {
-      command = decodeCommand(bytes, start, end)
+      command = decodeCommand(frame)
     } catch (error) {
       if (!isBadFrame(error)) throw error
       this.#refuseBytes(error)
       return false
     }
     if (command.isResponse) this.#invocations.settle(command)
-    else this.#request(command, end - start)
+    else this.#request(command, frame.length, block)
     return !this.#closed
   }
 
-  #request(command: RemotingCommand, frameBytes: number): void {
+  #request(command: RemotingCommand, frameBytes: number, block: Block | undefined): void {
     const isAdmitted = this.#requests.add(frameBytes)
-    const call = new IncomingCall(this, { command, frameBytes }, this.#on)
+    const call = new IncomingCall(this, { command, frameBytes, block }, this.#on)
     if (isAdmitted) this.#router.dispatch(call)
     else this.#router.refuse(call, { code: ResponseCode.SYSTEM_BUSY, remark: BUSY_REMARK })
     this.#balance()

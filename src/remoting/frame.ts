@@ -3,9 +3,10 @@
  *
  *   [4 length L][L bytes: 4 header word, header, body]     RocketMQ NettyDecoder, LengthFieldBasedFrameDecoder
  *
- * A frame that lies within one chunk stays in it; one that spans chunks is put together in a buffer that grows with what
- * really came, so that a length that lies costs no memory.
+ * Nothing of a chunk is kept: the next read may take its place. Each frame is put together in memory of its own, which grows with
+ * what really came, so that a length that lies costs no memory.
  */
+import type { Block, Blocks } from '../lib/blocks.ts'
 import { remotingErrors } from './errors.ts'
 import { readLength } from './fields.ts'
 
@@ -13,101 +14,106 @@ const LENGTH_BYTES = 4
 const HEADER_WORD_BYTES = 4
 
 /**
- * Takes one frame, without its length word: `bytes` from `start` to `end`. False stops the splitter: what follows in the
- * stream is dropped.
+ * Takes one frame, without its length word; it holds `block`, where the frame lies in one. False stops the splitter: what follows
+ * in the stream is dropped.
  */
-export type OnFrame = (bytes: Buffer, start: number, end: number) => boolean
+export type OnFrame = (frame: Buffer, block: Block | undefined) => boolean
+
+export interface FrameSplitterNeeds {
+  /** Of a frame with its length word. */
+  readonly maxBytes: number
+  readonly onFrame: OnFrame
+  /** Where large frames are put together, for a taker that lets go of them. */
+  readonly blocks?: Blocks | undefined
+}
 
 /** Room for the beginning of a frame that spans chunks; it doubles with what comes, up to the frame's length. */
 const ASSEMBLY_BYTES_MIN = 1024
+/** Node cuts smaller buffers from one of its own, which costs next to nothing. */
+const BLOCK_BYTES_MIN = 4096
 
 const nothing = Buffer.alloc(0)
 
 export class FrameSplitter {
-  readonly #maxBytes: number
-  readonly #onFrame: OnFrame
-  /** The beginning of a frame whose rest has not come: `#heldBytes` of it. Invariant: fewer than that frame has. */
+  readonly #need: FrameSplitterNeeds
+  /** Of the frame under way: its length, as far as the `#lengthBytes` that came say it. */
+  #length = 0
+  #lengthBytes = 0
+  /** What came behind the length: `#heldBytes` of it. Invariant: fewer than that frame has. */
   #assembly: Buffer = nothing
+  #block: Block | undefined
   #heldBytes = 0
   #stopped = false
 
-  constructor(options: { readonly maxBytes: number; readonly onFrame: OnFrame }) {
-    this.#maxBytes = options.maxBytes
-    this.#onFrame = options.onFrame
+  constructor(need: FrameSplitterNeeds) {
+    this.#need = need
   }
 
-  /** Memory held for a frame that is not whole: at most twice what was sent of it, and a kilobyte. */
+  /** Memory held for a frame that is not whole: at most twice what was sent of it and a kilobyte, or the block for so much. */
   get assemblyBytes(): number {
     return this.#assembly.length
   }
 
   /** Throws REMOTING_FRAME_TOO_LARGE or REMOTING_FRAME_MALFORMED; the stream cannot be read on after that. */
   push(chunk: Buffer): void {
-    if (this.#stopped) return
-    let at = this.#heldBytes > 0 ? this.#complete(chunk) : 0
-    while (!this.#stopped && chunk.length - at >= LENGTH_BYTES) {
-      const frameBytes = this.#frameBytes(readLength(chunk, at) >>> 0)
-      if (chunk.length - at < frameBytes) return this.#hold(chunk, at, chunk.length, frameBytes)
-      at += frameBytes
-      this.#emit(chunk, at - frameBytes + LENGTH_BYTES, at)
+    let at = 0
+    while (!this.#stopped && at < chunk.length) {
+      at = this.#lengthBytes < LENGTH_BYTES ? this.#takeLength(chunk, at) : this.#takeRest(chunk, at)
     }
-    if (!this.#stopped && at < chunk.length) this.#hold(chunk, at, chunk.length, this.#maxBytes)
   }
 
-  /** Continues the held frame. Returns where in `chunk` the next frame begins: its end, while the frame is not whole. */
-  #complete(chunk: Buffer): number {
-    let at = 0
-    if (this.#heldBytes < LENGTH_BYTES) {
-      at = Math.min(chunk.length, LENGTH_BYTES - this.#heldBytes)
-      this.#hold(chunk, 0, at, this.#maxBytes)
-      if (this.#heldBytes < LENGTH_BYTES) return at
-    }
-    const frameBytes = this.#frameBytes(readLength(this.#assembly, 0) >>> 0)
-    const end = Math.min(chunk.length, at + frameBytes - this.#heldBytes)
-    this.#hold(chunk, at, end, frameBytes)
-    if (this.#heldBytes < frameBytes) return end
-    const whole = this.#assembly
-    this.#assembly = nothing
-    this.#heldBytes = 0
-    this.#emit(whole, LENGTH_BYTES, frameBytes)
+  /** Returns where in `chunk` it goes on, as the next one does. */
+  #takeLength(chunk: Buffer, at: number): number {
+    const bytes = this.#lengthBytes === 0 && chunk.length - at >= LENGTH_BYTES ? LENGTH_BYTES : 1
+    this.#length = bytes === 1 ? this.#length * 256 + chunk.readUInt8(at) : readLength(chunk, at) >>> 0
+    this.#lengthBytes += bytes
+    if (this.#lengthBytes === LENGTH_BYTES) this.#checkLength()
+    return at + bytes
+  }
+
+  #takeRest(chunk: Buffer, at: number): number {
+    const length = this.#length
+    const end = Math.min(chunk.length, at + length - this.#heldBytes)
+    const bytes = this.#heldBytes + end - at
+    if (bytes > this.#assembly.length) this.#grow(Math.min(Math.max(bytes * 2, ASSEMBLY_BYTES_MIN), length))
+    chunk.copy(this.#assembly, this.#heldBytes, at, end)
+    this.#heldBytes = bytes
+    if (bytes < length) return end
+    const block = this.#block
+    const frame = block === undefined ? this.#assembly : this.#assembly.subarray(0, length)
+    this.#forget()
+    if (!this.#need.onFrame(frame, block)) this.#stopped = true
     return end
   }
 
-  /** `maxBytes`: what the frame has, as far as that is known. */
-  #hold(chunk: Buffer, start: number, end: number, maxBytes: number): void {
-    const bytes = this.#heldBytes + end - start
-    if (bytes > this.#assembly.length) {
-      const grown = Buffer.allocUnsafeSlow(Math.min(Math.max(bytes * 2, ASSEMBLY_BYTES_MIN), maxBytes))
-      this.#assembly.copy(grown, 0, 0, this.#heldBytes)
-      this.#assembly = grown
-    }
-    chunk.copy(this.#assembly, this.#heldBytes, start, end)
-    this.#heldBytes = bytes
+  #grow(bytes: number): void {
+    const block = bytes < BLOCK_BYTES_MIN ? undefined : this.#need.blocks?.take(bytes)
+    const grown = block?.bytes ?? Buffer.allocUnsafe(bytes)
+    if (this.#heldBytes > 0) this.#assembly.copy(grown, 0, 0, this.#heldBytes)
+    this.#block?.letGo()
+    this.#block = block
+    this.#assembly = grown
   }
 
-  #frameBytes(length: number): number {
-    if (length < HEADER_WORD_BYTES) {
-      this.#stop()
-      throw remotingErrors.create('REMOTING_FRAME_MALFORMED', `a frame of ${length} bytes has no room for a header`)
-    }
+  #checkLength(): void {
+    const { maxBytes } = this.#need
+    const length = this.#length
     const frameBytes = length + LENGTH_BYTES
-    if (frameBytes > this.#maxBytes) {
-      this.#stop()
-      throw remotingErrors.create(
-        'REMOTING_FRAME_TOO_LARGE',
-        `a frame of ${frameBytes} bytes is over the limit of ${this.#maxBytes}`,
-      )
-    }
-    return frameBytes
-  }
-
-  #emit(bytes: Buffer, start: number, end: number): void {
-    if (!this.#onFrame(bytes, start, end)) this.#stop()
-  }
-
-  #stop(): void {
+    if (length >= HEADER_WORD_BYTES && frameBytes <= maxBytes) return
     this.#stopped = true
+    throw frameBytes > maxBytes
+      ? remotingErrors.create(
+          'REMOTING_FRAME_TOO_LARGE',
+          `a frame of ${frameBytes} bytes is over the limit of ${maxBytes}`,
+        )
+      : remotingErrors.create('REMOTING_FRAME_MALFORMED', `a frame of ${length} bytes has no room for a header`)
+  }
+
+  #forget(): void {
+    this.#length = 0
+    this.#lengthBytes = 0
     this.#assembly = nothing
+    this.#block = undefined
     this.#heldBytes = 0
   }
 }

@@ -1,5 +1,6 @@
 /** A request as the router gets it: what came, from whom, and the one chance to answer. */
 import { assert } from '../lib/assert.ts'
+import type { Block } from '../lib/blocks.ts'
 import type { RemotingCommand } from './command.ts'
 import type { Fields } from './fields.ts'
 import type { Call, Origin, Reply } from './route.ts'
@@ -17,16 +18,18 @@ export class IncomingCall implements Call {
   #onAnswer: OnAnswer | undefined
   readonly #onHold: OnHold
   #isHeld = false
+  #block: Block | undefined
 
   constructor(
     connection: Origin,
-    request: { readonly command: RemotingCommand; readonly frameBytes: number },
+    request: { readonly command: RemotingCommand; readonly frameBytes: number; readonly block: Block | undefined },
     on: { readonly answer: OnAnswer; readonly hold: OnHold },
   ) {
     const { command, frameBytes } = request
     this.connection = connection
     this.command = command
     this.frameBytes = frameBytes
+    this.#block = request.block
     this.#onAnswer = on.answer
     this.#onHold = on.hold
     // Nobody waits for the answer of a one-way request, and its handler need not give one: it holds nothing in flight.
@@ -69,5 +72,10 @@ export class IncomingCall implements Call {
     this.#onAnswer = undefined
     if (!this.command.isOneway) onAnswer(this, reply)
     else if (this.#isHeld) this.#onHold(-this.frameBytes)
+  }
+
+  letGo(): void {
+    this.#block?.letGo()
+    this.#block = undefined
   }
 }

@@ -2,6 +2,7 @@
  * What this side says on a connection. All of a turn leaves in one write at its end; where that is much, it leaves before: the
  * peer works on it while the rest is written.
  */
+import type { Loan } from '../lib/blocks.ts'
 import { type Clock, oncePerTurn } from '../lib/clock.ts'
 import type { Activity } from './activity.ts'
 import { LanguageCode, PROTOCOL_VERSION, SerializeType } from './codes.ts'
@@ -9,7 +10,7 @@ import { Flag, type RemotingCommand } from './command.ts'
 import type { Request } from './connection.ts'
 import { FrameWriter } from './frame-writer.ts'
 import type { Reply } from './route.ts'
-import type { StreamSocket } from './sockets.ts'
+import { type StreamSocket, writeAll } from './sockets.ts'
 
 export interface OutgoingNeeds {
   readonly socket: StreamSocket
@@ -28,6 +29,8 @@ export class Outgoing {
   readonly #flushed: () => void
   readonly #flushAtEndOfTurn: () => void
   readonly #writer = new FrameWriter()
+  /** Of the bodies in the writer. */
+  #loans: Loan[] = []
   #isClosed = false
 
   constructor({ socket, activity, clock, flushed }: OutgoingNeeds) {
@@ -71,6 +74,7 @@ export class Outgoing {
       flag: Flag.RESPONSE,
     }
     this.#writer.write(head, reply.header, reply.remark, reply.body)
+    if (reply.loan?.isEmpty === false) this.#loans.push(reply.loan)
     this.#wrote()
   }
 
@@ -80,9 +84,9 @@ export class Outgoing {
     const pieces = this.#writer.take()
     if (pieces.length > 0) {
       this.#activity.said()
-      if (pieces.length > 1) this.#socket.cork()
-      for (const piece of pieces) this.#socket.write(piece)
-      if (pieces.length > 1) this.#socket.uncork()
+      const loans = this.#loans
+      this.#loans = []
+      writeAll(this.#socket, pieces, loans)
     }
     this.#flushed()
   }

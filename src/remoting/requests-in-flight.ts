@@ -1,4 +1,5 @@
 /** What the peer's requests on one connection hold until they are answered, also of what all connections may hold. */
+import type { Blocks } from '../lib/blocks.ts'
 import type { ConnectionLimits } from './limits.ts'
 import { UnfinishedFrames } from './unfinished-frames.ts'
 
@@ -12,12 +13,18 @@ export interface SharedLimits {
 export class SharedLoad {
   readonly bytesMax: number
   readonly unfinished: UnfinishedFrames
+  /** For large frames; undefined where nobody would let go of them. */
+  readonly blocks: Blocks | undefined
   /** Of requests in flight. */
   bytes = 0
   /** Of answers that wait to leave, where a connection has many. */
   leavingBytes = 0
 
-  constructor({ requestBytesInFlightMax = 67_108_864, unfinishedBytesMax = 1_073_741_824 }: SharedLimits) {
+  constructor(
+    { requestBytesInFlightMax = 67_108_864, unfinishedBytesMax = 1_073_741_824 }: SharedLimits,
+    blocks?: Blocks,
+  ) {
+    this.blocks = blocks
     this.bytesMax = requestBytesInFlightMax
     this.unfinished = new UnfinishedFrames(unfinishedBytesMax)
   }

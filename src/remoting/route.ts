@@ -3,6 +3,7 @@
  * thrown into one reply.
  */
 import { assert } from '../lib/assert.ts'
+import type { Loan } from '../lib/blocks.ts'
 import { errorCode, errorMessage, faultText } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 import { requestCodeName, ResponseCode } from './codes.ts'
@@ -20,6 +21,8 @@ export interface Reply {
   readonly remark?: string | undefined
   /** Not copied when large: its bytes must not change until they left. */
   readonly body?: Body | undefined
+  /** Of the body. It is ended once that has left, if that is seen. */
+  readonly loan?: Loan | undefined
 }
 
 /** Whose request it is: a `Connection` here, or a client that another node speaks for. */
@@ -57,6 +60,11 @@ export interface Call {
   hold(): void
   /** Answers; exactly once, at any time. Dropped when the request was one-way or its connection is gone. */
   respond(reply: Reply): void
+  /**
+   * Nothing looks at `fields` and `body` any more, nor at a view of them: their memory may take another request. For handlers of
+   * requests that are many and large; it need not be said.
+   */
+  letGo?(): void
 }
 
 export interface Route<Header> {

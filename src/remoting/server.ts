@@ -1,4 +1,5 @@
 /** Listens, and keeps the set of connections. */
+import { Blocks } from '../lib/blocks.ts'
 import { awake, type Clock, sleep } from '../lib/clock.ts'
 import { errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
@@ -37,6 +38,8 @@ export interface ServerNeeds {
 
 export const CONNECTIONS_MAX = 10_000
 const LEAVING_BYTES_MAX = 268_435_456
+/** Memory of requests that is kept for the next ones: what one client may have on its way. */
+const SPARE_BYTES = 8_388_608
 /** A client that was refused goes elsewhere within this. */
 const ARRIVING_MS = 100
 
@@ -56,7 +59,7 @@ export class RemotingServer {
   constructor(need: ServerNeeds) {
     this.#need = need
     this.#limits = { ...defaultConnectionLimits, ...need.limits }
-    this.#shared = new SharedLoad(need)
+    this.#shared = new SharedLoad(need, new Blocks(SPARE_BYTES))
     this.#sweeper = new Sweeper(need.clock, () => this.#connections)
     this.#warnings = new RareWarnings(need)
   }

@@ -2,11 +2,12 @@
  * The machine's network as a port: streams of bytes to be dialled and to be accepted. Only this file imports
  * `node:net`; `tls` stands before it where TLS is spoken, and the simulator hands in a network of its own.
  */
-import { connect, createServer, type Socket } from 'node:net'
-import type { Duplex } from 'node:stream'
+import { connect, createServer, type OnReadOpts, Socket } from 'node:net'
+import { Duplex } from 'node:stream'
+import type { Loan } from '../lib/blocks.ts'
 import type { Crowd } from './crowd.ts'
 
-/** A connected stream, as Node's sockets are. */
+/** A connected stream, as Node's sockets are. But the bytes of a `data` event are there for that call alone: who keeps some, copies. */
 export type StreamSocket = Duplex &
   Pick<Socket, 'remoteAddress' | 'remotePort' | 'localAddress' | 'localPort'> & { setNoDelay(on: boolean): unknown }
 
@@ -41,31 +42,52 @@ export interface Sockets {
 }
 
 /**
- * Where the system puts what any dialled socket reads, to be copied at once: otherwise Node makes a buffer of 64 KiB for
- * every read, however short, and cuts it to size. It does not offer this for accepted sockets.
+ * Where the system puts what any socket reads: otherwise Node makes a buffer of 64 KiB for every read, however short, and cuts
+ * it to size.
  */
 const arrived = Buffer.allocUnsafeSlow(65_536)
 
+function readsOf(socket: () => Socket): OnReadOpts {
+  return {
+    buffer: arrived,
+    callback(length) {
+      const stream = socket()
+      const chunk = arrived.subarray(0, length)
+      if (stream.readableFlowing === true && stream.readableLength === 0 && stream.emit('data', chunk)) return true
+      // Until somebody listens it waits in the stream.
+      return stream.push(Buffer.from(chunk))
+    },
+  }
+}
+
+/**
+ * The connection of `accepted`, which has read nothing yet, in a socket that reads into `arrived`. Node takes `onread` from who
+ * makes a socket, and a server makes its own: so the system's part is handed over, as Node's own `child_process` hands it
+ * over. Where they are gone, the socket stays as it is, and is only slower.
+ */
+function readingIntoArrived(accepted: Socket): Socket {
+  const handle: unknown = Reflect.get(accepted, '_handle')
+  if (typeof handle !== 'object' || handle === null || !('useUserBuffer' in handle)) return accepted.resume()
+  const options = { handle, allowHalfOpen: false, onread: readsOf(() => socket) }
+  const socket: Socket = new Socket(options)
+  Reflect.set(accepted, '_handle', null)
+  // One with `onread` would stop reading at once, and not learn that its client has gone. A stream reads on until it holds enough.
+  socket.pause = () => {
+    Duplex.prototype.pause.call(socket)
+    return socket
+  }
+  // The server counts `accepted` until then.
+  return socket.once('close', () => accepted.destroy())
+}
+
 export const nodeSockets: Sockets = {
   connect(place, connected) {
-    const socket: Socket = connect({
-      ...place,
-      noDelay: true,
-      keepAlive: true,
-      onread: {
-        buffer: arrived,
-        callback(length) {
-          const chunk = Buffer.allocUnsafe(length)
-          arrived.copy(chunk, 0, 0, length)
-          // Until somebody listens it waits in the stream.
-          return socket.emit('data', chunk) || socket.push(chunk)
-        },
-      },
-    })
+    const socket: Socket = connect({ ...place, noDelay: true, keepAlive: true, onread: readsOf(() => socket) })
     return socket.once('connect', connected)
   },
   listen({ host, port, accept, failed }) {
-    const server = createServer({ noDelay: true, keepAlive: true }, accept)
+    const options = { noDelay: true, keepAlive: true, pauseOnConnect: true }
+    const server = createServer(options, (accepted) => accept(readingIntoArrived(accepted)))
     return new Promise((resolve, reject) => {
       server.once('error', reject)
       server.listen({ host, port }, () => {
@@ -79,6 +101,22 @@ export const nodeSockets: Sockets = {
       })
     })
   },
+}
+
+/** Writes `pieces` by one call of the system. `loans` are theirs, and end once the system has taken all. */
+export function writeAll(socket: StreamSocket, pieces: readonly Uint8Array[], loans: readonly Loan[]): void {
+  const last = pieces.length - 1
+  if (last > 0) socket.cork()
+  for (let at = 0; at <= last; at++) {
+    if (at < last || loans.length === 0) socket.write(pieces[at])
+    else socket.write(pieces[at], (error) => endUnless(error, loans))
+  }
+  if (last > 0) socket.uncork()
+}
+
+/** Of a write that failed it is not known who still looks at its bytes. */
+function endUnless(error: Error | null | undefined, loans: readonly Loan[]): void {
+  if (error === null || error === undefined) for (const loan of loans) loan.end()
 }
 
 /** IPv4 addresses without the IPv6 dress that dual-stack sockets give them. */

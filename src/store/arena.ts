@@ -1,25 +1,45 @@
 /**
  * Memory for frames on their way to disk, cache and peers. Frames made one after another lie one after another, so that
- * a flush hands the disk few long buffers. A chunk goes when the last view of it does: the tail cache lets go in order.
+ * a flush hands the disk few long buffers. A block is used again when all its frames were let go: the tail cache does so in order.
  */
-import { uncountedMemory } from '../lib/uncounted-memory.ts'
+import { type Block, Blocks } from '../lib/blocks.ts'
 
-const CHUNK_BYTES = 1024 * 1024
+/** Two of the longest entries that a leader makes of small messages. */
+const BLOCK_BYTES_MAX = 1024 * 1024 + 4_096
+/** Blocks come back some at a time: when a write has ended, or a peer has taken what waited for it. */
+const SPARE_BLOCKS = 4
+
+/** Room for one frame. Whoever got it holds `block`. */
+export interface FrameRoom {
+  readonly frame: Buffer
+  readonly block: Block
+}
 
 export class Arena {
-  #chunk: Buffer = Buffer.alloc(0)
+  readonly #blockBytes: number
+  readonly #blocks: Blocks
+  /** The one that fills, which the arena holds. */
+  #block: Block | undefined
   #used = 0
 
-  /** Uninitialised memory. */
-  take(length: number): Buffer {
-    if (length > CHUNK_BYTES / 4) return uncountedMemory(length)
-    if (this.#used + length > this.#chunk.length) {
-      this.#chunk = uncountedMemory(CHUNK_BYTES)
+  /** `keptBytes`: how much of the newest frames is kept. */
+  constructor(keptBytes: number) {
+    this.#blockBytes = Math.min(Math.ceil(keptBytes / 2), BLOCK_BYTES_MAX)
+    this.#blocks = new Blocks(SPARE_BLOCKS * this.#blockBytes)
+  }
+
+  /** Of any content. */
+  take(length: number): FrameRoom {
+    if (this.#block === undefined || this.#used + length > this.#block.bytes.length) {
+      this.#block?.letGo()
+      this.#block = this.#blocks.take(Math.max(length, this.#blockBytes))
       this.#used = 0
     }
+    const block = this.#block
     const start = this.#used
     this.#used += length
-    return this.#chunk.subarray(start, this.#used)
+    block.hold()
+    return { frame: block.bytes.subarray(start, this.#used), block }
   }
 }
 

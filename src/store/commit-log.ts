@@ -6,6 +6,7 @@
  * the tail cache. Frames follow each other without gaps, in offset, index and checksum chain.
  */
 import { assert } from '../lib/assert.ts'
+import type { Loan } from '../lib/blocks.ts'
 import type { Clock } from '../lib/clock.ts'
 import {
   type EntryDraft,
@@ -19,7 +20,6 @@ import {
   writePlainEntry,
 } from '../message/entry-frame.ts'
 import type { LostMessage } from '../message/lost-entry.ts'
-import { Arena } from './arena.ts'
 import type { BadRange, BadRanges } from './bad-ranges.ts'
 import { framesOf } from './frames-of.ts'
 import type { FlushMode, GroupCommit } from './group-commit.ts'
@@ -80,7 +80,6 @@ export interface CommitLogParts {
 
 export class CommitLog {
   readonly #parts: CommitLogParts
-  readonly #arena = new Arena()
 
   constructor(parts: CommitLogParts) {
     this.#parts = parts
@@ -149,9 +148,8 @@ export class CommitLog {
   append(id: EntryId, draft: EntryDraft): Appended {
     const length = entryLength(draft)
     const place = this.#place(id, length)
-    const frame = this.#arena.take(length)
-    const offsets = writeEntry(draft, frame, 0, length, place)
-    this.#add(frame)
+    let offsets: readonly number[] = []
+    this.#add(length, (frame) => (offsets = writeEntry(draft, frame, 0, length, place)))
     return { offsets, timestampMs: place.timestampMs }
   }
 
@@ -166,7 +164,7 @@ export class CommitLog {
   }
 
   /**
-   * Follower: frames as they came, all or none. Throws `RAFT_BAD_ENTRIES` unless each is whole and sound, follows the one
+   * Follower: copies of frames as they came, all or none. Throws `RAFT_BAD_ENTRIES` unless each is whole and sound, follows the one
    * before, and has its index of `first..last` and its term of `runs`.
    */
   appendFrames(
@@ -174,7 +172,7 @@ export class CommitLog {
     runs: readonly TermRun[],
   ): void {
     assert(entries.first === this.end.index + 1, 'entries % to % follow %', entries.first, entries.last, this.end.index)
-    for (const frame of framesOf(entries, runs, this.end)) this.#add(frame)
+    for (const frame of framesOf(entries, runs, this.end)) this.#add(frame.length, (copy) => copy.set(frame))
   }
 
   /**
@@ -262,9 +260,10 @@ export class CommitLog {
   /**
    * Entries from `first`, at most up to `last` and about `maxBytes`, at least one. Undefined when any of `first..last` is
    * not kept (any more, or yet). At once when memory holds them. Rejects with `STORE_ROT` when the first is damaged.
+   * The bytes stay as they are until `loan` ends; without one, for good.
    */
-  read(first: number, last: number, maxBytes: number): EntryBytes | undefined | Promise<EntryBytes | undefined> {
-    return this.#parts.reader.read(first, last, maxBytes)
+  read(first: number, last: number, maxBytes: number, loan?: Loan): ReturnType<LogReader['read']> {
+    return this.#parts.reader.read(first, last, maxBytes, loan)
   }
 
   /** Bytes of the frames `first..last`; an estimate where the disk would have to tell. */
@@ -274,9 +273,9 @@ export class CommitLog {
     return Math.max(0, positions.offsetAbout(last + 1) - positions.offsetAbout(first))
   }
 
-  /** The frame that holds byte `offset`, if it is in memory. Called for every message that is pulled. */
-  frameInMemory(offset: number): Buffer | undefined {
-    return this.#parts.reader.frameInMemory(offset)
+  /** The frame that holds byte `offset`, if it is in memory; lent as by `read`. Called for every message that is pulled. */
+  frameInMemory(offset: number, loan?: Loan): Buffer | undefined {
+    return this.#parts.reader.frameInMemory(offset, loan)
   }
 
   /** The verified frame that holds byte `offset`; undefined when it is not kept. Rejects with `STORE_ROT`. */
@@ -324,20 +323,19 @@ export class CommitLog {
 
   #appendPlain(kind: FrameKind, id: EntryId, command: Uint8Array | undefined): void {
     const length = FRAME_HEADER_BYTES + (command?.length ?? 0)
-    const frame = this.#arena.take(length)
-    writePlainEntry(kind, command, frame, 0, this.#place(id, length))
-    this.#add(frame)
+    const place = this.#place(id, length)
+    this.#add(length, (frame) => writePlainEntry(kind, command, frame, 0, place))
   }
 
-  /** Adds the next frame, sound and in its place, everywhere. */
-  #add(frame: Buffer): void {
+  /** Adds the next frame everywhere: `write` makes it, sound and in its place. */
+  #add(length: number, write: (frame: Buffer) => void): void {
     const { outline, segments, tail, commit } = this.#parts
+    const frame = tail.push(length, write)
     const end = positionAfter(frame, 0)
     assert(frameOffset(frame, 0) === outline.end.offset, 'frames follow each other')
     const isLast = frameEndsSegment(frame, 0)
     outline.add(end, membershipOf(frame))
     segments.last.add(end, isLast)
-    tail.push(frame)
     commit.write(frame, end)
     if (isLast) {
       segments.roll(end)

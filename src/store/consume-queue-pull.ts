@@ -2,6 +2,7 @@
  * Reading messages through a consume queue (RocketMQ DefaultMessageStore.getMessage): units first, then the records they
  * name. Runs in one go while everything is in memory; waits only for the disk, and looks again at the queue afterwards.
  */
+import type { Loan } from '../lib/blocks.ts'
 import { frameOffset } from '../message/entry-frame.ts'
 import { isLost } from '../message/lost-entry.ts'
 import {
@@ -29,6 +30,8 @@ export interface PullRequest {
   readonly tagsCodes?: ReadonlySet<number>
   /** Only messages whose record this accepts. */
   readonly accept?: (record: Buffer) => boolean
+  /** The slices stay as they are until it ends; without one, for good. */
+  readonly loan?: Loan
 }
 
 /** RocketMQ GetMessageStatus, in the same order of meaning. */
@@ -188,7 +191,7 @@ export class QueuePull {
   #record(offset: number, size: number): Buffer | undefined {
     let at = offset - this.#frameOffset
     if (at < 0 || at >= this.#frame.length) {
-      const frame = this.#log.frameInMemory(offset)
+      const frame = this.#log.frameInMemory(offset, this.#request.loan)
       // Why there is none is told by who reads the disk.
       if (frame === undefined || isLost(frame)) return undefined
       this.#useFrame(frame)

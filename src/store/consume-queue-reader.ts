@@ -168,9 +168,10 @@ export class ConsumeQueueReader implements UnitReader {
       return true
     })
     if (queue.isRemoved || queue.pageNumber(pageIndex) !== pageNumber) return
-    const written = newPage(queue.number, first, firstTimestampMs, units)
     const page = Buffer.alloc(PAGE_BYTES)
-    page.set(written)
+    const written = newPage(queue.number, { first, firstTimestampMs, bytes: units }, (length) =>
+      page.subarray(0, length),
+    )
     this.#pages.cache.put(pageNumber, { bytes: page, through: end })
     this.repairedPages++
     await this.#pages.write([{ pageNumber, at: 0, bytes: written }])

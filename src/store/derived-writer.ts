@@ -336,7 +336,7 @@ export class DerivedWriter {
   #toCache(queue: ConsumeQueue, chunk: Chunk): void {
     const pageNumber = queue.pageNumber(pageIndexOf(chunk.first))
     if (pageNumber === undefined || chunk.count !== UNITS_PER_PAGE) return
-    const bytes = newPage(queue.number, chunk.first, chunk.firstTimestampMs, chunk.bytes)
+    const bytes = newPage(queue.number, chunk, () => this.pages.cache.passing)
     this.pages.cache.put(pageNumber, { bytes, through: chunk.first + chunk.count })
   }
 }

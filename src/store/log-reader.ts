@@ -4,6 +4,7 @@
  * verified chunk stays for the next reader, which makes it one checksum per frame, not per pull.
  */
 import { assert, present } from '../lib/assert.ts'
+import type { Loan } from '../lib/blocks.ts'
 import { errorCode } from '../lib/errors.ts'
 import { frameIndex } from '../message/entry-frame.ts'
 import { joinAdjacent } from './arena.ts'
@@ -73,19 +74,30 @@ export class LogReader {
 
   /**
    * Entries from `first`, at most up to `last` and about `maxBytes`, at least one. Undefined when any of `first..last`
-   * is not kept (any more, or yet). Rejects with `STORE_ROT` when the first one is damaged.
+   * is not kept (any more, or yet). Rejects with `STORE_ROT` when the first one is damaged. What comes from the tail
+   * cache is lent: see `TailCache.lend`.
    */
-  read(first: number, last: number, maxBytes: number): EntryBytes | undefined | Promise<EntryBytes | undefined> {
+  read(
+    first: number,
+    last: number,
+    maxBytes: number,
+    loan?: Loan,
+  ): EntryBytes | undefined | Promise<EntryBytes | undefined> {
     assert(first <= last, 'a range is not empty')
-    return this.#readInMemory(first, last, maxBytes) ?? this.#readCold(first, last, maxBytes)
+    return this.#readInMemory(first, last, maxBytes, loan) ?? this.#readCold(first, last, maxBytes)
   }
 
   /** The frame that holds byte `offset`, if the tail cache or a chunk read lately has it. */
-  frameInMemory(offset: number): Buffer | undefined {
+  frameInMemory(offset: number, loan?: Loan): Buffer | undefined {
     if (!this.#isKept(offset)) return undefined
-    const frame = this.#need.tail.frameAt(offset)
-    if (frame !== undefined) return frame
-    const chunk = this.#need.chunks.holding(offset)
+    const { tail, chunks } = this.#need
+    const frame = tail.frameAt(offset)
+    if (frame !== undefined) {
+      const index = frameIndex(frame, 0)
+      tail.lend(index, index, loan)
+      return frame
+    }
+    const chunk = chunks.holding(offset)
     return chunk === undefined ? undefined : frameHolding(chunk, offset)
   }
 
@@ -123,10 +135,14 @@ export class LogReader {
     return { offset: found.end, index: found.last + 1 }
   }
 
-  #readInMemory(first: number, last: number, maxBytes: number): EntryBytes | undefined {
+  #readInMemory(first: number, last: number, maxBytes: number, loan?: Loan): EntryBytes | undefined {
     const { outline, tail, chunks } = this.#need
     if (first <= outline.start.index || last > outline.end.index) return undefined
-    if (tail.firstIndex <= first) return gather((index) => tail.frame(index), first, last, maxBytes)
+    if (tail.firstIndex <= first) {
+      const entries = gather((index) => tail.frame(index), first, last, maxBytes)
+      tail.lend(first, entries.last, loan)
+      return entries
+    }
     const chunk = chunks.holdingIndex(first)
     return chunk === undefined ? undefined : gatherFrom(chunk, first, last, maxBytes)
   }

@@ -1,10 +1,14 @@
 /** What the derived store needs of the CommitLog. */
+import type { Loan } from '../lib/blocks.ts'
 import { frameOffset } from '../message/entry-frame.ts'
 
 /** Frames of the log: sound ones, verified by whoever hands them out. */
 export interface FrameSource {
-  /** The frame that holds the byte at `offset`, if it is in memory. Called for every message that is pulled. */
-  frameInMemory(offset: number): Buffer | undefined
+  /**
+   * The frame that holds the byte at `offset`, if it is in memory. It stays as it is until `loan` ends; without one, for good.
+   * Called for every message that is pulled.
+   */
+  frameInMemory(offset: number, loan?: Loan): Buffer | undefined
   /**
    * The same from wherever it is; undefined when the log does not hold it (any more). Rejects with `STORE_ROT` when it is
    * damaged. Frames behind it are likely in memory afterwards.

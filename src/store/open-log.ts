@@ -54,7 +54,7 @@ export const DEFAULT_COMMIT_LOG_OPTIONS: CommitLogOptions = {
   maxUnflushedMs: 1000,
   retryMs: 500,
   segmentBytes: 1024 * MIB,
-  tailCacheBytes: 4 * MIB,
+  tailCacheBytes: 8 * MIB,
   readCacheBytes: 16 * MIB,
   readChunkBytes: 256 * 1024,
   maxOpenSegments: 16,

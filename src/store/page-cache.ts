@@ -18,6 +18,8 @@ const PAGES_PER_BLOCK = 32
  * be read in the same turn.
  */
 export class PageCache {
+  /** Where a page may be put together that is `put` at once. */
+  readonly passing = Buffer.allocUnsafeSlow(PAGE_BYTES)
   readonly #maxPages: number
   /** Insertion order is age: a page that is used is taken out and put in again. */
   readonly #pages = new Map<number, CachedPage>()

@@ -3,13 +3,14 @@
  * then takes its time while queues go on growing, for units are never changed, and what is not written stays in memory.
  */
 import { present } from '../lib/assert.ts'
-import type { ConsumeQueue } from './consume-queue.ts'
+import type { Chunk, ConsumeQueue } from './consume-queue.ts'
 import { UNIT_BYTES } from './consume-queue-unit.ts'
-import { PAGE_HEADER_BYTES, UNITS_PER_PAGE, pageIndexOf, unitAt, writePageHeader } from './page-layout.ts'
+import { PAGE_BYTES, PAGE_HEADER_BYTES, UNITS_PER_PAGE, pageIndexOf, unitAt, writePageHeader } from './page-layout.ts'
 import type { PageStore, PageWrite } from './page-store.ts'
 
 /** So many are made, written and synced at a time: 8 MiB on disk, where each is of a page of its own. */
 const WRITES_AT_A_TIME = 2_048
+const PAGES_TOGETHER = 64
 
 /**
  * Cuts each of `queues`, all of its units or its full pages (`ConsumeQueue.cut`), and gives pages to units that have none.
@@ -40,9 +41,10 @@ export async function writePages(queues: readonly ConsumeQueue[], pages: PageSto
 /** The writes of the cut, some at a time; they are made as they are asked for, or all would be in memory at once. */
 function* writesOf(queues: readonly ConsumeQueue[]): Generator<PageWrite[]> {
   let writes: PageWrite[] = []
+  const room = roomForPages()
   for (const queue of queues) {
     // What ended since the cut needs no pages any more.
-    if (!queue.isRemoved) addWrites(writes, queue)
+    if (!queue.isRemoved) addWrites(writes, queue, room)
     if (writes.length < WRITES_AT_A_TIME) continue
     yield writes
     writes = []
@@ -50,7 +52,21 @@ function* writesOf(queues: readonly ConsumeQueue[]): Generator<PageWrite[]> {
   if (writes.length > 0) yield writes
 }
 
-function addWrites(writes: PageWrite[], queue: ConsumeQueue): void {
+/** Gives `length` bytes, at most a page, of any content. */
+type Room = (length: number) => Buffer
+
+/** Thousands of pages, each by itself, would stay with malloc's heap long after they are written (`cli/node-environment.ts`). */
+function roomForPages(): Room {
+  let rest = Buffer.alloc(0)
+  return (length) => {
+    if (rest.length < length) rest = Buffer.allocUnsafeSlow(PAGES_TOGETHER * PAGE_BYTES)
+    const bytes = rest.subarray(0, length)
+    rest = rest.subarray(length)
+    return bytes
+  }
+}
+
+function addWrites(writes: PageWrite[], queue: ConsumeQueue, room: Room): void {
   for (const chunk of queue.chunks) {
     const end = Math.min(chunk.first + chunk.count, queue.pagedTo)
     const from = Math.max(chunk.first, queue.written)
@@ -59,15 +75,16 @@ function addWrites(writes: PageWrite[], queue: ConsumeQueue): void {
     const pageNumber = present(queue.pageNumber(pageIndex), 'the page that the cut gave')
     const units = chunk.bytes.subarray((from - chunk.first) * UNIT_BYTES, (end - chunk.first) * UNIT_BYTES)
     if (pageIndex < queue.headered) writes.push({ pageNumber, at: unitAt(from), bytes: units })
-    else writes.push({ pageNumber, at: 0, bytes: newPage(queue.number, from, chunk.firstTimestampMs, units) })
+    else writes.push({ pageNumber, at: 0, bytes: newPage(queue.number, { ...chunk, first: from, bytes: units }, room) })
   }
 }
 
 /** A page as it lies on disk, up to its last unit. */
-export function newPage(queueNumber: number, first: number, firstTimestampMs: number, units: Buffer): Buffer {
+export function newPage(queueNumber: number, units: Omit<Chunk, 'count'>, room: Room): Buffer {
+  const { first, firstTimestampMs, bytes } = units
   const firstUnit = first % UNITS_PER_PAGE
-  const page = Buffer.alloc(PAGE_HEADER_BYTES + firstUnit * UNIT_BYTES + units.length)
+  const page = room(PAGE_HEADER_BYTES + firstUnit * UNIT_BYTES + bytes.length).fill(0, 0, unitAt(first))
   writePageHeader(page, 0, { queueNumber, pageIndex: pageIndexOf(first), firstTimestampMs, firstUnit })
-  page.set(units, unitAt(first))
+  page.set(bytes, unitAt(first))
   return page
 }

@@ -1,5 +1,6 @@
 import { fc, it } from '@fast-check/vitest'
 import { describe, expect, test } from 'vitest'
+import { type Block, Blocks } from '../../src/lib/blocks.ts'
 import { errorCode } from '../../src/lib/errors.ts'
 import { FrameSplitter } from '../../src/remoting/frame.ts'
 import { defaultConnectionLimits } from '../../src/remoting/limits.ts'
@@ -28,7 +29,7 @@ function chunksOf(bytes: Buffer, lengths: readonly number[]): Buffer[] {
 
 function collector(maxBytes = FRAME_MAX_BYTES): { readonly splitter: FrameSplitter; readonly frames: Buffer[] } {
   const frames: Buffer[] = []
-  const onFrame = (bytes: Buffer, start: number, end: number): boolean => frames.push(bytes.subarray(start, end)) > 0
+  const onFrame = (frame: Buffer): boolean => frames.push(frame) > 0
   return { splitter: new FrameSplitter({ maxBytes, onFrame }), frames }
 }
 
@@ -40,29 +41,38 @@ describe('a stream of frames', () => {
     expect(splitter.assemblyBytes).toBe(0)
   })
 
-  test('is not copied where a frame lies in one chunk', () => {
-    const { splitter, frames } = collector()
-    const chunk = framed(Buffer.from('abcdef'))
-    splitter.push(chunk)
-    chunk.write('X', 4)
-    expect(frames.map(String)).toEqual(['Xbcdef'])
-  })
-
-  test('keeps what a frame that spans chunks was, whatever becomes of the chunks', () => {
+  test.for([7, 10, 20])('keeps what a frame was, whatever becomes of the chunks of %i bytes', (length) => {
     const { splitter, frames } = collector()
     const bytes = Buffer.concat([framed(Buffer.from('abcdef')), framed(Buffer.from('ghijkl'))])
-    for (const chunk of chunksOf(bytes, [7])) {
+    for (const chunk of chunksOf(bytes, [length])) {
       splitter.push(chunk)
       chunk.fill(0)
     }
     expect(frames.map(String)).toEqual(['abcdef', 'ghijkl'])
   })
 
+  it.prop([
+    fc.array(fc.tuple(fc.integer({ min: 4, max: 40_000 }), fc.boolean())),
+    fc.integer({ min: 500, max: 70_000 }),
+  ])('leaves a large frame as it is until its block is let go', (wanted, length) => {
+    const sent = wanted.map(([bytes], at) => Buffer.alloc(bytes, at))
+    const kept: Buffer[] = []
+    const onFrame = (frame: Buffer, block: Block | undefined): boolean => {
+      const isKept = wanted[kept.length]?.[1] === true
+      kept.push(isKept ? frame : Buffer.from(frame))
+      if (!isKept) block?.letGo()
+      return true
+    }
+    const splitter = new FrameSplitter({ maxBytes: FRAME_MAX_BYTES, blocks: new Blocks(100_000), onFrame })
+    for (const chunk of chunksOf(Buffer.concat(sent.map(framed)), [length])) splitter.push(chunk)
+    expect(sent.map((frame, at) => kept[at]?.equals(frame))).toEqual(sent.map(() => true))
+  })
+
   test('is dropped from the frame on whose taker says stop', () => {
     const frames: string[] = []
     const splitter = new FrameSplitter({
       maxBytes: 100,
-      onFrame: (bytes, start, end) => frames.push(bytes.toString('latin1', start, end)) < 2,
+      onFrame: (frame) => frames.push(frame.toString('latin1')) < 2,
     })
     const bytes = Buffer.concat(['aaaa', 'bbbb', 'cccc'].map((text) => framed(Buffer.from(text))))
     splitter.push(bytes)
@@ -109,9 +119,9 @@ describe('a length that lies', () => {
     const bytes = framed(Buffer.alloc(130_000, 1))
     splitter.push(bytes.subarray(0, 65_536))
     splitter.push(bytes.subarray(65_536, 130_000))
-    expect(splitter.assemblyBytes).toBe(bytes.length)
+    expect(splitter.assemblyBytes).toBe(130_000)
     splitter.push(bytes.subarray(130_000))
-    expect(frames.map((frame) => frame.buffer.byteLength)).toEqual([bytes.length])
+    expect(frames.map((frame) => frame.buffer.byteLength)).toEqual([130_000])
   })
 
   test('is none at the limit', () => {

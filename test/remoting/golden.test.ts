@@ -64,7 +64,7 @@ function commandOf(golden: Golden): RemotingCommand {
   const commands: RemotingCommand[] = []
   const splitter = new FrameSplitter({
     maxBytes: 16_777_216,
-    onFrame: (bytes, start, end) => commands.push(decodeCommand(bytes, start, end)) > 0,
+    onFrame: (frame) => commands.push(decodeCommand(frame)) > 0,
   })
   splitter.push(frameOf(golden))
   const [command] = commands

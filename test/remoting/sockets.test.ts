@@ -1,7 +1,9 @@
 import { once } from 'node:events'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { present } from '../../src/lib/assert.ts'
-import { nodeSockets, type StreamSocket } from '../../src/remoting/sockets.ts'
+import { Blocks, Loan } from '../../src/lib/blocks.ts'
+import { deferred } from '../../src/lib/deferred.ts'
+import { nodeSockets, type StreamSocket, writeAll } from '../../src/remoting/sockets.ts'
 
 interface Pair {
   readonly dialled: StreamSocket
@@ -23,17 +25,47 @@ async function connected(): Promise<Pair> {
   return { dialled, accepted }
 }
 
-test('what a dialled socket read stays as it was while more is read', async () => {
-  const { dialled, accepted } = await connected()
-  const chunks: Buffer[] = []
-  dialled.on('data', (chunk: Buffer) => chunks.push(chunk))
-  const sent = Buffer.alloc(300_000, 'a piece of text, ')
-  const [first, rest] = [sent.subarray(0, 10), sent.subarray(10)]
-  accepted.write(first)
-  await vi.waitFor(() => expect(Buffer.concat(chunks)).toHaveLength(10))
-  accepted.write(rest)
-  await vi.waitFor(() => expect(Buffer.concat(chunks)).toHaveLength(sent.length))
-  expect(Buffer.concat(chunks).equals(sent)).toBe(true)
+describe.for(['dialled', 'accepted'] as const)('a socket that was %s', (end) => {
+  async function ends(): Promise<readonly [near: StreamSocket, far: StreamSocket]> {
+    const { dialled, accepted } = await connected()
+    return end === 'dialled' ? [dialled, accepted] : [accepted, dialled]
+  }
+
+  test('is read in the order in which it was written to', async () => {
+    const [near, far] = await ends()
+    const chunks: Buffer[] = []
+    near.on('data', (chunk: Buffer) => chunks.push(Buffer.from(chunk)))
+    const sent = Buffer.alloc(300_000, 'a piece of text, ')
+    const [first, rest] = [sent.subarray(0, 10), sent.subarray(10)]
+    far.write(first)
+    await vi.waitFor(() => expect(Buffer.concat(chunks)).toHaveLength(10))
+    far.write(rest)
+    await vi.waitFor(() => expect(Buffer.concat(chunks)).toHaveLength(sent.length))
+    expect(Buffer.concat(chunks).equals(sent)).toBe(true)
+  })
+
+  test('keeps what comes before anybody listens, whatever is read elsewhere meanwhile', async () => {
+    const [near, far] = await ends()
+    far.write('early')
+    await vi.waitFor(() => expect(near.readableLength).toBe(5))
+    near.write('other')
+    await once(far, 'data')
+    const heard: string[] = []
+    near.on('data', (chunk: Buffer) => heard.push(chunk.toString()))
+    far.write(' late')
+    await vi.waitFor(() => expect(heard.join('')).toBe('early late'))
+  })
+
+  test('reads without making memory for it', async () => {
+    const [near, far] = await ends()
+    const memories = new Set<ArrayBufferLike>()
+    near.on('data', (chunk: Buffer) => memories.add(chunk.buffer))
+    for (const text of ['one', 'two']) {
+      far.write(text)
+      await once(near, 'data')
+    }
+    expect(memories.size).toBe(1)
+  })
 })
 
 test('a dialled socket that is paused reads nothing until it goes on, and hears of the end', async () => {
@@ -57,12 +89,55 @@ test('a dialled socket that is paused reads nothing until it goes on, and hears 
   await vi.waitFor(() => expect(heard).toEqual(['one', 'two', 'end']))
 })
 
-test('what comes before anybody listens to a dialled socket is not lost', async () => {
+test('an accepted socket that is paused keeps what comes, in its order, and only so much', async () => {
   const { dialled, accepted } = await connected()
-  accepted.write('early')
-  await vi.waitFor(() => expect(dialled.readableLength).toBe(5))
-  const heard: string[] = []
-  dialled.on('data', (chunk: Buffer) => heard.push(chunk.toString()))
-  accepted.write(' late')
-  await vi.waitFor(() => expect(heard.join('')).toBe('early late'))
+  const chunks: Buffer[] = []
+  accepted.on('data', (chunk: Buffer) => chunks.push(Buffer.from(chunk))).pause()
+  const sent = Buffer.alloc(1_000_000, 'a piece of text, ')
+  dialled.write(sent)
+  await vi.waitFor(() => expect(accepted.readableLength).toBeGreaterThanOrEqual(accepted.readableHighWaterMark))
+  expect(accepted.readableLength).toBeLessThanOrEqual(accepted.readableHighWaterMark + 65_536)
+  expect(chunks).toEqual([])
+  accepted.resume()
+  await vi.waitFor(() => expect(Buffer.concat(chunks).equals(sent)).toBe(true))
+})
+
+test('an accepted socket that is paused learns that its client has gone', async () => {
+  const { dialled, accepted } = await connected()
+  accepted.on('data', () => accepted.pause())
+  dialled.write('one')
+  await once(accepted, 'pause')
+  dialled.destroy()
+  await vi.waitFor(() => expect(accepted.closed).toBe(true))
+})
+
+test('a listener is closed once what it accepted is gone', async () => {
+  const accepted = deferred<StreamSocket>()
+  const accept = (socket: StreamSocket): void => accepted.resolve(socket)
+  const listener = await nodeSockets.listen({ host: '127.0.0.1', port: 0, accept, failed() {} })
+  const dialled = nodeSockets.connect({ host: '127.0.0.1', port: listener.port }, () => undefined)
+  const socket = await accepted.promise
+  const closed = vi.fn<() => void>()
+  const closing = listener.close().then(closed)
+  dialled.write('still here')
+  await once(socket, 'data')
+  expect(closed).not.toHaveBeenCalled()
+  dialled.destroy()
+  await closing
+})
+
+test('what is lent to a socket is held until the system has taken all of it', async () => {
+  const { dialled, accepted } = await connected()
+  // More than the system takes for a socket that is not read.
+  const bytes = 32 * 1024 * 1024
+  const blocks = new Blocks(bytes)
+  const block = blocks.take(bytes)
+  const loan = new Loan()
+  loan.add(block)
+  block.letGo()
+  writeAll(dialled, [Buffer.from('a head'), block.bytes], [loan])
+  await vi.waitFor(() => expect(accepted.readableLength).toBeGreaterThan(0))
+  expect(loan.isEmpty).toBe(false)
+  accepted.on('data', () => undefined)
+  await vi.waitFor(() => expect(loan.isEmpty).toBe(true), 10_000)
 })

@@ -1,5 +1,6 @@
 /** Committed entries, read from the log and taken apart for the state machine. */
 import { assert } from '../../lib/assert.ts'
+import type { Loan } from '../../lib/blocks.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
 import {
@@ -18,7 +19,12 @@ import { refusal } from '../errors.ts'
 import type { AppliedEntry, StateMachineNeeds } from './state-machine.ts'
 
 interface EntryLog {
-  read(first: number, last: number, maxBytes: number): EntryBytes | undefined | Promise<EntryBytes | undefined>
+  read(
+    first: number,
+    last: number,
+    maxBytes: number,
+    loan?: Loan,
+  ): EntryBytes | undefined | Promise<EntryBytes | undefined>
 }
 
 interface DamagedLog extends EntryLog {
@@ -32,8 +38,8 @@ const ROT_WAIT_MS = 200
 export function withGivenUp(log: DamagedLog, givenUp: Pick<GivenUp, 'ranges' | 'entriesFrom'>): EntryLog {
   if (givenUp.ranges.length === 0) return log
   return {
-    read(first, last, maxBytes) {
-      const found = log.read(first, last, maxBytes)
+    read(first, last, maxBytes, loan) {
+      const found = log.read(first, last, maxBytes, loan)
       if (!(found instanceof Promise)) return found
       return found.catch((error: unknown) => {
         const empty =
@@ -47,15 +53,15 @@ export function withGivenUp(log: DamagedLog, givenUp: Pick<GivenUp, 'ranges' | '
 
 /** Gives what `log` has to the state machine. Waits where bytes have rotted: peers have them. */
 export function entryReader(log: EntryLog, clock: Clock): StateMachineNeeds['readEntries'] {
-  const read: StateMachineNeeds['readEntries'] = (first, last, maxBytes) => {
-    const found = log.read(first, last, maxBytes)
+  const read: StateMachineNeeds['readEntries'] = (first, last, maxBytes, loan) => {
+    const found = log.read(first, last, maxBytes, loan)
     if (!(found instanceof Promise)) return split(found, first)
     return found.then(
       (entries) => split(entries, first),
       async (error: unknown) => {
         if (errorCode(error) !== 'STORE_ROT') throw error
         await sleep(clock, ROT_WAIT_MS)
-        return read(first, last, maxBytes)
+        return read(first, last, maxBytes, loan)
       },
     )
   }
@@ -78,10 +84,12 @@ function split(entries: { readonly bytes: readonly Uint8Array[] } | undefined, f
 }
 
 function entryAt(frame: Buffer): AppliedEntry {
+  const command = isData(frame) ? frameCommand(frame, 0) : undefined
   return {
     id: { index: frameIndex(frame, 0), term: frameTerm(frame, 0) },
     timestampMs: frameTimestampMs(frame, 0),
-    command: isData(frame) ? frameCommand(frame, 0) : undefined,
+    // A copy: what a table keeps of a command may be a view of it.
+    command: command === undefined ? undefined : Buffer.from(command),
     recordCount: frameRecordCount(frame, 0),
     frame,
   }

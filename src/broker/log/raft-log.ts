@@ -49,7 +49,7 @@ export function raftLog(log: CommitLog, ports: RaftLogPorts): LogStore<Draft> {
     stable: () => log.stable(),
     setDurable: ports.setDurable,
     durableIndex: () => log.durableIndex,
-    read: (first, last, maxBytes) => log.read(first, last, maxBytes),
+    read: (first, last, maxBytes, loan) => log.read(first, last, maxBytes, loan),
     byteLength: (first, last) => log.byteLength(first, last),
     openReset: () => ports.open(),
     async applyReset(meta, chunks) {

@@ -3,29 +3,31 @@
  * code on leader and follower, and nothing but the entry decides what it does (Raft §2, replicated state machines).
  */
 import { assert } from '../../lib/assert.ts'
+import { Loan } from '../../lib/blocks.ts'
 import { type Clock, nextTurn } from '../../lib/clock.ts'
 import { toError } from '../../lib/errors.ts'
 import type { EntryId } from '../../raft/types.ts'
 import { decodeCommand } from '../tables/command-codec.ts'
 import type { Command, ReplicatedTable } from '../needs.ts'
 
-/** One committed entry, as the log gives it: views of its frame. */
+/** One committed entry, as the log gives it. */
 export interface AppliedEntry {
   readonly id: EntryId
   readonly timestampMs: number
   /** Undefined when the entry carries none. */
   readonly command: Uint8Array | undefined
   readonly recordCount: number
-  /** The whole frame. */
+  /** The whole frame, for as long as the entry is being applied. */
   readonly frame: Buffer
 }
 
 export interface StateMachineNeeds {
-  /** Committed entries from `first` on, at most about `maxBytes`; waits for the disk where it must. */
+  /** Committed entries from `first` on, at most about `maxBytes`; waits for the disk where it must. Their frames are lent. */
   readonly readEntries: (
     first: number,
     last: number,
     maxBytes: number,
+    loan: Loan,
   ) => readonly AppliedEntry[] | Promise<readonly AppliedEntry[]>
   readonly tables: ReadonlyMap<string, ReplicatedTable>
   /** An entry is about to be applied. */
@@ -137,7 +139,8 @@ export class StateMachine {
 
   async #run(generation: number): Promise<void> {
     while (this.#appliedIndex < this.#commitIndex) {
-      const found = this.#need.readEntries(this.#appliedIndex + 1, this.#commitIndex, BATCH_BYTES)
+      const loan = new Loan()
+      const found = this.#need.readEntries(this.#appliedIndex + 1, this.#commitIndex, BATCH_BYTES, loan)
       // What lies in the tail cache is applied in this very turn; only the disk is waited for.
       const entries = found instanceof Promise ? await found : found
       if (generation !== this.#generation) return
@@ -146,6 +149,7 @@ export class StateMachine {
         this.#apply(entry)
         if (generation !== this.#generation) return
       }
+      loan.end()
       this.#need.settled(this.#appliedIndex)
       this.#wake()
       const ease = this.#need.ease()

@@ -223,7 +223,7 @@ async function openFiles(folder: DataFolder, parts: BrokerParts): Promise<StateF
 
 function logSource(log: CommitLog): LogSource {
   return {
-    frameInMemory: (offset) => log.frameInMemory(offset),
+    frameInMemory: (offset, loan) => log.frameInMemory(offset, loan),
     frameAt: (offset) => log.frameAt(offset),
     get startOffset() {
       return log.start.offset

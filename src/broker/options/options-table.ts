@@ -207,8 +207,8 @@ const store = {
     doc: 'Whether a full disk may drop segments that are not old yet.',
   }),
   tailCacheBytes: integer({
-    // What stays longer than two young collections is freed by full ones only: 32 MiB made one every 9 MB of log.
-    default: 4 * MiB,
+    // What one client may have on its way: of a smaller one, entries are gone before they are applied, and read again.
+    default: 8 * MiB,
     min: 64 * KiB,
     doc: 'Recent bytes of the CommitLog kept in memory for peers and for consumers that keep up.',
   }),

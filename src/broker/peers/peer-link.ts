@@ -4,6 +4,7 @@
  */
 import { Alarm } from '../../lib/alarm.ts'
 import { assert } from '../../lib/assert.ts'
+import type { Loan } from '../../lib/blocks.ts'
 import type { Clock, Timer } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
 import { TransitMap } from '../../lib/transit-map.ts'
@@ -108,8 +109,8 @@ export class PeerLink {
   }
 
   /** Sends without an answer; false if it could not leave now. */
-  send(kind: PeerFrameKind, meta: unknown, payload: readonly Uint8Array[]): boolean {
-    return this.#open && this.#socket !== undefined && this.#socket.send(kind, meta, payload)
+  send(kind: PeerFrameKind, meta: unknown, payload: readonly Uint8Array[], loan?: Loan): boolean {
+    return this.#open && this.#socket !== undefined && this.#socket.send(kind, meta, payload, loan)
   }
 
   /** Sends a request; `done` is called exactly once. */

@@ -1,20 +1,22 @@
 /** One socket between two nodes: frames in, frames out. */
 import { nextTick } from 'node:process'
+import { Blocks, type Loan } from '../../lib/blocks.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { toError } from '../../lib/errors.ts'
-import type { Sockets, StreamSocket } from '../../remoting/sockets.ts'
-import { encodePeerFrame, PeerFrameSplitter, type PeerFrame, type PeerFrameKind } from './peer-wire.ts'
+import { type Sockets, type StreamSocket, writeAll } from '../../remoting/sockets.ts'
+import { encodePeerFrame, type PeerFrame, PeerFrameKind, PeerFrameSplitter } from './peer-wire.ts'
 import { Strangers } from './strangers.ts'
 
 export interface PeerSocketEvents {
+  /** Of one that is `laidOut`, nothing is kept beyond the call: its memory takes the next. */
   frame(frame: PeerFrame): void
   /** Once, whatever the reason. `error` is undefined for an orderly end. */
   closed(error: Error | undefined): void
 }
 
 export interface PeerSocket {
-  /** Sends now or never: false, and nothing sent, when closed or when more than the limit waits to leave. */
-  send(kind: PeerFrameKind, meta: unknown, payload: readonly Uint8Array[]): boolean
+  /** Sends now or never: false, and nothing sent, when closed or when more than the limit waits to leave. `loan` is that of the payload. */
+  send(kind: PeerFrameKind, meta: unknown, payload: readonly Uint8Array[], loan?: Loan): boolean
   listen(events: PeerSocketEvents): void
   close(): void
 }
@@ -42,14 +44,18 @@ export interface PeerNetworkNeeds {
   readonly limits: PeerSocketLimits
 }
 
+/** Memory of appends that is kept for the next ones, which come one at a time and in all sizes. */
+const SPARE_BYTES = 4 * 1024 * 1024
+
 export function streamPeerNetwork({ sockets, clock, limits }: PeerNetworkNeeds): PeerNetwork {
+  const blocks = new Blocks(SPARE_BYTES)
   return {
     dial(host, port, timeoutMs) {
       return new Promise((resolve, reject) => {
         const socket = sockets.connect({ host, port }, () => {
           timeout.cancel()
           socket.off('error', reject)
-          resolve(wrap(socket, limits))
+          resolve(wrap(socket, limits, blocks))
         })
         const timeout = clock.after(timeoutMs, () => socket.destroy(new Error(`no connection to ${host}:${port}`)))
         socket.once('error', reject)
@@ -65,7 +71,7 @@ export function streamPeerNetwork({ sockets, clock, limits }: PeerNetworkNeeds):
         accept(socket) {
           open.add(socket)
           socket.once('close', () => open.delete(socket))
-          accept(wrap(socket, limits))
+          accept(wrap(socket, limits, blocks))
           // Behind that: who listens for the first bytes sets them flowing.
           strangers.came(socket)
         },
@@ -86,40 +92,42 @@ export function streamPeerNetwork({ sockets, clock, limits }: PeerNetworkNeeds):
 /** Up to so many bytes, what a turn sends is copied into one piece: dearer are the ways of several pieces to the system. */
 const JOINED_BYTES = 4_096
 
-function wrap(socket: StreamSocket, limits: PeerSocketLimits): PeerSocket {
-  const splitter = new PeerFrameSplitter(limits.maxFrameBytes)
+function wrap(socket: StreamSocket, limits: PeerSocketLimits, blocks: Blocks): PeerSocket {
+  const splitter = new PeerFrameSplitter(limits.maxFrameBytes, blocks)
   /** What this turn sends: all of it leaves in one call of the system. */
   let leaving: Uint8Array[] = []
   let leavingBytes = 0
+  let loans: Loan[] = []
   let failure: Error | undefined
   socket.on('error', (error) => {
     failure = error
   })
   function leave(): void {
-    const [parts, bytes] = [leaving, leavingBytes]
+    const parts = leaving.length > 1 && leavingBytes <= JOINED_BYTES ? [Buffer.concat(leaving, leavingBytes)] : leaving
+    const lent = loans
     leaving = []
     leavingBytes = 0
-    if (socket.destroyed) return
-    if (bytes <= JOINED_BYTES)
-      return void socket.write(parts.length === 1 ? (parts[0] ?? '') : Buffer.concat(parts, bytes))
-    socket.cork()
-    for (const part of parts) socket.write(part)
-    socket.uncork()
+    loans = []
+    if (!socket.destroyed) writeAll(socket, parts, lent)
   }
   return {
-    send(kind, meta, payload) {
+    send(kind, meta, payload, loan) {
       if (socket.destroyed || leavingBytes + socket.writableLength > limits.maxOutgoingBytes) return false
       if (leaving.length === 0) nextTick(leave)
       for (const part of encodePeerFrame(kind, meta, payload)) {
         leaving.push(part)
         leavingBytes += part.byteLength
       }
+      if (loan !== undefined) loans.push(loan)
       return true
     },
     listen(events) {
       socket.on('data', (chunk) => {
         try {
-          for (const frame of splitter.push(chunk)) events.frame(frame)
+          for (const frame of splitter.push(chunk)) {
+            events.frame(frame)
+            if (frame.kind === PeerFrameKind.laidOut) frame.block?.letGo()
+          }
         } catch (error) {
           socket.destroy(toError(error))
         }

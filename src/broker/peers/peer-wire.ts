@@ -12,7 +12,10 @@
  * The payload of a Raft append is whole log frames, each with its own checksum; it is never copied to be sent.
  */
 import { pack, unpack } from 'msgpackr'
-import { uncountedMemory } from '../../lib/uncounted-memory.ts'
+import type { Block, Blocks } from '../../lib/blocks.ts'
+import { errorMessage } from '../../lib/errors.ts'
+import { isBadFrame } from '../../remoting/errors.ts'
+import { FrameSplitter, type OnFrame } from '../../remoting/frame.ts'
 import { peerErrors } from './peer-errors.ts'
 
 /** Version of this framing and of the log's frames; nodes that differ do not talk. */
@@ -40,8 +43,11 @@ export interface PeerFrame {
   readonly kind: PeerFrameKind
   readonly meta: unknown
   readonly payload: Buffer
+  /** Where a large one lies; it is held for whoever got the frame. */
+  readonly block?: Block | undefined
 }
 
+const LENGTH_BYTES = 4
 const HEAD_BYTES = 9
 /** Of the head, what `length` counts. */
 const HEAD_BYTES_COUNTED = 5
@@ -76,73 +82,41 @@ export function fromPeer<Shape>(value: unknown): Shape {
 
 /** Cuts a stream of bytes into frames. Pure: bytes in, frames out; throws `PEER_BAD_FRAME` on what no peer sends. */
 export class PeerFrameSplitter {
-  readonly #maxFrameBytes: number
-  #chunks: Buffer[] = []
-  #buffered = 0
+  readonly #splitter: FrameSplitter
+  #frames: PeerFrame[] = []
 
-  constructor(maxFrameBytes: number) {
-    this.#maxFrameBytes = maxFrameBytes
+  constructor(maxFrameBytes: number, blocks?: Blocks) {
+    const onFrame: OnFrame = (frame, block) => this.#frames.push(parse(frame, block)) > 0
+    this.#splitter = new FrameSplitter({ maxBytes: LENGTH_BYTES + maxFrameBytes, blocks, onFrame })
   }
 
+  /** Nothing of `chunk` is kept. */
   push(chunk: Buffer): PeerFrame[] {
-    const frames: PeerFrame[] = []
-    this.#chunks.push(chunk)
-    this.#buffered += chunk.byteLength
-    for (;;) {
-      if (this.#buffered < 4) return frames
-      const length = this.#peek(4).readUInt32BE(0)
-      if (length < HEAD_BYTES_COUNTED || length > this.#maxFrameBytes) {
-        throw peerErrors.create('PEER_BAD_FRAME', `a peer sent a frame of ${length} bytes`)
-      }
-      if (this.#buffered < 4 + length) return frames
-      frames.push(parse(this.#take(4 + length)))
+    try {
+      this.#splitter.push(chunk)
+      return this.#frames
+    } catch (error) {
+      throw isBadFrame(error) ? peerErrors.create('PEER_BAD_FRAME', `from a peer: ${errorMessage(error)}`) : error
+    } finally {
+      this.#frames = []
     }
-  }
-
-  /** What begins with the first `length` bytes. */
-  #peek(length: number): Buffer {
-    const first = this.#chunks[0]
-    if (first !== undefined && first.byteLength >= length) return first
-    const joined = Buffer.concat(this.#chunks, this.#buffered)
-    this.#chunks = [joined]
-    return joined
-  }
-
-  /** Removes `length` bytes from the front; copies only when a frame spans chunks. */
-  #take(length: number): Buffer {
-    this.#buffered -= length
-    const first = this.#chunks[0]
-    if (first !== undefined && first.byteLength >= length) {
-      if (first.byteLength === length) this.#chunks.shift()
-      else this.#chunks[0] = first.subarray(length)
-      return first.subarray(0, length)
-    }
-    const target = uncountedMemory(length)
-    let filled = 0
-    while (filled < length) {
-      const chunk = this.#chunks[0]
-      if (chunk === undefined) throw peerErrors.create('PEER_BAD_FRAME', 'a frame ended early')
-      const used = Math.min(chunk.byteLength, length - filled)
-      chunk.copy(target, filled, 0, used)
-      filled += used
-      if (used === chunk.byteLength) this.#chunks.shift()
-      else this.#chunks[0] = chunk.subarray(used)
-    }
-    return target
   }
 }
 
-function parse(frame: Buffer): PeerFrame {
-  const kind = frame.readUInt8(4)
-  const metaLength = frame.readUInt32BE(5)
-  if (!isKind(kind) || HEAD_BYTES + metaLength > frame.byteLength) {
+/** `frame`: without its length. */
+function parse(frame: Buffer, block: Block | undefined): PeerFrame {
+  const kind = frame.readUInt8(0)
+  const metaLength = frame.length < HEAD_BYTES_COUNTED ? 0 : frame.readUInt32BE(1)
+  const metaEnd = HEAD_BYTES_COUNTED + metaLength
+  if (!isKind(kind) || metaEnd > frame.length) {
     throw peerErrors.create('PEER_BAD_FRAME', `a peer sent a frame of kind ${kind} with ${metaLength} bytes of meta`)
   }
-  let meta: unknown = frame.subarray(HEAD_BYTES, HEAD_BYTES + metaLength)
+  const packed = frame.subarray(HEAD_BYTES_COUNTED, metaEnd)
+  let meta: unknown = packed
   try {
-    if (kind !== PeerFrameKind.laidOut) meta = unpack(frame.subarray(HEAD_BYTES, HEAD_BYTES + metaLength))
+    if (kind !== PeerFrameKind.laidOut) meta = unpack(packed)
   } catch (error) {
     throw peerErrors.create('PEER_BAD_FRAME', 'a peer sent a frame whose meta does not decode', error)
   }
-  return { kind, meta, payload: frame.subarray(HEAD_BYTES + metaLength) }
+  return { kind, meta, payload: frame.subarray(metaEnd), block }
 }

@@ -152,10 +152,10 @@ export class Peers {
 
   /** `PeerTransport.send` of the Raft driver: at most once, never blocking. */
   send(to: string, envelope: Envelope): void {
-    const { message, payload } = envelope
+    const { message, payload, loan } = envelope
     const laidOut = layOut(message)
-    if (laidOut === undefined) this.#links.raft(to)?.send(PeerFrameKind.raft, message, payload)
-    else this.#links.raft(to)?.send(PeerFrameKind.laidOut, laidOut, payload)
+    if (laidOut === undefined) this.#links.raft(to)?.send(PeerFrameKind.raft, message, payload, loan)
+    else this.#links.raft(to)?.send(PeerFrameKind.laidOut, laidOut, payload, loan)
   }
 
   /** Whether `peer` has a connection to this node. */

@@ -3,6 +3,7 @@
  * the commit that this node knows, on leader and follower alike. What is not there yet is waited for in `PullHold`; the
  * same function then runs again.
  */
+import { Loan } from '../../lib/blocks.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { PullFlag, RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import { PullMessageRequestHeader } from '../../remoting/headers/pull.ts'
@@ -61,6 +62,8 @@ interface Pull extends CheckedPull {
   readonly isResumed: boolean
   /** Until when it may wait; undefined: not at all. */
   readonly deadlineMs: number | undefined
+  /** Of what is read for it, until the answer has left. */
+  readonly loan: Loan
 }
 
 export function pullMessage(need: PullMessageNeeds): Route<unknown>[] {
@@ -142,6 +145,7 @@ export function pullMessage(need: PullMessageNeeds): Route<unknown>[] {
       queueOffset: pull.queueOffset,
       maxCount: Math.max(1, Math.min(header.maxMsgNums, options.maxTransferCountOnMessageInMemory)),
       maxBytes: Math.min(header.maxMsgBytes ?? maxBytes, maxBytes),
+      loan: pull.loan,
     }
     const result = store.pull(withFilters(request, tagsCodes, accept))
     if (!(result instanceof Promise)) return finish(pull, result, mayPark)
@@ -172,7 +176,7 @@ export function pullMessage(need: PullMessageNeeds): Route<unknown>[] {
     respond(pull, result, outcome)
   }
 
-  function respond({ call, topic, group, queueOffset }: Pull, result: PullResult, outcome: Outcome): void {
+  function respond({ call, topic, group, queueOffset, loan }: Pull, result: PullResult, outcome: Outcome): void {
     // Its consumer stays where it is.
     const isBehind = outcome === behind
     call.respond({
@@ -187,6 +191,7 @@ export function pullMessage(need: PullMessageNeeds): Route<unknown>[] {
         groupSysFlag: group.groupSysFlag,
       },
       body: result.status === 'found' ? result.slices : undefined,
+      loan,
     })
   }
 
@@ -194,6 +199,8 @@ export function pullMessage(need: PullMessageNeeds): Route<unknown>[] {
   function park(pull: Pull): boolean {
     const { header, deadlineMs } = pull
     if (deadlineMs === undefined || deadlineMs <= clock.monotonicMs()) return false
+    // What it looked at and did not want.
+    pull.loan.end()
     const end = store.queueBounds(header.topic, header.queueId)?.max ?? 0
     if (end > pull.queueOffset) {
       run(pull, false)
@@ -214,7 +221,18 @@ export function pullMessage(need: PullMessageNeeds): Route<unknown>[] {
     const { topic, group, tagsCodes, accept } = checkPull(header, call)
     const { queueOffset } = header
     const deadlineMs = deadlineOf(header, call)
-    return { header, call, topic, group, tagsCodes, accept, queueOffset, isResumed: false, deadlineMs }
+    return {
+      header,
+      call,
+      topic,
+      group,
+      tagsCodes,
+      accept,
+      queueOffset,
+      isResumed: false,
+      deadlineMs,
+      loan: new Loan(),
+    }
   }
 
   function deadlineOf(header: PullMessageRequestHeader, call: Call): number | undefined {

@@ -56,6 +56,8 @@ export function sendMany(need: SendManyNeeds): Route<unknown>[] {
     const answers = new PartAnswers(parts.length, (all) => {
       overdue?.cancel()
       call.respond(replyOf(all))
+      // No part waits for its topic, so the log has its own copy of each, or has refused it.
+      if (overdue === undefined) call.letGo?.()
     })
     call.hold()
     // One header for all: there are thousands of parts, and what is made of one does not keep it.

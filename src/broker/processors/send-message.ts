@@ -68,6 +68,8 @@ export function sendMessage(need: SendMessageNeeds): Route<unknown>[] {
           TRACE_ON,
         },
       })
+      // Stored: the log has its own copy.
+      call.letGo?.()
     })
   }
 

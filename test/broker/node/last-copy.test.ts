@@ -1,6 +1,7 @@
 /** A group goes on with the last copy of its log: what is refused, and what a crash at any step leaves. */
 import { describe, expect, test } from 'vitest'
 import { entryReader, withGivenUp } from '../../../src/broker/log/applied-entries.ts'
+import { Loan } from '../../../src/lib/blocks.ts'
 import { decodeMembership, encodeMembership } from '../../../src/broker/log/raft-log.ts'
 import { LastCopy } from '../../../src/broker/node/last-copy.ts'
 import type { NodeState } from '../../../src/broker/node/node-state.ts'
@@ -46,7 +47,7 @@ async function stopped({ hard, membership = three, isApplied = true }: Left = {}
     log.append({ index, term: 3 }, { ...draftOf(index), queueOffsets: [index - 2] })
   await log.flush()
   if (isApplied) {
-    for (const { id, frame } of await entryReader(log, machine.clock)(1, ENTRIES, 2 ** 20)) {
+    for (const { id, frame } of await entryReader(log, machine.clock)(1, ENTRIES, 2 ** 20, new Loan())) {
       tables.begin(id)
       store.apply(frame)
     }
@@ -160,7 +161,7 @@ async function started(machine: Machine): Promise<NodeState> {
   const { log, givenUp, store } = state
   const entries = withGivenUp(log, givenUp)
   for (let next = 1; next <= log.end.index; ) {
-    for (const { id, frame } of await entryReader(entries, machine.clock)(next, log.end.index, 2 ** 20)) {
+    for (const { id, frame } of await entryReader(entries, machine.clock)(next, log.end.index, 2 ** 20, new Loan())) {
       tables.begin(id)
       store.apply(frame)
       next = id.index + 1

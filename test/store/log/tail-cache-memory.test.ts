@@ -21,9 +21,7 @@ test('a frame that the tail cache let go is not held in memory until many more h
   const cache = new TailCache(FRAME_HEADER_BYTES * 20)
   const held: WeakRef<Buffer>[] = []
   for (let index = 1; index <= 100; index++) {
-    const bytes = frame(index)
-    held.push(new WeakRef(bytes))
-    cache.push(bytes)
+    held.push(new WeakRef(cache.push(FRAME_HEADER_BYTES, (bytes) => bytes.set(frame(index)))))
     cache.evict(index * FRAME_HEADER_BYTES)
   }
   await collectGarbage()

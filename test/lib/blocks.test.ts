@@ -1,0 +1,62 @@
+import { fc, it } from '@fast-check/vitest'
+import { describe, expect, test } from 'vitest'
+import { type Block, Blocks, Loan } from '../../src/lib/blocks.ts'
+
+const KIB = 1024
+
+describe('a block', () => {
+  test('is used again once all who held it have let go, and not before', () => {
+    const blocks = new Blocks(64 * KIB)
+    const block = blocks.take(8 * KIB)
+    block.hold()
+    block.letGo()
+    expect(blocks.take(8 * KIB).bytes).not.toBe(block.bytes)
+    block.letGo()
+    expect(blocks.take(8 * KIB).bytes).toBe(block.bytes)
+  })
+
+  test('is neither held nor let go by who has let go', () => {
+    const block = new Blocks(64 * KIB).take(KIB)
+    block.letGo()
+    expect(() => block.hold()).toThrow(expect.objectContaining({ code: 'RMQ_ASSERTION' }))
+    expect(() => block.letGo()).toThrow(expect.objectContaining({ code: 'RMQ_ASSERTION' }))
+  })
+
+  it.prop([fc.array(fc.tuple(fc.integer({ min: 1, max: 100 * KIB }), fc.boolean()))])(
+    'has room and not much more, and is nobody else’s',
+    (steps) => {
+      const blocks = new Blocks(256 * KIB)
+      const held: Block[] = []
+      for (const [length, isKept] of steps) {
+        const block = blocks.take(length)
+        expect(block.bytes.length).toBeGreaterThanOrEqual(length)
+        expect(block.bytes.length).toBeLessThanOrEqual(1.5 * length + 4 * KIB)
+        expect(held.some(({ bytes }) => bytes.buffer === block.bytes.buffer)).toBe(false)
+        if (isKept) held.push(block)
+        else block.letGo()
+      }
+    },
+  )
+})
+
+test('of spare blocks the newest are kept, up to the limit, and none that is larger than it', () => {
+  const blocks = new Blocks(16 * KIB)
+  const taken = [8, 8, 8, 32].map((kibibytes) => blocks.take(kibibytes * KIB))
+  for (const block of taken) block.letGo()
+  const again = [8, 8, 8, 32].map((kibibytes) => blocks.take(kibibytes * KIB))
+  expect(again.map(({ bytes }) => taken.findIndex((block) => block.bytes === bytes))).toEqual([2, 1, -1, -1])
+})
+
+test('a loan holds its blocks until it ends, however often that is said', () => {
+  const blocks = new Blocks(64 * KIB)
+  const block = blocks.take(8 * KIB)
+  const loan = new Loan()
+  loan.add(block)
+  loan.add(block)
+  block.letGo()
+  expect(blocks.take(8 * KIB).bytes).not.toBe(block.bytes)
+  loan.end()
+  loan.end()
+  expect(blocks.take(8 * KIB).bytes).toBe(block.bytes)
+  expect(blocks.take(8 * KIB).bytes).not.toBe(block.bytes)
+})
