@@ -63,7 +63,7 @@ function readsOf(socket: () => Socket): OnReadOpts {
 /**
  * The connection of `accepted`, which has read nothing yet, in a socket that reads into `arrived`. Node takes `onread` from who
  * makes a socket, and a server makes its own: so the system's part is handed over, as Node's own `child_process` hands it
- * over. Where they are gone, the socket stays as it is, and is only slower.
+ * over. Where Node has no such part, the socket stays as it is, and is only slower.
  */
 function readingIntoArrived(accepted: Socket): Socket {
   const handle: unknown = Reflect.get(accepted, '_handle')
