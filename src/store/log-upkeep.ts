@@ -19,6 +19,7 @@ import type { SegmentIndexes } from './segment-indexes.ts'
 import type { SegmentList } from './segment-list.ts'
 import type { Segment } from './segment.ts'
 import type { SyncMark } from './sync-mark.ts'
+import type { VerifiedChunks } from './verified-chunks.ts'
 
 export interface LogUpkeepNeeds {
   readonly fileSystem: FileSystem
@@ -27,6 +28,7 @@ export interface LogUpkeepNeeds {
   readonly outline: LogOutline
   readonly segments: SegmentList
   readonly bad: BadRanges
+  readonly chunks: Pick<VerifiedChunks, 'dropBefore'>
   readonly commit: GroupCommit
   readonly files: LogFiles
   readonly indexes: SegmentIndexes
@@ -88,13 +90,14 @@ export class LogUpkeep {
    * all that goes; a crash before its end does it again. What a rejection left is taken away by the next call.
    */
   dropBefore(offset: number, install?: () => Promise<void>): Promise<void> {
-    const { segments, outline, bad, commit } = this.#need
+    const { segments, outline, bad, chunks, commit } = this.#need
     const dropped = segments.dropBefore(Math.min(offset, commit.flushed.offset))
     this.#leaving.push(...dropped)
     if (this.#leaving.length === 0 && install === undefined) return this.#dropping
     const start = segments.first.start
     outline.dropBefore(start)
     bad.dropBefore(start.offset)
+    chunks.dropBefore(start.offset)
     const membership = outline.membershipAt(start.index)
     const work = this.#dropping.then(async () => {
       const { fileSystem, folder, startFile, descriptors, files } = this.#need

@@ -204,6 +204,7 @@ function putTogether(need: OpenLogNeeds, found: LogFolder, recovered: RecoveredL
       outline,
       segments,
       bad,
+      chunks,
       commit,
       files,
       indexes,

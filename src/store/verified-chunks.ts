@@ -29,9 +29,9 @@ export class VerifiedChunks {
 
   add(chunk: VerifiedChunk): void {
     if (this.#use(this.#chunks.find((other) => other === chunk)) !== undefined) return
-    this.#chunks = this.#chunks.filter((other) => other.end <= chunk.start || other.start >= chunk.end)
+    this.#keep((other) => other.end <= chunk.start || other.start >= chunk.end)
     this.#chunks.push(chunk)
-    this.#bytes = this.#chunks.reduce((sum, other) => sum + other.end - other.start, 0)
+    this.#bytes += chunk.end - chunk.start
     while (this.#bytes > this.#maxBytes && this.#chunks.length > 1) {
       const oldest = this.#chunks.shift()
       if (oldest !== undefined) this.#bytes -= oldest.end - oldest.start
@@ -48,13 +48,21 @@ export class VerifiedChunks {
 
   /** Forgets what reaches beyond `offset`. */
   truncateAfter(offset: number): void {
-    this.#chunks = this.#chunks.filter((chunk) => chunk.end <= offset)
-    this.#bytes = this.#chunks.reduce((sum, other) => sum + other.end - other.start, 0)
+    this.#keep((chunk) => chunk.end <= offset)
+  }
+
+  /** Forgets what lies before `offset`: where little is read, nothing else would put it out. */
+  dropBefore(offset: number): void {
+    this.#keep((chunk) => chunk.end > offset)
   }
 
   clear(): void {
-    this.#chunks = []
-    this.#bytes = 0
+    this.#keep(() => false)
+  }
+
+  #keep(isKept: (chunk: VerifiedChunk) => boolean): void {
+    this.#chunks = this.#chunks.filter(isKept)
+    this.#bytes = this.#chunks.reduce((sum, { start, end }) => sum + end - start, 0)
   }
 
   #use(chunk: VerifiedChunk | undefined): VerifiedChunk | undefined {

@@ -2,6 +2,8 @@ import { expect, test } from 'vitest'
 import { FrameKind, FRAME_HEADER_BYTES, writePlainEntry } from '../../../src/message/entry-frame.ts'
 import { TailCache } from '../../../src/store/tail-cache.ts'
 import { collectGarbage } from '../../support/collect-garbage.ts'
+import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { draftOf, openNode } from './log-support.ts'
 
 function frame(index: number): Buffer {
   const bytes = Buffer.allocUnsafeSlow(FRAME_HEADER_BYTES)
@@ -26,4 +28,16 @@ test('a frame that the tail cache let go is not held in memory until many more h
   }
   await collectGarbage()
   expect(held.filter((reference) => reference.deref() !== undefined)).toHaveLength(cache.frameCount)
+})
+
+test('what was read of segments that are dropped is not held in memory until much more is read', async () => {
+  const { log } = await openNode(new FaultyFileSystem(), { options: { readCacheBytes: 1e6 } })
+  for (let index = 1; index <= 100; index++) log.append({ index, term: 1 }, draftOf(index))
+  await log.stable()
+  const middle = log.end.offset / 2
+  const read = await Promise.all([0, middle].map(async (offset) => new WeakRef((await log.frameAt(offset)) ?? {})))
+  await log.dropBefore(middle)
+  await collectGarbage()
+  expect(read.map((reference) => reference.deref() !== undefined)).toEqual([false, true])
+  expect(log.frameInMemory(middle)).toBeDefined()
 })
