@@ -54,6 +54,12 @@ export class Blocks {
     return new Block(spare ?? Buffer.allocUnsafeSlow(pages), this.#free)
   }
 
+  /** Nothing passes for the time being: what is spare is the collector's. */
+  dropSpare(): void {
+    this.#spare.length = 0
+    this.#spareBytes = 0
+  }
+
   readonly #free = (bytes: Buffer): void => {
     if (bytes.length > this.#spareBytesMax) return
     this.#spare.push(bytes)

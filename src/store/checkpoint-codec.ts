@@ -22,6 +22,7 @@ import { present } from '../lib/assert.ts'
 import type { ConsumeQueue, ConsumeQueueState, Tail } from './consume-queue.ts'
 import { UNIT_BYTES } from './consume-queue-unit.ts'
 import { ByteReader, ByteWriter } from './checkpoint-bytes.ts'
+import { PAGE_BYTES } from './page-layout.ts'
 
 export interface CheckpointMeta {
   /** Raft index of the last entry whose records are in the queues and indexes. */
@@ -45,7 +46,7 @@ export interface CheckpointDraft {
   readonly removed: readonly number[]
   readonly queues: Iterable<ConsumeQueue>
   readonly keyPart: Buffer
-  /** How many `queues` are, and what their units that no page holds take, about: the record is made as large at once. */
+  /** How many `queues` are, and what their units that no page holds take, at most: the record is made as large at once. */
   readonly queueCount: number
   readonly unitBytes: number
 }
@@ -56,7 +57,8 @@ const ROW_BYTES = 96
 /** Encodes what is true at this moment. */
 export function encodeCheckpoint(draft: CheckpointDraft): Buffer {
   const { isWhole, meta } = draft
-  const writer = new ByteWriter(draft.queueCount * ROW_BYTES + draft.unitBytes + draft.keyPart.length)
+  const tailBytes = Math.min(draft.unitBytes, draft.queueCount * PAGE_BYTES)
+  const writer = new ByteWriter(draft.queueCount * ROW_BYTES + tailBytes + draft.keyPart.length)
   writer.u8(isWhole ? 1 : 2)
   writer.i64(meta.index)
   writer.i64(meta.endOffset)

@@ -11,8 +11,9 @@
  * by some messages each the pages would be much more than the units.
  */
 import { assert } from '../lib/assert.ts'
+import type { Block, Blocks } from '../lib/blocks.ts'
 import { UNIT_BYTES, unitSalt, writeUnit } from './consume-queue-unit.ts'
-import { UNITS_PER_PAGE, pageIndexOf } from './page-layout.ts'
+import { PAGE_BYTES, PAGE_HEADER_BYTES, UNITS_PER_PAGE, pageIndexOf } from './page-layout.ts'
 
 /** Units of one page, growing at its end. */
 export interface Chunk {
@@ -22,9 +23,14 @@ export interface Chunk {
   readonly firstTimestampMs: number
   count: number
   bytes: Buffer
+  /** Of a queue that grows fast: the whole page, in which `bytes` lie behind room for its header. */
+  readonly page: Block | undefined
 }
 
-/** A run of units in memory: `[at, end)` of `bytes` are whole units, the first has the queueOffset asked for. */
+/**
+ * A run of units in memory: `[at, end)` of `bytes` are whole units, the first has the queueOffset asked for. To be read in the
+ * same turn: once pages hold them, the memory is another chunk's.
+ */
 export interface UnitRun {
   bytes: Buffer
   at: number
@@ -86,8 +92,10 @@ export class ConsumeQueue {
   /** The last of them. Of many queues none is in the processor's cache: what each message needs must not lie far. */
   #last: Chunk | undefined
   #removed = false
+  readonly #blocks: Blocks
 
-  constructor(state: ConsumeQueueState, isSaved: boolean) {
+  constructor(state: ConsumeQueueState, isSaved: boolean, blocks: Blocks) {
+    this.#blocks = blocks
     this.number = state.number
     this.topic = state.topic
     this.queueId = state.queueId
@@ -106,7 +114,7 @@ export class ConsumeQueue {
     this.#saved = isSaved
     if (state.tail === undefined) return
     const { bytes, firstTimestampMs } = state.tail
-    this.#last = { first: this.#written, firstTimestampMs, count: bytes.length / UNIT_BYTES, bytes }
+    this.#last = { first: this.#written, firstTimestampMs, count: bytes.length / UNIT_BYTES, bytes, page: undefined }
     this.#chunks.push(this.#last)
   }
 
@@ -172,8 +180,9 @@ export class ConsumeQueue {
     let chunk = this.#last
     if (chunk === undefined || queueOffset % UNITS_PER_PAGE === 0) {
       // Who filled two pages since the last checkpoint fills this one, too.
-      const units = this.#chunks.length > 1 ? UNITS_PER_PAGE : SMALLEST_CHUNK_UNITS
-      chunk = { first: queueOffset, firstTimestampMs: storeTimestampMs, count: 0, bytes: newBytes(units) }
+      const page = this.#chunks.length > 1 ? this.#blocks.take(PAGE_BYTES) : undefined
+      const bytes = page?.bytes.subarray(PAGE_HEADER_BYTES) ?? newBytes(SMALLEST_CHUNK_UNITS)
+      chunk = { first: queueOffset, firstTimestampMs: storeTimestampMs, count: 0, bytes, page }
       this.#last = chunk
       this.#chunks.push(chunk)
       grown = chunk.bytes.length
@@ -253,7 +262,7 @@ export class ConsumeQueue {
     this.#savedPages = Math.max(this.#savedPages, this.pageEnd)
   }
 
-  /** Drops written chunks from memory, the last one only if asked. Returns how many bytes were given back. */
+  /** Drops written chunks from memory, the last one only if asked. Returns how many bytes were given back. No write may be under way. */
   dropWrittenChunks(alsoTail: boolean, visit?: (chunk: Chunk) => void): number {
     let dropped = 0
     let freed = 0
@@ -262,6 +271,7 @@ export class ConsumeQueue {
       const isOpen = end === this.#next && end % UNITS_PER_PAGE !== 0
       if (end > this.#written || (isOpen && !alsoTail)) break
       visit?.(chunk)
+      chunk.page?.letGo()
       freed += chunk.bytes.length
       dropped++
     }

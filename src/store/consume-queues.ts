@@ -1,5 +1,6 @@
 /** All consume queues of a broker: topic → queueId → queue. 40,000 of them are a few megabytes and no open file. */
 import { assert } from '../lib/assert.ts'
+import type { Blocks } from '../lib/blocks.ts'
 import { javaHashCode } from '../message/tags-code.ts'
 import { ConsumeQueue, type ConsumeQueueState } from './consume-queue.ts'
 import { topicHash, type TopicRow, TopicTable } from './topic-table.ts'
@@ -19,7 +20,13 @@ export class ConsumeQueues {
   readonly #topics = new Map<string, TopicQueues>()
   readonly #byBytes = new TopicTable<TopicQueues>()
   readonly #byNumber = new Map<number, ConsumeQueue>()
+  readonly #blocks: Blocks
   #nextNumber = 1
+
+  /** `blocks`: for the newest units. */
+  constructor(blocks: Blocks) {
+    this.#blocks = blocks
+  }
 
   /** Numbers are never given twice: the checkpoint keeps the next one. */
   get nextNumber(): number {
@@ -79,7 +86,7 @@ export class ConsumeQueues {
     }
     assert(!topic.queues.has(state.queueId), 'a queue is made once')
     assert(!this.#byNumber.has(state.number), 'a queue number is given once')
-    const queue = new ConsumeQueue(state, isSaved)
+    const queue = new ConsumeQueue(state, isSaved, this.#blocks)
     topic.queues.set(state.queueId, queue)
     this.#byNumber.set(state.number, queue)
     this.reserveNumbers(state.number + 1)

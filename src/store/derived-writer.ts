@@ -10,6 +10,7 @@
  * A crash before 4 leaves the checkpoint before. What 2 wrote then is not known to it, or lies behind the end of a queue,
  * and is written again with the same units when the log is applied again.
  */
+import { Blocks } from '../lib/blocks.ts'
 import type { Clock } from '../lib/clock.ts'
 import { errorCode, errorMessage, toError } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
@@ -17,7 +18,7 @@ import { RareWarnings } from '../lib/rare-warnings.ts'
 import { Alongside } from './alongside.ts'
 import { Checkpoint } from './checkpoint.ts'
 import { encodeCheckpoint, type CheckpointImage, type CheckpointMeta } from './checkpoint-codec.ts'
-import type { ConsumeQueue, Chunk } from './consume-queue.ts'
+import type { ConsumeQueue } from './consume-queue.ts'
 import { UNIT_BYTES } from './consume-queue-unit.ts'
 import { ConsumeQueues } from './consume-queues.ts'
 import { DERIVED_DEFAULTS, type DerivedOptions } from './derived-options.ts'
@@ -27,11 +28,12 @@ import { decodeKeyParts } from './key-index-state.ts'
 import { LACK_OF_ROOM } from './lack-of-room.ts'
 import type { LogSource } from './log-source.ts'
 import { PageFiles } from './page-files.ts'
-import { PAGE_BYTES, UNITS_PER_PAGE, pageIndexOf } from './page-layout.ts'
+import { PAGE_BYTES } from './page-layout.ts'
 import { PageStore } from './page-store.ts'
 import { queueStartsOf } from './queue-starts.ts'
 import type { QueueStart } from './reset-state.ts'
-import { cutPages, newPage, writePages } from './page-writer.ts'
+import { cutPages, writePages } from './page-writer.ts'
+import { UnitMemory } from './unit-memory.ts'
 
 export interface DerivedWriterNeeds {
   readonly fileSystem: FileSystem
@@ -59,6 +61,7 @@ type Position = Omit<CheckpointMeta, 'nextQueueNumber'>
 
 interface Parts {
   readonly options: DerivedOptions
+  readonly blocks: Blocks
   readonly queues: ConsumeQueues
   readonly pages: PageStore
   readonly keys: KeyIndex
@@ -84,7 +87,9 @@ export class DerivedWriter {
   #changed = new Set<ConsumeQueue>()
   /** Queues that ended and may still be in the checkpoint. */
   #removed: number[] = []
-  #memoryBytes = 0
+  /** What units and keys wait in for a checkpoint, and those of the next one after it (decision 21). */
+  readonly #blocks: Blocks
+  readonly #units: UnitMemory
   #unwrittenBytes = 0
   #running: Promise<void> | undefined
   /** The last one found no room: what comes meanwhile makes no other one due, or there would be one after each entry. */
@@ -103,7 +108,8 @@ export class DerivedWriter {
     this.#position = parts.position
     this.#saved = parts.position
     this.#savedAtMs = need.clock.monotonicMs()
-    for (const queue of parts.queues.all()) for (const { bytes } of queue.chunks) this.#memoryBytes += bytes.length
+    this.#blocks = parts.blocks
+    this.#units = new UnitMemory(parts.pages, parts.queues.all())
     this.#alongside = new Alongside(need.alongside)
     this.#warnings = new RareWarnings({ clock: need.clock, log: need.logger })
   }
@@ -130,7 +136,8 @@ export class DerivedWriter {
       pagesPerFile: Math.floor(options.pageFileBytes / PAGE_BYTES),
       cachePages: Math.floor(options.cacheBytes / PAGE_BYTES),
     })
-    const queues = new ConsumeQueues()
+    const blocks = new Blocks(options.dirtyBytes)
+    const queues = new ConsumeQueues(blocks)
     const used: (readonly number[] | Uint32Array)[] = []
     for (const state of image?.queues.values() ?? []) {
       queues.add(state, true)
@@ -143,8 +150,8 @@ export class DerivedWriter {
       image === undefined
         ? { index: log.startIndex, endOffset: log.startOffset, logStart: starts?.logStart ?? log.startOffset }
         : { index: image.index, endOffset: image.endOffset, logStart: image.logStart }
-    const keys = new KeyIndex(keyFiles, image === undefined ? undefined : keyState)
-    return new DerivedWriter(need, { options, queues, pages, keys, file, position })
+    const keys = new KeyIndex(keyFiles, blocks, image === undefined ? undefined : keyState)
+    return new DerivedWriter(need, { options, blocks, queues, pages, keys, file, position })
   }
 
   get position(): Position {
@@ -152,7 +159,7 @@ export class DerivedWriter {
   }
 
   get memoryBytes(): number {
-    return this.#memoryBytes + this.keys.waitingBytes
+    return this.#units.bytes + this.keys.waitingBytes
   }
 
   get isSaturated(): boolean {
@@ -170,12 +177,12 @@ export class DerivedWriter {
 
   dirtied(queue: ConsumeQueue, grownBytes: number): void {
     if (!queue.isChanged) this.#change(queue)
-    this.#memoryBytes += grownBytes
+    this.#units.grew(grownBytes)
     this.#unwrittenBytes += UNIT_BYTES
   }
 
   removed(queue: ConsumeQueue): void {
-    for (const chunk of queue.chunks) this.#memoryBytes -= chunk.bytes.length
+    this.#units.forget(queue)
     this.pages.release(queue.remove())
     this.#changed.delete(queue)
     this.#removed.push(queue.number)
@@ -200,6 +207,7 @@ export class DerivedWriter {
   /** Begins a checkpoint when one is due; `byTime` from the periodic timer. */
   checkpointIfDue(byTime: boolean): void {
     if (this.#running !== undefined || this.#next !== undefined || (this.#isCramped && !byTime)) return
+    if (byTime && !this.#isBehind) this.#blocks.dropSpare()
     const { checkpointBytes, checkpointPeriodMs, dirtyBytes } = this.options
     const isDue = byTime
       ? this.#isBehind && this.#need.clock.monotonicMs() - this.#savedAtMs >= checkpointPeriodMs
@@ -262,7 +270,7 @@ export class DerivedWriter {
     if (!this.#isBehind || this.#isClosed) return
     const position = this.#position
     // The units that no page holds take too much memory: all go into pages, also of queues that did not grow.
-    const isSpilling = this.#memoryBytes > this.options.tailBytes
+    const isSpilling = this.#units.bytes > this.options.tailBytes
     if (isSpilling) for (const queue of this.queues.all()) if (queue.written < queue.next) this.#change(queue)
     const changed = this.#changed
     const removed = this.#removed
@@ -284,7 +292,7 @@ export class DerivedWriter {
       queues: isWhole ? this.queues.all() : changed,
       keyPart: keyCut.part,
       queueCount: isWhole ? this.queues.count : changed.size,
-      unitBytes: isWhole ? this.#memoryBytes : unwritten,
+      unitBytes: isWhole ? this.#units.bytes : unwritten,
     })
     try {
       await writePages(written, this.pages)
@@ -304,7 +312,9 @@ export class DerivedWriter {
     this.#isCramped = false
     for (const queue of changed) queue.markSaved()
     this.pages.free(released)
-    this.#trim(written, isSpilling)
+    this.#units.dropFull(written)
+    const isTight = isSpilling && this.#units.bytes - this.#unwrittenBytes > this.options.tailBytes
+    if (isTight) this.#units.dropAll(this.queues.all())
     try {
       await keyCut.saved()
       await writeAlongside()
@@ -322,22 +332,6 @@ export class DerivedWriter {
       return
     }
     this.#need.fatal(toError(error))
-  }
-
-  /** Lets go of memory that was written: whole pages go to the cache, the newest units stay while there is room. */
-  #trim(written: readonly ConsumeQueue[], isSpilling: boolean): void {
-    for (const queue of written) {
-      this.#memoryBytes -= queue.dropWrittenChunks(false, (chunk) => this.#toCache(queue, chunk))
-    }
-    if (!isSpilling || this.#memoryBytes - this.#unwrittenBytes <= this.options.tailBytes) return
-    for (const queue of this.queues.all()) this.#memoryBytes -= queue.dropWrittenChunks(true)
-  }
-
-  #toCache(queue: ConsumeQueue, chunk: Chunk): void {
-    const pageNumber = queue.pageNumber(pageIndexOf(chunk.first))
-    if (pageNumber === undefined || chunk.count !== UNITS_PER_PAGE) return
-    const bytes = newPage(queue.number, chunk, () => this.pages.cache.passing)
-    this.pages.cache.put(pageNumber, { bytes, through: chunk.first + chunk.count })
   }
 }
 

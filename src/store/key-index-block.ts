@@ -10,11 +10,14 @@
  * The hash is Java's hash code of `topic#key`, spread over all bits: short keys leave its top bits empty.
  */
 import { present } from '../lib/assert.ts'
+import type { Block } from '../lib/blocks.ts'
 import { offsetFrom, writeInt32 } from '../message/int64.ts'
 
 export const BLOCK_ENTRIES = 65_536
 export const BLOCK_BYTES = 675_840
 export const ENTRY_BYTES = 10
+/** Of an `OpenBlock`. */
+export const BLOCK_MEMORY_BYTES = BLOCK_ENTRIES * 12
 
 const BUCKETS = 4096
 const BUCKET_SHIFT = 20
@@ -42,14 +45,21 @@ export function spreadHash(hash: number): number {
 /** The block that is being filled, or is full and not written yet. Entries in the order of the log. */
 export class OpenBlock {
   readonly sequence: number
-  readonly hashes = new Uint32Array(BLOCK_ENTRIES)
-  readonly offsets = new Float64Array(BLOCK_ENTRIES)
+  /** Of any content from `count` on. */
+  readonly hashes: Uint32Array
+  readonly offsets: Float64Array
+  /** Where they lie, if that is used again. */
+  readonly memory: Block | undefined
   count = 0
   minTimestampMs = 0
   maxTimestampMs = 0
 
-  constructor(sequence: number) {
+  constructor(sequence: number, memory?: Block) {
+    const { buffer, byteOffset } = memory?.bytes ?? Buffer.alloc(BLOCK_MEMORY_BYTES)
     this.sequence = sequence
+    this.memory = memory
+    this.offsets = new Float64Array(buffer, byteOffset, BLOCK_ENTRIES)
+    this.hashes = new Uint32Array(buffer, byteOffset + this.offsets.byteLength, BLOCK_ENTRIES)
   }
 
   get isFull(): boolean {
@@ -84,10 +94,14 @@ export class OpenBlock {
   }
 }
 
-/** The block as it lies on disk: a counting sort by bucket, which keeps the order of the log within each. */
-export function encodeBlock(block: OpenBlock): Buffer {
+/**
+ * The block as it lies on disk, made in `room`, which is of any content: a counting sort by bucket, which keeps the order of the
+ * log within each.
+ */
+export function encodeBlock(block: OpenBlock, room: Buffer): Buffer {
   const { hashes, offsets, count } = block
-  const bytes = Buffer.alloc(BLOCK_BYTES)
+  const bytes = room.subarray(0, BLOCK_BYTES).fill(0, ENTRIES_AT + count * ENTRY_BYTES)
+  writeInt32(bytes, 0, 0)
   const places = new Uint32Array(BUCKETS + 1)
   for (let i = 0; i < count; i++) count1(places, ((hashes[i] ?? 0) >>> BUCKET_SHIFT) + 1)
   for (let bucket = 1; bucket <= BUCKETS; bucket++) {

@@ -4,9 +4,10 @@
  * checkpoint itself. An entry is a hash and an offset: whoever asks looks at the record, so a collision costs a read.
  */
 import { present } from '../lib/assert.ts'
+import type { Blocks } from '../lib/blocks.ts'
 import {
   BLOCK_BYTES,
-  BLOCK_ENTRIES,
+  BLOCK_MEMORY_BYTES,
   OpenBlock,
   bucketPlace,
   bucketRange,
@@ -21,7 +22,6 @@ import type { PageFiles } from './page-files.ts'
 
 /** Blocks of one file: 43 MB. */
 const BLOCKS_PER_FILE = 64
-const BLOCK_MEMORY_BYTES = BLOCK_ENTRIES * 12
 
 /** What one checkpoint does for the key index. */
 export interface KeyIndexCut {
@@ -34,6 +34,7 @@ export interface KeyIndexCut {
 
 export class KeyIndex implements KeySink {
   readonly #files: PageFiles
+  readonly #memory: Blocks
   /** On disk, ascending. */
   #blocks: BlockMeta[]
   /** Full, not on disk yet, ascending. */
@@ -45,7 +46,8 @@ export class KeyIndex implements KeySink {
   #savedEntries: number
   #lastOffset = 0
 
-  constructor(files: PageFiles, state: KeyIndexState | undefined) {
+  constructor(files: PageFiles, memory: Blocks, state: KeyIndexState | undefined) {
+    this.#memory = memory
     this.#files = files
     this.#blocks = state?.blocks ?? []
     this.#open = state?.open ?? new OpenBlock(1)
@@ -76,7 +78,7 @@ export class KeyIndex implements KeySink {
     this.#lastOffset = offset
     if (!this.#open.isFull) return
     this.#full.push(this.#open)
-    this.#open = new OpenBlock(this.#open.sequence + 1)
+    this.#open = new OpenBlock(this.#open.sequence + 1, this.#memory.take(BLOCK_MEMORY_BYTES))
   }
 
   /**
@@ -87,6 +89,8 @@ export class KeyIndex implements KeySink {
     const spread = spreadHash(hash)
     const inMemory = [...this.#full, this.#open]
     const onDisk = [...this.#blocks]
+    // For good: while who asks reads a record, a checkpoint would give their memory to the next blocks.
+    for (const { memory } of inMemory) memory?.hold()
     for (const block of inMemory.toReversed()) {
       if (block.count === 0 || block.minTimestampMs > endMs) continue
       if (block.maxTimestampMs < beginMs) return
@@ -123,6 +127,7 @@ export class KeyIndex implements KeySink {
       write: () => this.#write(full),
       saved: async () => {
         this.#full = this.#full.slice(full.length)
+        for (const { memory } of full) memory?.letGo()
         this.#blocks.push(...finished)
         this.#savedSequence = open.sequence
         this.#savedEntries = entries
@@ -141,7 +146,9 @@ export class KeyIndex implements KeySink {
 
   async #write(full: readonly OpenBlock[]): Promise<void> {
     for (const block of full) {
-      await this.#files.write(fileOf(block.sequence), [encodeBlock(block)], positionOf(block.sequence))
+      const room = this.#memory.take(BLOCK_BYTES)
+      await this.#files.write(fileOf(block.sequence), [encodeBlock(block, room.bytes)], positionOf(block.sequence))
+      room.letGo()
     }
     await this.#files.sync()
   }

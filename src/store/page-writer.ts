@@ -52,6 +52,12 @@ function* writesOf(queues: readonly ConsumeQueue[]): Generator<PageWrite[]> {
   if (writes.length > 0) yield writes
 }
 
+/** Of queueOffsets. */
+interface Span {
+  readonly from: number
+  readonly end: number
+}
+
 /** Gives `length` bytes, at most a page, of any content. */
 type Room = (length: number) => Buffer
 
@@ -73,14 +79,27 @@ function addWrites(writes: PageWrite[], queue: ConsumeQueue, room: Room): void {
     if (from >= end) continue
     const pageIndex = pageIndexOf(from)
     const pageNumber = present(queue.pageNumber(pageIndex), 'the page that the cut gave')
-    const units = chunk.bytes.subarray((from - chunk.first) * UNIT_BYTES, (end - chunk.first) * UNIT_BYTES)
-    if (pageIndex < queue.headered) writes.push({ pageNumber, at: unitAt(from), bytes: units })
-    else writes.push({ pageNumber, at: 0, bytes: newPage(queue.number, { ...chunk, first: from, bytes: units }, room) })
+    if (pageIndex < queue.headered) writes.push({ pageNumber, at: unitAt(from), bytes: unitsOf(chunk, from, end) })
+    else writes.push({ pageNumber, at: 0, bytes: pageOf(queue.number, chunk, { from, end }, room) })
   }
 }
 
+function unitsOf({ first, bytes }: Chunk, from: number, end: number): Buffer {
+  return bytes.subarray((from - first) * UNIT_BYTES, (end - first) * UNIT_BYTES)
+}
+
+/** The page that has the chunk's units `[from, end)`, as `newPage` gives it: where the chunk lies in one, that. */
+export function pageOf(queueNumber: number, chunk: Chunk, { from, end }: Span, room: Room): Buffer {
+  const { page, first, firstTimestampMs } = chunk
+  if (page === undefined || from !== first) {
+    return newPage(queueNumber, { first: from, firstTimestampMs, bytes: unitsOf(chunk, from, end) }, room)
+  }
+  writePageHeader(page.bytes, 0, { queueNumber, pageIndex: pageIndexOf(first), firstTimestampMs, firstUnit: 0 })
+  return page.bytes.subarray(0, PAGE_HEADER_BYTES + (end - first) * UNIT_BYTES)
+}
+
 /** A page as it lies on disk, up to its last unit. */
-export function newPage(queueNumber: number, units: Omit<Chunk, 'count'>, room: Room): Buffer {
+export function newPage(queueNumber: number, units: Omit<Chunk, 'count' | 'page'>, room: Room): Buffer {
   const { first, firstTimestampMs, bytes } = units
   const firstUnit = first % UNITS_PER_PAGE
   const page = room(PAGE_HEADER_BYTES + firstUnit * UNIT_BYTES + bytes.length).fill(0, 0, unitAt(first))

@@ -15,6 +15,14 @@ describe('a block', () => {
     expect(blocks.take(8 * KIB).bytes).toBe(block.bytes)
   })
 
+  test('that is spare is the collector’s once nothing passes', () => {
+    const blocks = new Blocks(64 * KIB)
+    const block = blocks.take(8 * KIB)
+    block.letGo()
+    blocks.dropSpare()
+    expect(blocks.take(8 * KIB).bytes).not.toBe(block.bytes)
+  })
+
   test('is neither held nor let go by who has let go', () => {
     const block = new Blocks(64 * KIB).take(KIB)
     block.letGo()

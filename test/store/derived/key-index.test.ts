@@ -1,5 +1,6 @@
 import { fc, test } from '@fast-check/vitest'
 import { describe, expect } from 'vitest'
+import { Blocks } from '../../../src/lib/blocks.ts'
 import { recordLength, writeRecord } from '../../../src/message/record.ts'
 import { javaHashCode } from '../../../src/message/tags-code.ts'
 import { KeyIndex } from '../../../src/store/key-index.ts'
@@ -13,7 +14,7 @@ import { World } from './world.ts'
 
 async function open(disk: CrashDisk, parts?: Buffer[]): Promise<KeyIndex> {
   const files = await PageFiles.open({ fileSystem: disk, folder: '/keys', suffix: '.keys', maxOpenFiles: 2 })
-  return new KeyIndex(files, parts === undefined ? undefined : decodeKeyParts(parts, 2 ** 48 - 1))
+  return new KeyIndex(files, new Blocks(2 ** 24), parts === undefined ? undefined : decodeKeyParts(parts, 2 ** 48 - 1))
 }
 
 async function save(index: KeyIndex, parts: Buffer[], isWhole: boolean): Promise<void> {
@@ -54,6 +55,24 @@ describe('the key index', () => {
     expect(late).toEqual(wanted.slice(0, late.length))
     expect(late.length).toBeLessThan(wanted.length)
   })
+
+  test('a query goes on over the blocks it began with, while checkpoints write them and new ones fill', async () => {
+    const index = await open(new CrashDisk())
+    let offset = 0
+    const fill = (blocks: number, key: string): void => {
+      for (let i = 0; i < blocks * BLOCK_ENTRIES; i++)
+        index.add(i % BLOCK_ENTRIES === 0 ? javaHashCode(key) : 1, ++offset, 0)
+    }
+    fill(4, 'wanted')
+    const found: number[] = []
+    for await (const one of index.find(javaHashCode('wanted'), 0, Infinity)) {
+      found.push(one)
+      await save(index, [], true)
+      fill(4, 'other')
+    }
+    expect(found).toEqual([3, 2, 1, 0].map((block) => block * BLOCK_ENTRIES + 1))
+    expect(await offsets(index, 'wanted')).toEqual(found)
+  }, 60_000)
 
   test('drops blocks below the log start, and their files with the last of them', async () => {
     const disk = new CrashDisk()

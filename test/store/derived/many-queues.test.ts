@@ -60,6 +60,27 @@ describe('a checkpoint', () => {
     await expectEqualToModel(world)
   })
 
+  test('leaves the memory of the pages that it wrote to those that fill meanwhile, and afterwards', async () => {
+    const world = await World.create(1, { checkpointBytes: 1e9, dirtyBytes: 1e9, cacheBytes: 2 * PAGE_BYTES })
+    const fillPage = (queueId: number): void =>
+      world.send(...Array.from({ length: UNITS_PER_PAGE + 3 }, () => ({ topic: 'a', queueId, bodyBytes: 0 })))
+    for (let round = 0; round < 4; round++) {
+      for (let page = 0; page < 8; page++) fillPage(page % 2)
+      const written = world.store.checkpoint()
+      for (let page = 0; page < 12; page++) {
+        await Promise.resolve()
+        fillPage(page % 2)
+      }
+      await written
+    }
+    await expectEqualToModel(world)
+    // What is damaged would be made again from the log, and nobody would notice.
+    expect((await world.store.stats()).repairedPages).toBe(0)
+    await world.restart()
+    await expectEqualToModel(world)
+    expect((await world.store.stats()).repairedPages).toBe(0)
+  }, 60_000)
+
   test('is synced on its way, so that the log need not wait for all of it', async () => {
     const world = await World.create(1, { checkpointBytes: 1e9, dirtyBytes: 1e9, tailBytes: 0 })
     for (let n = 0; n < 5_000; n++) world.send({ topic: 'T', queueId: n, bodyBytes: 0 })
