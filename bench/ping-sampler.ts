@@ -1,6 +1,8 @@
-/** How long nodes take to answer a small request: what their event loop is behind, and a little more. */
+/** How long nodes take to answer a request, over time. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Admin } from '../src/client/index.ts'
+import { systemClock } from '../src/lib/clock.ts'
+import { silentLog } from '../src/lib/log.ts'
+import { RemotingClient } from '../src/remoting/client.ts'
 import type { Series } from '../src/report/plot.ts'
 
 export interface Pinged {
@@ -8,40 +10,55 @@ export interface Pinged {
   readonly address: string
 }
 
+export interface Pings {
+  /** A RequestCode. */
+  readonly code: number
+  readonly everyMs: number
+  /** Of so many answers a point is the mean. */
+  readonly together: number
+}
+
+/** No broker knows it, and says so in the turn in which it reads it: that takes what its event loop is behind, and a little more. */
+export const UNKNOWN_CODE = 32_767
+
+const TIMEOUT_MS = 10_000
+
 export class PingSampler {
-  readonly #admin: Admin
-  readonly #everyMs: number
+  readonly #client = new RemotingClient({ clock: systemClock, log: silentLog })
+  readonly #pings: Pings
   readonly #startMs = performance.now()
   readonly #tracks = new Map<string, [number, number][]>()
   #isStopped = false
 
-  constructor({ namesrv, everyMs }: { readonly namesrv: string; readonly everyMs: number }) {
-    this.#admin = new Admin({ namesrv })
-    this.#everyMs = everyMs
+  constructor(pings: Pings) {
+    this.#pings = pings
   }
 
   watch(nodes: readonly Pinged[]): void {
-    for (const node of nodes) void this.#ping(node)
+    for (const node of nodes) void this.#watch(node)
   }
 
-  /** Seconds since the sampler was made → milliseconds until the answer; an answer that failed is left out. */
+  /** Seconds since the sampler was made → milliseconds until the answer, or until it was given up. */
   stop(): readonly Series[] {
-    if (!this.#isStopped) this.#admin.close()
     this.#isStopped = true
+    this.#client.close()
     return [...this.#tracks].map(([name, points]) => ({ name, points }))
   }
 
-  async #ping({ name, address }: Pinged): Promise<void> {
+  async #watch({ name, address }: Pinged): Promise<void> {
+    const { code, everyMs, together } = this.#pings
     const points: [number, number][] = []
     this.#tracks.set(name, points)
-    while (!this.#isStopped) {
+    let sumMs = 0
+    for (let count = 1; !this.#isStopped; count++) {
       const begunMs = performance.now()
-      const isAnswered = await this.#admin.runtimeInfo(address).then(
-        () => true,
-        () => false,
-      )
-      if (isAnswered) points.push([(begunMs - this.#startMs) / 1_000, performance.now() - begunMs])
-      await sleep(this.#everyMs)
+      await this.#client.invoke(address, { code }, TIMEOUT_MS).catch(() => undefined)
+      sumMs += performance.now() - begunMs
+      if (count % together === 0) {
+        points.push([(begunMs - this.#startMs) / 1_000, sumMs / together])
+        sumMs = 0
+      }
+      await sleep(everyMs)
     }
   }
 }

@@ -4,13 +4,16 @@ import { startConsumers } from '../load/consumers-process.ts'
 import { paced, saturating } from '../load/loads.ts'
 import { quickWorkload } from '../load/workload.ts'
 import { NodeCluster, TOPIC } from '../node-cluster.ts'
+import { RequestCode } from '../../src/remoting/codes.ts'
 import { type Plot, type Series, slopeOf } from '../../src/report/plot.ts'
 import type { Bench, Measured, Metric, Scenario } from '../scenario.ts'
 import { type Usage, UsageSampler } from '../usage-sampler.ts'
-import { PingSampler } from '../ping-sampler.ts'
+import { PingSampler, UNKNOWN_CODE } from '../ping-sampler.ts'
 
 const SLICE_SECONDS = 10
 const SAMPLE_MS = 2_000
+/** For each sample: one answer in a hundred waits for a collection or a processor, and takes ten times as long as the others. */
+const PINGS = 10
 const QUICK_MINUTES = 0.3
 /** Caches fill, code is compiled: the trend is taken from what comes after. */
 const SETTLED_SHARE = 0.25
@@ -33,7 +36,9 @@ async function measure(bench: Bench): Promise<Measured> {
   const minutes = bench.isQuick ? QUICK_MINUTES : bench.soakMinutes
   const cluster = await NodeCluster.start({ nodes: 3, dir: join(bench.dir, 'group'), flush: 'sync', properties })
   const sampler = new UsageSampler({ everyMs: SAMPLE_MS })
-  const pings = new PingSampler({ namesrv: cluster.namesrv, everyMs: SAMPLE_MS })
+  const pings = new PingSampler({ code: UNKNOWN_CODE, everyMs: SAMPLE_MS / PINGS, together: PINGS })
+  // This one looks at files, one after the other, behind the syncs of the log.
+  const statuses = new PingSampler({ code: RequestCode.GET_BROKER_RUNTIME_INFO, everyMs: SAMPLE_MS, together: 1 })
   try {
     const peakLoad = saturating('peak')
     const peak = await cluster.loadOne(bench, bench.isQuick ? quickWorkload(peakLoad) : peakLoad)
@@ -46,6 +51,7 @@ async function measure(bench: Bench): Promise<Measured> {
     })
     sampler.watch(cluster.named)
     pings.watch(cluster.named)
+    statuses.watch(cluster.named)
     const slices: Slice[] = []
     const count = Math.max(1, Math.round((minutes * 60) / SLICE_SECONDS))
     await cluster.load(bench, {
@@ -63,13 +69,14 @@ async function measure(bench: Bench): Promise<Measured> {
     const usage = sampler.stop()
     const delay = pings.stop()
     return {
-      metrics: metricsOf({ half, slices, usage, delay }),
+      metrics: metricsOf({ half, slices, usage, delay, status: statuses.stop() }),
       notes: [`at ${half.toLocaleString('en-US')}/s for ${minutes} minutes; trends without the first quarter`],
       plots: plotsOf(slices, usage, delay),
     }
   } finally {
     sampler.stop()
     pings.stop()
+    statuses.stop()
     await cluster.close()
   }
 }
@@ -90,11 +97,11 @@ function steepest(series: readonly Series[]): number {
   return Math.max(...series.map((one) => slopeOf(settled(one)) * 3_600))
 }
 
-const trend = (name: string, unit: string, series: readonly Series[], most: number): Metric => ({
+const trend = (name: string, unit: string, series: readonly Series[], most?: number): Metric => ({
   name: `trend of ${name}, the node where it is steepest`,
   unit,
   values: [steepest(series)],
-  bar: { kind: 'most', value: most, of: 'max' },
+  ...(most === undefined ? {} : { bar: { kind: 'most', value: most, of: 'max' } }),
 })
 
 function metricsOf(seen: {
@@ -102,12 +109,14 @@ function metricsOf(seen: {
   readonly slices: readonly Slice[]
   readonly usage: Usage
   readonly delay: readonly Series[]
+  readonly status: readonly Series[]
 }): readonly Metric[] {
-  const { half, slices, usage, delay } = seen
+  const { half, slices, usage, delay, status } = seen
   return [
     trend('memory (RSS)', 'MB/h', usage.rssMegabytes, GROWTH.megabytesPerHour),
     trend('open files and sockets', '/h', usage.openFiles, GROWTH.filesPerHour),
     trend('the delay of the event loop', 'ms/h', delay, GROWTH.pingMsPerHour),
+    trend('the time for `raftmq status`, which asks the disk', 'ms/h', status),
     {
       name: 'acknowledged, of what was offered',
       unit: '×',
