@@ -20,10 +20,10 @@ export type AckWhen = 'written' | 'byMode' | 'applied'
 /** The door to the Raft log. Everything that changes replicated state goes through here. */
 export interface Proposals {
   /**
-   * Throws what `records` would fail with now for so many bytes or more: `BROKER_NOT_LEADER`, `BROKER_BUSY`. Whoever takes a
+   * What `records` would fail with now for so many bytes or more: `BROKER_NOT_LEADER`, `BROKER_BUSY`. Whoever takes a
    * request apart asks first: a node that has too much to do refuses most of what comes.
    */
-  checkRoom(bytes: number): void
+  refusalOf(bytes: number): Error | undefined
   /**
    * Appends `drafts` (one or more records, consecutive in their queue) in one entry and calls `done` once the group's
    * mode lets it be acknowledged (sync replication: committed), if `when` says nothing else. Exactly one of

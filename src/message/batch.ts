@@ -30,11 +30,16 @@ export interface BatchMember {
 
 const FIXED_BYTES = 22
 
+/** Gives `length` bytes of any content. */
+export type Memory = (length: number) => Buffer
+
+export const newMemory: Memory = (length) => Buffer.allocUnsafe(length)
+
 /** Throws `MESSAGE_BAD_PROPERTIES`. */
-export function encodeBatch(messages: readonly BatchMember[]): Buffer {
+export function encodeBatch(messages: readonly BatchMember[], memory = newMemory): Buffer {
   let length = 0
   for (const message of messages) length += batchMemberLength(message)
-  const bytes = Buffer.allocUnsafe(length)
+  const bytes = memory(length)
   let at = 0
   for (const message of messages) at = writeBatchMember(message, bytes, at)
   return bytes

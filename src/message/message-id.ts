@@ -58,12 +58,13 @@ export function uniqueIds(needs: UniqueIdNeeds): () => string {
   let monthStartMs = 0
   let monthEndMs = 0
   let counter = 0
-  /** Prefix and time of the last id: many are made in one millisecond. */
+  /** All but the last byte of the last id: many are made in one millisecond. */
   let lastMs = Number.NaN
   let beginning = ''
   return () => {
     const nowMs = clock.nowMs()
-    if (nowMs !== lastMs) {
+    counter = (counter + 1) & 0xffff
+    if (nowMs !== lastMs || (counter & 0xff) === 0) {
       // The clock was set back: times come again, and with them the counter's numbers.
       if (nowMs < lastMs) prefix = newPrefix()
       lastMs = nowMs
@@ -72,10 +73,9 @@ export function uniqueIds(needs: UniqueIdNeeds): () => string {
         monthStartMs = new Date(now.getFullYear(), now.getMonth(), 1).getTime()
         monthEndMs = new Date(now.getFullYear(), now.getMonth() + 1, 1).getTime()
       }
-      beginning = prefix + hex(Math.max(0, nowMs - monthStartMs) >>> 0, 8)
+      beginning = prefix + hex(Math.max(0, nowMs - monthStartMs) >>> 0, 8) + hexOfByte(counter >>> 8)
     }
-    counter = (counter + 1) & 0xffff
-    return beginning + hexOfByte(counter >>> 8) + hexOfByte(counter & 0xff)
+    return beginning + hexOfByte(counter & 0xff)
   }
 }
 

@@ -16,7 +16,7 @@
  *
  * Parts stand back to back, and their answers in the same order.
  */
-import { batchMemberLength, type BatchPlace, writeBatchMember } from './batch.ts'
+import { batchMemberLength, type BatchPlace, newMemory, writeBatchMember } from './batch.ts'
 import { messageErrors } from './errors.ts'
 import { readInt32, readInt64, readUInt16, writeInt32, writeInt64 } from './int64.ts'
 
@@ -71,8 +71,8 @@ export function sendPartLength({ request }: OutgoingPart): number {
 }
 
 /** The body of a request; `length` is the sum of its parts'. */
-export function encodeSendParts(parts: readonly OutgoingPart[], length: number): Buffer {
-  const bytes = Buffer.allocUnsafe(length)
+export function encodeSendParts(parts: readonly OutgoingPart[], length: number, memory = newMemory): Buffer {
+  const bytes = memory(length)
   let at = 0
   for (const part of parts) at = writePart(part, bytes, at)
   return bytes

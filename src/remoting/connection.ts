@@ -5,7 +5,7 @@
  * Back-pressure: a peer that has too much unanswered, or reads its answers too slowly, is not read on; one that keeps
  * too many bytes waiting for too long is cut off. TLS ends before this class: a TLSSocket is a Socket.
  */
-import type { Block } from '../lib/blocks.ts'
+import type { Block, Loan } from '../lib/blocks.ts'
 import type { Clock } from '../lib/clock.ts'
 import { errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
@@ -32,6 +32,8 @@ export interface Request {
   readonly code: number
   readonly header?: HeaderRecord | undefined
   readonly body?: Body | undefined
+  /** Of the body; it ends once the system has taken that. Such a request is sent once. */
+  readonly loan?: Loan | undefined
   /** JSON unless said otherwise: the form every implementation reads. */
   readonly form?: SerializeType | undefined
   readonly language?: number | undefined

@@ -60,7 +60,7 @@ export class Outgoing {
       flag,
     }
     this.#writer.write(head, request.header, undefined, request.body)
-    this.#wrote()
+    this.#wrote(request.loan)
   }
 
   /** In the form of the request. */
@@ -74,8 +74,7 @@ export class Outgoing {
       flag: Flag.RESPONSE,
     }
     this.#writer.write(head, reply.header, reply.remark, reply.body)
-    if (reply.loan?.isEmpty === false) this.#loans.push(reply.loan)
-    this.#wrote()
+    this.#wrote(reply.loan)
   }
 
   /** Gives the socket everything said so far. */
@@ -101,7 +100,8 @@ export class Outgoing {
     this.#isClosed = true
   }
 
-  #wrote(): void {
+  #wrote(loan: Loan | undefined): void {
+    if (loan?.isEmpty === false) this.#loans.push(loan)
     if (this.#writer.bytes >= FLUSH_BYTES) this.flush()
     else this.#flushAtEndOfTurn()
   }

@@ -235,7 +235,7 @@ describe('the end of a transaction', () => {
 function dying(world: World, step: number, fate: 'lost' | 'kept'): Proposals {
   let entries = 0
   return {
-    checkRoom: () => undefined,
+    refusalOf: () => undefined,
     records: world.log.records.bind(world.log),
     command: world.log.command.bind(world.log),
     commandWithRecords(command, drafts) {

@@ -21,7 +21,7 @@ export function forwardCommands(need: ForwardedCommandsNeeds): Proposals {
   const { local, leadership, locator, peers, ownId, timeoutMs } = need
   peers.handle(METHOD, async (_from, _meta, payload) => ({ meta: await local.command(decodeCommand(payload)) }))
   return {
-    checkRoom: (bytes) => local.checkRoom(bytes),
+    refusalOf: (bytes) => local.refusalOf(bytes),
     records: (drafts, done, when) => local.records(drafts, done, when),
     commandWithRecords: (command, drafts) => local.commandWithRecords(command, drafts),
     async command(command) {

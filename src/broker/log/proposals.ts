@@ -97,9 +97,8 @@ export class LocalProposals implements Proposals {
     return this.#queue.bytes + this.#flightBytes
   }
 
-  checkRoom(bytes: number): void {
-    const refusal = this.#refusal(bytes, false)
-    if (refusal !== undefined) throw refusal
+  refusalOf(bytes: number): Error | undefined {
+    return this.#refusal(bytes, false)
   }
 
   records(

@@ -11,3 +11,12 @@ export function fail(recover: Recover, call: Call, error: unknown): void {
   if (errorCode(error) === 'RMQ_ASSERTION') throw error
   if (!recover(error, call)) call.respond(errorReply(error))
 }
+
+/**
+ * `fail` for a send. Under overload most are answered "busy": those are neither forwarded nor on their way into the log, and
+ * their memory takes the next.
+ */
+export function failSend(recover: Recover, call: Call, error: unknown): void {
+  fail(recover, call, error)
+  if (errorCode(error) === 'BROKER_BUSY') call.letGo?.()
+}

@@ -13,7 +13,7 @@ import { type SendMessageRequestHeader, SendToManyQueuesRequestHeader } from '..
 import { type Call, type Reply, type Route, route } from '../../remoting/route.ts'
 import { refusal } from '../errors.ts'
 import { errorReply } from '../response-codes.ts'
-import { fail, type Recover } from './failure.ts'
+import { failSend, type Recover } from './failure.ts'
 import { PartAnswers } from './part-answers.ts'
 import { type ReadySend, sendDrafts, type SendDraftsNeeds, type Sent } from './send-drafts.ts'
 import { sendStore, type SendStoreNeeds } from './send-store.ts'
@@ -46,9 +46,13 @@ export function sendMany(need: SendManyNeeds): Route<unknown>[] {
     if (call.body.length > bytesMax) {
       throw refusal('BROKER_MESSAGE_ILLEGAL', `the parts are over ${bytesMax} bytes together`)
     }
+    if (call.body.length === 0) return replyOf([])
+    const refused = store.refuses(call.body.length)
+    if (refused !== undefined) {
+      failSend(need.recover, call, refused)
+      return undefined
+    }
     const parts = decodeSendParts(call.body)
-    if (parts.length === 0) return replyOf([])
-    store.checkRoom(call.body.length)
     const ready: ReadySend[] = []
     const places: number[] = []
     const unprepared: { readonly at: number; readonly part: SendPart }[] = []
@@ -83,7 +87,7 @@ export function sendMany(need: SendManyNeeds): Route<unknown>[] {
         // Nothing of the request was done: it may be done elsewhere, as any other send.
         if (isAll) {
           answers.drop()
-          fail(need.recover, call, error)
+          failSend(need.recover, call, error)
         } else for (const at of places) answers.settle(at, refusedPart(error))
       })
     }

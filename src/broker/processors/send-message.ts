@@ -5,7 +5,7 @@ import { SendMessageRequestHeader } from '../../remoting/headers/send.ts'
 import { type Call, type Route, route } from '../../remoting/route.ts'
 import type { Stored } from '../needs.ts'
 import type { TopicConfig } from '../tables/topics.ts'
-import { fail, type Recover } from './failure.ts'
+import { fail, failSend, type Recover } from './failure.ts'
 import { sendDrafts, type SendDraftsNeeds } from './send-drafts.ts'
 import { sendStore, type SendStoreNeeds } from './send-store.ts'
 
@@ -49,13 +49,14 @@ export function sendMessage(need: SendMessageNeeds): Route<unknown>[] {
   }
 
   function send(header: Header, call: Call, topic: TopicConfig): void {
-    store.checkRoom(call.body.length)
+    const refused = store.refuses(call.body.length)
+    if (refused !== undefined) return failSend(need.recover, call, refused)
     const ready = drafts.of(header, call, topic)
     const { queueId, uniqueKey, recallHandle } = ready
     call.hold()
     store.put([ready], (error, stored, code) => {
       const first = stored?.[0]
-      if (stored === undefined || first === undefined) return fail(need.recover, call, error)
+      if (stored === undefined || first === undefined) return failSend(need.recover, call, error)
       call.respond({
         code,
         header: {

@@ -15,7 +15,7 @@ import type { BrokerStats } from '../stats/broker-stats.ts'
 import type { ReadySend } from './send-drafts.ts'
 
 export interface SendStoreNeeds {
-  readonly proposals: Pick<Proposals, 'records' | 'checkRoom'>
+  readonly proposals: Pick<Proposals, 'records' | 'refusalOf'>
   readonly admission: Admission
   /** Of a SYNC_MASTER. */
   readonly slaveAcks: Pick<SlaveAcks, 'confirm'> | undefined
@@ -27,8 +27,8 @@ export interface SendStoreNeeds {
 export type OnStored = (error: Error | undefined, stored: readonly Stored[] | undefined, code: number) => void
 
 export interface SendStore {
-  /** Throws what sends with so many bytes of bodies would be refused with now, before they are taken apart. */
-  checkRoom(bodyBytes: number): void
+  /** What sends with so many bytes of bodies are refused with now, before they are taken apart; it counts as their failure. */
+  refuses(bodyBytes: number): Error | undefined
   /**
    * Of one send or more. Throws BROKER_BUSY when too many wait, BROKER_MESSAGE_ILLEGAL for more messages than one entry holds;
    * whatever comes later goes to `done`.
@@ -50,15 +50,12 @@ const troubles: ReadonlyMap<string | undefined, string> = new Map([
 ])
 
 export function sendStore(need: SendStoreNeeds): SendStore {
-  return { checkRoom, put }
+  return { refuses, put }
 
-  function checkRoom(bodyBytes: number): void {
-    try {
-      need.proposals.checkRoom(bodyBytes)
-    } catch (error) {
-      failed(error)
-      throw error
-    }
+  function refuses(bodyBytes: number): Error | undefined {
+    const error = need.proposals.refusalOf(bodyBytes)
+    if (error !== undefined) failed(error)
+    return error
   }
 
   function failed(error: unknown): void {

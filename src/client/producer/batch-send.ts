@@ -1,12 +1,15 @@
 /** A batch as a send: one request made of several messages, and its answer as one result for each of them. */
-import { encodeBatch } from '../../message/batch.ts'
+import { Loan } from '../../lib/blocks.ts'
+import { decodeBatch, encodeBatch } from '../../message/batch.ts'
 import { clientErrors } from '../core/errors.ts'
 import { queueKey } from '../core/message-queue.ts'
 import type { Namespace } from '../core/namespace.ts'
+import type { BatchDone } from './batcher.ts'
 import { checkMessage } from './message-check.ts'
 import { isDelayed } from './outgoing-message.ts'
 import type { OutgoingMessage, PreparedMessage } from './outgoing-message.ts'
 import type { ResolvedProducerOptions } from './producer-options.ts'
+import { requestMemory } from './request-memory.ts'
 import type { QueueChoice, SendRequest, SendResult } from './send-request.ts'
 import type { Sender } from './sender.ts'
 import { nothing } from './settling.ts'
@@ -20,18 +23,23 @@ export interface BatchCarrier {
 export function sendMembers(
   { sender, options }: BatchCarrier,
   { first, members }: { readonly first: OutgoingMessage; readonly members: readonly PreparedMessage[] },
-  done: (error: Error | undefined, results: SendResult[] | undefined) => void,
+  done: BatchDone<SendResult>,
 ): (error: Error) => void {
   const { clock, namespace, maxBodyBytes } = options
-  const request = batchRequest(first, members, { bornMs: clock.nowMs(), namespace })
+  const loan = new Loan()
+  const request = batchRequest(first, members, { bornMs: clock.nowMs(), namespace, loan })
+  // What a callback names lives until the answer: not the members, nor with them the bodies that the program gave.
+  const ids = members.map(({ messageId }) => messageId)
+  const unpack = (): PreparedMessage[] => unpacked(request.body, ids)
   if (request.body.length > maxBodyBytes) {
     const why = `the batch has ${request.body.length} bytes, over ${maxBodyBytes} (maxBodyBytes)`
-    done(clientErrors.create('CLIENT_MESSAGE_ILLEGAL', why), undefined)
+    done(clientErrors.create('CLIENT_MESSAGE_ILLEGAL', why), undefined, unpack)
     return nothing
   }
   const handle = sender.send(request, (error, answer) => {
-    if (answer === undefined) done(error, undefined)
-    else done(undefined, batchResults(members, answer))
+    // Only so has a broker answered, and thus read, each attempt that was written: another may wait in a socket yet.
+    if (answer?.mayBeTwice === false) loan.end()
+    done(error, answer && batchResults(ids, answer), unpack)
   })
   return (error) => sender.giveUp(handle, error)
 }
@@ -39,13 +47,13 @@ export function sendMembers(
 function batchRequest(
   { topic, queue, shardingKey }: OutgoingMessage,
   members: readonly PreparedMessage[],
-  { bornMs, namespace }: { readonly bornMs: number; readonly namespace: Namespace },
+  { bornMs, namespace, loan }: { readonly bornMs: number; readonly namespace: Namespace; readonly loan: Loan },
 ): SendRequest {
   return {
     topic: namespace.wrap(topic),
     messageId: members[0]?.messageId ?? '',
     messages: members.length,
-    body: encodeBatch(members),
+    body: encodeBatch(members, requestMemory(loan)),
     properties: '',
     sysFlag: 0,
     flag: 0,
@@ -56,11 +64,21 @@ function batchRequest(
   }
 }
 
+function unpacked(batch: Buffer, ids: readonly string[]): PreparedMessage[] {
+  return decodeBatch(batch, undefined, ids.length).map(({ flag, body, properties }, n) => ({
+    messageId: ids[n] ?? '',
+    body,
+    properties: properties.toString(),
+    sysFlag: 0,
+    flag,
+  }))
+}
+
 /** What each member is told: `answer` is that of the whole, with all offset ids in a comma list. */
-function batchResults(members: readonly PreparedMessage[], answer: SendResult): SendResult[] {
+function batchResults(ids: readonly string[], answer: SendResult): SendResult[] {
   const { status, queue, queueOffset, mayBeTwice } = answer
   const offsetIds = answer.offsetMessageId.split(',')
-  return members.map(({ messageId }, n) => ({
+  return ids.map((messageId, n) => ({
     status,
     messageId,
     offsetMessageId: offsetIds[n] ?? '',

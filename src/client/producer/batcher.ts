@@ -6,6 +6,7 @@
  * Towards the caller each message stays a send of its own: it has its own place and offset id, and a batch that the
  * broker refuses is sent again message by message, so that one illegal message does not speak for its neighbours.
  */
+import { present } from '../../lib/assert.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { PropertyName } from '../../message/properties.ts'
@@ -15,17 +16,14 @@ import type { Given } from '../core/options.ts'
 import type { BatchOptions } from './producer-options.ts'
 import { isDelayed } from './outgoing-message.ts'
 import type { OutgoingMessage, PreparedMessage } from './outgoing-message.ts'
+import { type Done, tell } from './settling.ts'
 
 /** `Handle`: what a message that left by itself is given up by. */
 export interface BatcherNeeds<Result, Handle> {
   readonly clock: Clock
   readonly limits: Given<BatchOptions>
   /** Sends two members or more; they share the first one's destination. */
-  sendBatch(
-    first: OutgoingMessage,
-    members: readonly PreparedMessage[],
-    done: (error: Error | undefined, results: readonly Result[] | undefined) => void,
-  ): void
+  sendBatch(first: OutgoingMessage, members: readonly PreparedMessage[], done: BatchDone<Result>): void
   /** Sends one message to the destination of `first`. `done` is called once, also when it is given up. */
   sendAlone(first: OutgoingMessage, prepared: PreparedMessage, done: Done<Result>): Handle
   giveUp(alone: Handle, error: Error): void
@@ -35,10 +33,16 @@ export interface BatcherNeeds<Result, Handle> {
   inFlight(): number
 }
 
-type Done<Result> = (error: Error | undefined, result: Result | undefined) => void
+/** `unpack`: the members as they were given, out of the batch's bytes. */
+export type BatchDone<Result> = (
+  error: Error | undefined,
+  results: Result[] | undefined,
+  unpack: () => readonly PreparedMessage[],
+) => void
 
 interface Member<Result, Handle> {
-  readonly prepared: PreparedMessage
+  /** Undefined while a batch has it: that has a copy, and thousands wait for their answers. */
+  prepared: PreparedMessage | undefined
   /** Undefined once it is answered, given up, or on its way by itself. */
   done: Done<Result> | undefined
   alone: Handle | undefined
@@ -173,7 +177,7 @@ export class Batcher<Result, Handle> {
     gathering.isSent = true
     if (gathering.members.length === 1) return this.#sendOnly(gathering)
     const members = gathering.members.filter((member) => member.done !== undefined)
-    const prepared = members.map((member) => member.prepared)
+    const prepared = members.map(preparedOf)
     for (const one of prepared) this.#left(one)
     if (members.length < 2) return this.#sendEach(first, members)
     const isShared = isForAnyQueue(first) && this.#needs.inFlight() < SHARED_BELOW_IN_FLIGHT
@@ -188,16 +192,20 @@ export class Batcher<Result, Handle> {
     members: readonly Member<Result, Handle>[],
     prepared: readonly PreparedMessage[],
   ): void {
-    this.#needs.sendBatch(first, prepared, (error, results) => {
+    for (const member of members) member.prepared = undefined
+    this.#needs.sendBatch(first, prepared, (error, results, unpack) => {
       const code = errorCode(error)
-      if (code === 'CLIENT_REFUSED' || code === 'CLIENT_MESSAGE_ILLEGAL') this.#sendEach(first, members)
-      else for (let n = 0; n < members.length; n++) settle(members[n], error, results?.[n])
+      if (code === 'CLIENT_REFUSED' || code === 'CLIENT_MESSAGE_ILLEGAL') {
+        const unpacked = unpack()
+        for (const [n, member] of members.entries()) member.prepared = unpacked[n]
+        this.#sendEach(first, members)
+      } else for (let n = 0; n < members.length; n++) settle(members[n], error, results?.[n])
     })
   }
 
   /** Of many topics, most have one message in a turn. */
   #sendOnly({ first, members }: Gathering<Result, Handle>): void {
-    for (const { done, prepared } of members) if (done !== undefined) this.#left(prepared)
+    for (const member of members) if (member.done !== undefined) this.#left(preparedOf(member))
     this.#sendEach(first, members)
   }
 
@@ -210,10 +218,10 @@ export class Batcher<Result, Handle> {
   /** Each is the sender's from now on: with many topics there are many on their way, and nothing of this holds them. */
   #sendEach(first: OutgoingMessage, members: readonly Member<Result, Handle>[]): void {
     for (const member of members) {
-      const { done, prepared } = member
+      const { done } = member
       if (done === undefined) continue
       member.done = undefined
-      member.alone = this.#needs.sendAlone(first, prepared, done)
+      member.alone = this.#needs.sendAlone(first, preparedOf(member), done)
     }
   }
 }
@@ -226,7 +234,11 @@ function settle<Result, Handle>(
   const done = member?.done
   if (member === undefined || done === undefined) return
   member.done = undefined
-  done(error, result)
+  tell(done, error, result)
+}
+
+function preparedOf({ prepared }: Member<never, unknown>): PreparedMessage {
+  return present(prepared, 'a message that no batch has')
 }
 
 const isForAnyQueue = ({ queue, shardingKey }: OutgoingMessage): boolean =>

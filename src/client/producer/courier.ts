@@ -5,6 +5,7 @@
  *
  * What goes to an address keeps its order: before an attempt leaves by itself, those gathered for its address do.
  */
+import { Loan } from '../../lib/blocks.ts'
 import { oncePerTurn } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { encodeSendParts, sendPartLength } from '../../message/send-parts.ts'
@@ -17,6 +18,7 @@ import type { MessageQueue } from '../core/message-queue.ts'
 import { ManyTakers } from './many-takers.ts'
 import { partAnswers } from './part-answers.ts'
 import type { ResolvedProducerOptions } from './producer-options.ts'
+import { requestMemory } from './request-memory.ts'
 import { readSendAnswer, type SendAnswer } from './send-answer.ts'
 import { sendCommand, type SendRequest } from './send-request.ts'
 import { sendStatus } from './send-retry.ts'
@@ -54,7 +56,7 @@ export class Courier {
   constructor(need: CourierNeeds) {
     this.#need = need
     this.#takers = new ManyTakers(need.core.remoting, (address, timeoutMs, done) =>
-      this.#invokeMany(address, Buffer.alloc(0), timeoutMs, done),
+      this.#invokeMany(address, {}, timeoutMs, done),
     )
     this.#flushAtEndOfTurn = oncePerTurn(need.options.clock, () => this.flush())
   }
@@ -139,7 +141,9 @@ export class Courier {
 
   #carryTogether(address: string, { sends, bytes }: Gathering): void {
     const { answered, unanswered, sendAgain } = this.#need
-    this.#invokeMany(address, encodeSendParts(sends, bytes), this.#timeoutMs(sends), (error, answer) => {
+    const loan = new Loan()
+    const body = encodeSendParts(sends, bytes, requestMemory(loan))
+    this.#invokeMany(address, { body, loan }, this.#timeoutMs(sends), (error, answer) => {
       if (answer === undefined) {
         for (const send of sends) unanswered(send, error)
       } else if (answer.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED) {
@@ -153,14 +157,19 @@ export class Courier {
     })
   }
 
-  #invokeMany(address: string, body: Buffer, timeoutMs: number, done: OnResponse): void {
+  #invokeMany(
+    address: string,
+    { body, loan }: Pick<Request, 'body' | 'loan'>,
+    timeoutMs: number,
+    done: OnResponse,
+  ): void {
     const { options } = this.#need
     const header = {
       producerGroup: options.group,
       defaultTopic: SystemTopic.autoCreate,
       defaultTopicQueueNums: options.autoCreateQueues,
     }
-    const request = { code: RaftmqCode.SEND_TO_MANY_QUEUES, language: LanguageCode.OTHER, header, body }
+    const request = { code: RaftmqCode.SEND_TO_MANY_QUEUES, language: LanguageCode.OTHER, header, body, loan }
     this.#invoke(address, request, timeoutMs, done)
   }
 

@@ -1,7 +1,7 @@
 /** Sends messages. */
 import { uniqueIds } from '../../message/message-id.ts'
 import { checkBatch, sendMembers } from './batch-send.ts'
-import { Batcher, weight } from './batcher.ts'
+import { Batcher, weight, type BatchDone } from './batcher.ts'
 import { signalOf, type SendOptions } from '../core/call-options.ts'
 import { ClientCore } from '../core/client-core.ts'
 import { PROPERTIES_BYTES_MAX } from '../../message/record.ts'
@@ -15,7 +15,7 @@ import { checkMessage } from './message-check.ts'
 import { prepareMessage, type OutgoingMessage, type PreparedMessage } from './outgoing-message.ts'
 import type { ProducerExtras } from './producer-extras.ts'
 import { toError } from '../../lib/errors.ts'
-import { aborted, nothing, refused, refusedLater, settle, thrownApart, unlessAborted } from './settling.ts'
+import { aborted, nothing, refused, refusedLater, settle, unlessAborted } from './settling.ts'
 import { checkedRecall, recallMessage, type RecallRequest } from './recall.ts'
 import { observedSends, type ObservedSends } from './observed-sends.ts'
 import { sendReply } from './reply.ts'
@@ -192,7 +192,7 @@ export class Producer {
    */
   sendCallback(message: OutgoingMessage, done: SendCallback): void {
     checkFunction('done', done)
-    this.#start(message, thrownApart(done))
+    this.#start(message, done)
   }
 
   /** Sends and waits for nothing. True: it left this process; nobody tells whether it arrived. */
@@ -285,10 +285,7 @@ export class Producer {
 
   #startNow(message: OutgoingMessage, done: SendCallback): (error: Error) => void {
     const refusal = this.#refusal()
-    if (refusal !== undefined) {
-      done(refusal, undefined)
-      return nothing
-    }
+    if (refusal !== undefined) return refused(refusal, done)
     let prepared: PreparedMessage
     try {
       if (!this.#sender.knows(message.topic)) checkTopicName(message.topic)
@@ -330,7 +327,7 @@ export class Producer {
   #sendMembers(
     first: OutgoingMessage,
     members: readonly PreparedMessage[],
-    done: (error: Error | undefined, results: SendResult[] | undefined) => void,
+    done: BatchDone<SendResult>,
   ): (error: Error) => void {
     return sendMembers({ sender: this.#sender, options: this.#options }, { first, members }, done)
   }

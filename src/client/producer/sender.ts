@@ -26,7 +26,7 @@ import { BackOff, decideSend, sendStatus, verdictOfResponse, verdictOfTrouble } 
 import type { Trouble, Verdict } from './send-retry.ts'
 import { Send } from './send.ts'
 import type { SendHandle } from './send.ts'
-import { refusedLater } from './settling.ts'
+import { refusedLater, tell } from './settling.ts'
 import { SilenceWatch } from './silence-watch.ts'
 import { noWriteQueueError, type TopicRoute } from '../core/topic-route.ts'
 import { WaitingRoom } from './waiting-room.ts'
@@ -291,7 +291,7 @@ export class Sender {
       const durationMs = this.#clock.monotonicMs() - send.startMs
       channel.publish({ ...this.#event(send), durationMs, ...(error === undefined ? {} : { error }) })
     }
-    done(error, result)
+    tell(done, error, result)
     this.#inFlight.freed()
     this.#idle.look()
   }

@@ -3,7 +3,7 @@ import type { Clock } from '../../lib/clock.ts'
 import { toError } from '../../lib/errors.ts'
 import { abortedError, clientErrors } from '../core/errors.ts'
 
-type Done<Result> = (error: Error | undefined, result: Result | undefined) => void
+export type Done<Result> = (error: Error | undefined, result: Result | undefined) => void
 
 /** Ends a promise by what a callback was told. */
 export function settle<Result>(
@@ -44,24 +44,26 @@ export function aborted(signal: AbortSignal): Promise<void> {
 }
 
 /**
- * What a program's own callback throws is thrown as if nobody had called it: the same answer may end other sends, whose
- * callbacks would never be called.
+ * Calls what may be a program's own callback. What that throws is thrown as if nobody had called it: the same answer may end
+ * other sends, whose callbacks would never be called.
  */
-export function thrownApart<Result>(done: Done<Result>): Done<Result> {
-  return (error, result) => {
-    try {
-      done(error, result)
-    } catch (thrown) {
-      queueMicrotask(() => {
-        throw thrown
-      })
-    }
+export function tell<Result>(
+  done: (error: Error | undefined, result: Result) => void,
+  error: Error | undefined,
+  result: Result,
+): void {
+  try {
+    done(error, result)
+  } catch (thrown) {
+    queueMicrotask(() => {
+      throw thrown
+    })
   }
 }
 
 /** Tells `done` why nothing is sent; returns what a send returns to give it up. */
-export function refused(why: unknown, done: (error: Error, result: undefined) => void): (error: Error) => void {
-  done(toError(why), undefined)
+export function refused(why: unknown, done: Done<never>): (error: Error) => void {
+  tell(done, toError(why), undefined)
   return nothing
 }
 
@@ -69,12 +71,8 @@ export function refused(why: unknown, done: (error: Error, result: undefined) =>
  * Tells `done` at the end of the turn that there is no room: whoever tries again at once, until there is, would keep the answers
  * that make room from being read.
  */
-export function refusedLater(
-  clock: Pick<Clock, 'endOfTurn'>,
-  overload: Error,
-  done: (error: Error, result: undefined) => void,
-): undefined {
-  clock.endOfTurn(() => done(overload, undefined))
+export function refusedLater(clock: Pick<Clock, 'endOfTurn'>, overload: Error, done: Done<never>): undefined {
+  clock.endOfTurn(() => tell(done, overload, undefined))
 }
 
 export function nothing(): void {}

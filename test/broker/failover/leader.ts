@@ -136,7 +136,7 @@ export class Leader implements Proposals {
     }
   }
 
-  checkRoom(): void {}
+  refusalOf(): undefined {}
 
   records(
     drafts: readonly RecordDraft[],

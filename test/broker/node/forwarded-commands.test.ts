@@ -7,7 +7,7 @@ const refused = (): Promise<never> => Promise.reject(new Error('it does not lead
 test('a node that was upgraded first proposes by way of a leader that was not: no more is asked of it than the table needs', async () => {
   const sent: unknown[] = []
   const proposals = forwardCommands({
-    local: { checkRoom() {}, records() {}, command: refused, commandWithRecords: refused },
+    local: { refusalOf: () => undefined, records() {}, command: refused, commandWithRecords: refused },
     leadership: { isReady: false },
     locator: { current: () => ({ id: 'n1', term: 1 }) },
     peers: {

@@ -54,6 +54,7 @@ export interface TestReply extends Reply {
 }
 
 export interface Asking {
+  readonly letGo?: () => void
   /** A LanguageCode; Java unless said otherwise. */
   readonly language?: number
   readonly version?: number
@@ -268,6 +269,7 @@ export function createHarness(
       oneway: asking.oneway ?? false,
       connection: asking.origin ?? origin,
       hold: () => undefined,
+      letGo: () => asking.letGo?.(),
       respond(reply) {
         if (replies.length > 0) throw new Error('answered twice')
         const parts = reply.body === undefined ? [] : Buffer.isBuffer(reply.body) ? [reply.body] : [...reply.body]

@@ -44,8 +44,8 @@ export class MemoryLog implements Proposals {
     this.#clock = clock
   }
 
-  checkRoom(): void {
-    if (this.full !== undefined) throw this.full
+  refusalOf(): Error | undefined {
+    return this.full
   }
 
   records(

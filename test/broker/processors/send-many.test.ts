@@ -1,4 +1,4 @@
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { refusal } from '../../../src/broker/errors.ts'
 import type { SlaveAnswer } from '../../../src/broker/log/slave-acks.ts'
 import type { Proposals } from '../../../src/broker/needs.ts'
@@ -128,7 +128,7 @@ describe('a send to many queues', () => {
     const harness = withTopics({
       clock,
       proposals: (log) => ({
-        checkRoom: () => undefined,
+        refusalOf: () => undefined,
         records: (drafts, done, when) => log.records(drafts, done, when),
         command: () => never,
         commandWithRecords: () => never,
@@ -146,7 +146,7 @@ describe('a send to many queues', () => {
     const sent: WeakRef<RecordDraft>[] = []
     const waiting: unknown[] = []
     const proposals = (log: MemoryLog): Proposals => ({
-      checkRoom: () => undefined,
+      refusalOf: () => undefined,
       records: (drafts, done) => {
         sent.push(...drafts.map((draft) => new WeakRef(draft)))
         waiting.push(done)
@@ -184,6 +184,20 @@ describe('a send to many queues', () => {
     const harness = withTopics()
     harness.log.full = refusal('BROKER_BUSY', 'full')
     expect((await harness.ask(CODE, HEADER, partsOf(['READ_ONLY', 0, 'a'], ['T', 0, 'b']))).code).toBe(2)
+  })
+
+  test.each([
+    ['BROKER_BUSY', 'full', 1],
+    ['BROKER_BUSY', 'failure', 1],
+    // These go to the leader as they are.
+    ['BROKER_NOT_LEADER', 'full', 0],
+    ['BROKER_NOT_LEADER', 'failure', 0],
+  ] as const)('that meet %s (%s) let go of their memory %i times', async (code, when, times) => {
+    const harness = withTopics()
+    harness.log[when] = refusal(code, 'no')
+    const letGo = vi.fn<() => void>()
+    await harness.ask(CODE, HEADER, partsOf(['T', 0, 'a'], ['U', 0, 'b']), { letGo })
+    expect(letGo).toHaveBeenCalledTimes(times)
   })
 
   test('of which a part was refused before the rest failed says both', async () => {
