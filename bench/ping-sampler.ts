@@ -38,11 +38,11 @@ export class PingSampler {
     for (const node of nodes) void this.#watch(node)
   }
 
-  /** Seconds since the sampler was made → milliseconds until the answer, or until it was given up. */
+  /** Seconds since the sampler was made → milliseconds until the answer; one that never came counts as ten seconds. */
   stop(): readonly Series[] {
     this.#isStopped = true
     this.#client.close()
-    return [...this.#tracks].map(([name, points]) => ({ name, points }))
+    return [...this.#tracks].map(([name, points]) => ({ name, points: [...points] }))
   }
 
   async #watch({ name, address }: Pinged): Promise<void> {
@@ -52,8 +52,10 @@ export class PingSampler {
     let sumMs = 0
     for (let count = 1; !this.#isStopped; count++) {
       const begunMs = performance.now()
-      await this.#client.invoke(address, { code }, TIMEOUT_MS).catch(() => undefined)
-      sumMs += performance.now() - begunMs
+      sumMs += await this.#client.invoke(address, { code }, TIMEOUT_MS).then(
+        () => performance.now() - begunMs,
+        () => TIMEOUT_MS,
+      )
       if (count % together === 0) {
         points.push([(begunMs - this.#startMs) / 1_000, sumMs / together])
         sumMs = 0

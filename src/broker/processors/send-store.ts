@@ -2,7 +2,7 @@
  * Stores sends that may be stored, several as one: admitted, proposed, counted, and confirmed by slaves where a master
  * waits for them.
  */
-import { errorCode, errorMessage } from '../../lib/errors.ts'
+import { errorCode, errorMessage, toError } from '../../lib/errors.ts'
 import type { RareWarnings } from '../../lib/rare-warnings.ts'
 import { FRAME_RECORDS_MAX } from '../../message/entry-frame.ts'
 import { ResponseCode } from '../../remoting/codes.ts'
@@ -30,8 +30,8 @@ export interface SendStore {
   /** What sends with so many bytes of bodies are refused with now, before they are taken apart; it counts as their failure. */
   refuses(bodyBytes: number): Error | undefined
   /**
-   * Of one send or more. Throws BROKER_BUSY when too many wait, BROKER_MESSAGE_ILLEGAL for more messages than one entry holds;
-   * whatever comes later goes to `done`.
+   * Of one send or more. Throws BROKER_MESSAGE_ILLEGAL for more messages than one entry holds; all else goes to `done`, maybe at
+   * once: BROKER_BUSY when too many wait.
    */
   put(sends: readonly ReadySend[], done: OnStored): void
 }
@@ -74,7 +74,7 @@ export function sendStore(need: SendStoreNeeds): SendStore {
       need.admission.enter()
     } catch (error) {
       failed(error)
-      throw error
+      return done(toError(error), undefined, ResponseCode.SYSTEM_ERROR)
     }
     const when = strictest(sends)
     const decided = (error: Error | undefined, stored: readonly Stored[] | undefined): void => {

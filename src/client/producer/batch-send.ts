@@ -28,7 +28,7 @@ export function sendMembers(
   const { clock, namespace, maxBodyBytes } = options
   const loan = new Loan()
   const request = batchRequest(first, members, { bornMs: clock.nowMs(), namespace, loan })
-  // What a callback names lives until the answer: not the members, nor with them the bodies that the program gave.
+  // What a callback names lives until the answer: their ids, and not the members with their bodies.
   const ids = members.map(({ messageId }) => messageId)
   const unpack = (): PreparedMessage[] => unpacked(request.body, ids)
   if (request.body.length > maxBodyBytes) {

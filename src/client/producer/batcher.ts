@@ -135,7 +135,7 @@ export class Batcher<Result, Handle> {
     } else this.#askFlush()
     const into = gathering
     return (error) => {
-      if (!into.isSent && member.done !== undefined) this.#left(prepared)
+      if (!into.isSent && member.done !== undefined) this.#left(preparedOf(member))
       if (member.alone === undefined) settle(member, error, undefined)
       else this.#needs.giveUp(member.alone, error)
     }
