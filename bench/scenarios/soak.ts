@@ -12,7 +12,7 @@ import { PingSampler, UNKNOWN_CODE } from '../ping-sampler.ts'
 
 const SLICE_SECONDS = 10
 const SAMPLE_MS = 2_000
-/** For each sample: one answer in a hundred waits for a collection or a processor, and takes ten times as long as the others. */
+/** For each sample: single answers scatter, as some wait for a collection or a processor. */
 const PINGS = 10
 const QUICK_MINUTES = 0.3
 /** Caches fill, code is compiled: the trend is taken from what comes after. */
