@@ -1,4 +1,5 @@
 /** What the parts of a node need of its heart: the door to the log, and what lies behind it. */
+import type { MessagesDraft } from '../message/batch-draft.ts'
 import type { RecordDraft } from '../message/record.ts'
 
 /** How a send ended, once it is decided. */
@@ -25,13 +26,13 @@ export interface Proposals {
    */
   refusalOf(bytes: number): Error | undefined
   /**
-   * Appends `drafts` (one or more records, consecutive in their queue) in one entry and calls `done` once the group's
+   * Appends the records of `drafts` (one or more, consecutive in their queue) in one entry and calls `done` once the group's
    * mode lets it be acknowledged (sync replication: committed), if `when` says nothing else. Exactly one of
    * `stored`/`error` is given.
    * Errors: `BROKER_NOT_LEADER`, `BROKER_BUSY` (certainly not stored), `BROKER_UNDECIDED` (may or may not be stored).
    */
   records(
-    drafts: readonly RecordDraft[],
+    drafts: readonly MessagesDraft[],
     done: (error: Error | undefined, stored: readonly Stored[] | undefined) => void,
     when?: AckWhen,
   ): void

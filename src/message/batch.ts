@@ -7,9 +7,11 @@
  *
  * The broker stores each as a record of its own.
  */
+import { Buffer } from 'node:buffer'
 import { messageErrors } from './errors.ts'
 import { readInt32, readUInt16, writeInt32 } from './int64.ts'
 import { PROPERTIES_BYTES_MAX } from './record.ts'
+import type { RecordContent } from './record-writer.ts'
 import { checkPropertiesBytes } from './properties.ts'
 
 /** One message of a batch. Decoded, `body` and `properties` are views of the batch. */
@@ -29,6 +31,8 @@ export interface BatchMember {
 }
 
 const FIXED_BYTES = 22
+const BODY_AT = 20
+const MESSAGES_MAX = 65_536
 
 /** Gives `length` bytes of any content. */
 export type Memory = (length: number) => Buffer
@@ -56,7 +60,7 @@ export function writeBatchMember({ flag, body, properties }: BatchMember, bytes:
   writeInt32(bytes, at + 8, 0)
   writeInt32(bytes, at + 12, flag)
   writeInt32(bytes, at + 16, body.length)
-  bytes.set(body, at + 20)
+  bytes.set(body, at + BODY_AT)
   const propertiesAt = at + FIXED_BYTES + body.length
   const propertiesBytes = bytes.write(properties, propertiesAt)
   bytes[propertiesAt - 2] = propertiesBytes >>> 8
@@ -72,40 +76,64 @@ export interface BatchPlace {
 }
 
 /** Decodes at least one and at most `maxMessages` messages; without a place, of all the bytes. Throws `MESSAGE_BAD_BATCH`. */
-export function decodeBatch(bytes: Buffer, place?: BatchPlace, maxMessages = 65_536): BatchMessage[] {
+export function decodeBatch(bytes: Buffer, place?: BatchPlace, maxMessages = MESSAGES_MAX): BatchMessage[] {
   const { start, end } = place ?? { start: 0, end: bytes.length }
-  const firstEnd = memberEnd(bytes, start, end)
-  const messages = [member(bytes, start, firstEnd)]
-  for (let at = firstEnd; at < end; ) {
-    if (messages.length === maxMessages) throw badBatch(`more than ${maxMessages} messages`)
-    const next = memberEnd(bytes, at, end)
-    messages.push(member(bytes, at, next))
-    at = next
+  countBatch(bytes, { start, end }, maxMessages)
+  const messages: BatchMessage[] = []
+  for (let at = start; at < end; at = nextInBatch(bytes, at)) {
+    const bodyEnd = at + BODY_AT + bodyLengthInBatch(bytes, at)
+    const properties = bytes.subarray(bodyEnd + 2, nextInBatch(bytes, at))
+    messages.push({ flag: readInt32(bytes, at + 12), body: bytes.subarray(at + BODY_AT, bodyEnd), properties })
+  }
+  return messages
+}
+
+/** How many messages it has: at least one, at most `maxMessages`, each of them whole. Throws `MESSAGE_BAD_BATCH`. */
+export function countBatch(bytes: Buffer, { start, end }: BatchPlace, maxMessages = MESSAGES_MAX): number {
+  if (start === end) throw badBatch('it is empty')
+  let messages = 0
+  for (let at = start; at < end; at = checkedEnd(bytes, at, end)) {
+    if (messages++ === maxMessages) throw badBatch(`more than ${maxMessages} messages`)
   }
   return messages
 }
 
 /** Where the message at `at` of a batch that goes to `end` ends. */
-function memberEnd(bytes: Buffer, at: number, end: number): number {
-  if (at === end) throw badBatch('it is empty')
+function checkedEnd(bytes: Buffer, at: number, end: number): number {
   if (end - at < FIXED_BYTES) throw badBatch(`${end - at} bytes at its end are no message`)
   const size = readInt32(bytes, at)
   if (size < FIXED_BYTES || size > end - at) throw badBatch(`size ${size} of the message at byte ${at}`)
+  const bodyLength = bodyLengthInBatch(bytes, at)
+  if (bodyLength < 0 || FIXED_BYTES + bodyLength > size) {
+    throw badBatch(`body length ${bodyLength} of the message at byte ${at}`)
+  }
+  const propertiesLength = readUInt16(bytes, at + BODY_AT + bodyLength)
+  if (propertiesLength > PROPERTIES_BYTES_MAX || FIXED_BYTES + bodyLength + propertiesLength !== size) {
+    throw badBatch(`properties length ${propertiesLength} of the message at byte ${at}`)
+  }
   return at + size
 }
 
-function member(bytes: Buffer, at: number, end: number): BatchMessage {
-  const bodyLength = readInt32(bytes, at + 16)
-  const bodyEnd = at + 20 + bodyLength
-  if (bodyLength < 0 || bodyEnd + 2 > end) throw badBatch(`body length ${bodyLength} of the message at byte ${at}`)
-  const propertiesLength = readUInt16(bytes, bodyEnd)
-  if (propertiesLength > PROPERTIES_BYTES_MAX || bodyEnd + 2 + propertiesLength !== end) {
-    throw badBatch(`properties length ${propertiesLength} of the message at byte ${at}`)
-  }
+/* Of a batch that `countBatch` found whole; `at` is where one of its messages begins. */
+
+/** Bytes of all bodies and properties. */
+export function batchContentLength({ start, end }: BatchPlace, messages: number): number {
+  return end - start - messages * FIXED_BYTES
+}
+export function nextInBatch(bytes: Buffer, at: number): number {
+  return at + readInt32(bytes, at)
+}
+export function bodyLengthInBatch(bytes: Buffer, at: number): number {
+  return readInt32(bytes, at + 16)
+}
+/** As views. `memory` is `bytes.buffer`, handed in: to ask for it, as `subarray` does, costs as much as a view. */
+export function contentInBatch(bytes: Buffer, at: number, memory: ArrayBufferLike): RecordContent {
+  const bodyLength = bodyLengthInBatch(bytes, at)
+  const bodyAt = bytes.byteOffset + at + BODY_AT
   return {
     flag: readInt32(bytes, at + 12),
-    body: bytes.subarray(at + 20, bodyEnd),
-    properties: bytes.subarray(bodyEnd + 2, end),
+    body: new Uint8Array(memory, bodyAt, bodyLength),
+    properties: new Uint8Array(memory, bodyAt + bodyLength + 2, readUInt16(bytes, at + BODY_AT + bodyLength)),
   }
 }
 

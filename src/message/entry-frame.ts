@@ -18,10 +18,10 @@
  *     56+c …      stored-message records (`record.ts`) back to back, as they go out on a pull
  */
 import { crc32 } from 'node:zlib'
-import { assert, present } from '../lib/assert.ts'
+import { assert } from '../lib/assert.ts'
+import { draftLength, type MessagesDraft, writeDraft } from './batch-draft.ts'
 import { CRC_FILLER_BYTES, crcFiller } from './crc-filler.ts'
 import { readInt64, readUInt16, readUInt32, writeInt32, writeInt64 } from './int64.ts'
-import { type RecordDraft, recordLength, writeRecord } from './record.ts'
 
 export const FRAME_MAGIC = 0x524d5131
 const FRAME_VERSION = 1
@@ -39,8 +39,8 @@ const CHECKED_FROM = 8
 
 /** What an entry of records or of a table command is made of. */
 export interface EntryDraft {
-  readonly records: readonly RecordDraft[]
-  /** The queueOffset of each record: same length as `records`. */
+  readonly records: readonly MessagesDraft[]
+  /** Of each record, those of batches one by one. */
   readonly queueOffsets: readonly number[]
   readonly command: Buffer | undefined
 }
@@ -59,7 +59,7 @@ export interface FramePlace {
 /** Bytes of the frame that `writeEntry` makes of `draft`. */
 export function entryLength(draft: EntryDraft): number {
   let length = FRAME_HEADER_BYTES + (draft.command?.length ?? 0)
-  for (const record of draft.records) length += recordLength(record)
+  for (const some of draft.records) length += draftLength(some)
   return length
 }
 
@@ -69,19 +69,14 @@ export function entryLength(draft: EntryDraft): number {
  */
 export function writeEntry(draft: EntryDraft, target: Buffer, at: number, length: number, place: FramePlace): number[] {
   const { records, queueOffsets, command } = draft
-  assert(records.length === queueOffsets.length, 'every record has its queueOffset')
-  assert(records.length <= FRAME_RECORDS_MAX, 'too many records for one entry')
+  assert(queueOffsets.length <= FRAME_RECORDS_MAX, 'too many records for one entry')
   let end = writeHead(target, at, FrameKind.data, command, place)
-  const stamp = { queueOffset: 0, offset: 0, storeTimestampMs: place.timestampMs }
   const offsets: number[] = []
-  for (let i = 0; i < records.length; i++) {
-    stamp.queueOffset = present(queueOffsets[i], 'queueOffset of a record')
-    stamp.offset = place.offset + (end - at)
-    offsets.push(stamp.offset)
-    end += writeRecord(present(records[i], 'record'), target, end, stamp)
-  }
+  const into = { target, offset: place.offset - at, storeTimestampMs: place.timestampMs, queueOffsets, offsets }
+  for (const some of records) end = writeDraft(some, into, end)
+  assert(offsets.length === queueOffsets.length, 'every queueOffset has its record')
   assert(end - at === length, 'an entry is as long as was reckoned')
-  seal(target, at, length, records.length)
+  seal(target, at, length, offsets.length)
   return offsets
 }
 

@@ -222,7 +222,7 @@ export function noteProperty(bytes: Buffer, name: string, value: string): Buffer
 }
 
 /** `bytes`, which fit into a record. Throws `MESSAGE_BAD_PROPERTIES` above 32,767 bytes. */
-export function checkPropertiesLength(bytes: Buffer): Buffer {
+function checkPropertiesLength(bytes: Buffer): Buffer {
   checkPropertiesBytes(bytes.length)
   return bytes
 }

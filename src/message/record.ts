@@ -22,15 +22,12 @@
  *     …             2+n    properties
  */
 import { crc32 } from 'node:zlib'
-import { assert } from '../lib/assert.ts'
 import { messageErrors } from './errors.ts'
-import { readInt32, readInt64, readUInt16, readUInt32, writeInt32, writeInt64 } from './int64.ts'
+import { readInt32, readInt64, readUInt16, readUInt32 } from './int64.ts'
 import { SysFlag } from './sys-flag.ts'
 
-const RECORD_MAGIC_V1 = 0xdaa320a7
-const RECORD_MAGIC_V2 = 0xdaa320ab
-/** Longest topic of a V1 record: Java reads its length as a signed byte. */
-const V1_TOPIC_BYTES_MAX = 127
+export const RECORD_MAGIC_V1 = 0xdaa320a7
+export const RECORD_MAGIC_V2 = 0xdaa320ab
 /** Longest properties of a record: Java reads their length as a signed short. */
 export const PROPERTIES_BYTES_MAX = 32_767
 /** Size of a record with two IPv4 hosts and empty body, topic and properties: nothing smaller is a record. */
@@ -43,12 +40,10 @@ export interface Host {
   readonly port: number
 }
 
-/** A message on its way into the log: everything but what the log stamps. */
-export interface RecordDraft {
+/** Where a message goes and where it comes from: what all of one batch have in common. */
+export interface RecordHead {
   readonly topic: string
   readonly queueId: number
-  /** The user's own int32. */
-  readonly flag: number
   /** See `SysFlag`; the two IPv6 bits are set from the hosts by the encoder. */
   readonly sysFlag: number
   readonly bornTimestampMs: number
@@ -56,6 +51,12 @@ export interface RecordDraft {
   readonly storeHost: Host
   readonly reconsumeTimes: number
   readonly preparedTransactionOffset: number
+}
+
+/** A message on its way into the log: everything but what the log stamps. */
+export interface RecordDraft extends RecordHead {
+  /** The user's own int32. */
+  readonly flag: number
   readonly body: Buffer
   /** Encoded properties (`properties.ts`), at most 32,767 bytes. */
   readonly properties: Buffer
@@ -74,67 +75,8 @@ export interface StoredMessage extends RecordDraft, RecordStamp {
   readonly bodyCrc: number
 }
 
-/** Bytes that `writeRecord` takes for `draft`. */
-export function recordLength(draft: RecordDraft): number {
-  const topicBytes = Buffer.byteLength(draft.topic)
-  const lengths = topicBytes > V1_TOPIC_BYTES_MAX ? 8 : 7
-  return (
-    68 +
-    hostLength(draft.bornHost) +
-    hostLength(draft.storeHost) +
-    lengths +
-    draft.body.length +
-    topicBytes +
-    draft.properties.length
-  )
-}
-
-/**
- * Writes the record into `target[at, at + recordLength(draft))` and returns its length. The caller has validated the
- * draft (limits of topic and properties): a breach here is our bug.
- */
-export function writeRecord(draft: RecordDraft, target: Buffer, at: number, stamp: RecordStamp): number {
-  const { bornHost, storeHost, body, properties, topic } = draft
-  const topicBytes = Buffer.byteLength(topic)
-  const isV2 = topicBytes > V1_TOPIC_BYTES_MAX
-  assert(topicBytes <= 32_767, 'topic of a record is over 32,767 bytes')
-  assert(properties.length <= PROPERTIES_BYTES_MAX, 'properties of a record are over 32,767 bytes')
-  let sysFlag = draft.sysFlag & ~(SysFlag.bornHostV6 | SysFlag.storeHostV6)
-  if (bornHost.ip.length === 16) sysFlag |= SysFlag.bornHostV6
-  if (storeHost.ip.length === 16) sysFlag |= SysFlag.storeHostV6
-
-  writeInt32(target, at + 4, isV2 ? RECORD_MAGIC_V2 : RECORD_MAGIC_V1)
-  writeInt32(target, at + 8, bodyCrc(body))
-  writeInt32(target, at + 12, draft.queueId)
-  writeInt32(target, at + 16, draft.flag)
-  writeInt64(target, at + 20, stamp.queueOffset)
-  writeInt64(target, at + 28, stamp.offset)
-  writeInt32(target, at + 36, sysFlag)
-  writeInt64(target, at + 40, draft.bornTimestampMs)
-  let end = writeHost(target, at + 48, bornHost)
-  writeInt64(target, end, stamp.storeTimestampMs)
-  end = writeHost(target, end + 8, storeHost)
-  writeInt32(target, end, draft.reconsumeTimes)
-  writeInt64(target, end + 4, draft.preparedTransactionOffset)
-  writeInt32(target, end + 12, body.length)
-  end += 16
-  target.set(body, end)
-  end += body.length
-  if (isV2) target[end++] = topicBytes >>> 8
-  target[end++] = topicBytes
-  end += target.write(topic, end)
-  target[end] = properties.length >>> 8
-  target[end + 1] = properties.length
-  end += 2
-  target.set(properties, end)
-  end += properties.length
-  assert(end <= target.length, 'a record was written beyond its buffer')
-  writeInt32(target, at, end - at)
-  return end - at
-}
-
 /** The checksum that a record carries of its body (RocketMQ UtilAll.crc32). */
-function bodyCrc(body: Uint8Array): number {
+export function bodyCrc(body: Uint8Array): number {
   return crc32(body) & 0x7fffffff
 }
 
@@ -210,14 +152,6 @@ export function decodeRecords(buffer: Buffer): StoredMessage[] {
   return messages
 }
 
-/** `record` as if `host` had stored it, in a copy; as it is where the address of that has another length. */
-export function withStoreHost(record: Buffer, host: Host): Buffer {
-  if (storeHostLength(record, 0) !== hostLength(host)) return record
-  const copy = Buffer.from(record)
-  writeHost(copy, storeTimestampAt(copy, 0) + 8, host)
-  return copy
-}
-
 /* Fields of a record that `recordFault` found whole, read in place. Numbers are NaN where a 64-bit field is not safe. */
 
 export function recordSize(buffer: Buffer, at: number): number {
@@ -255,7 +189,7 @@ export function recordPreparedTransactionOffset(buffer: Buffer, at: number): num
 }
 
 /** Where the body's bytes begin; its length is `recordBodyLength`. */
-function recordBodyStart(buffer: Buffer, at: number): number {
+export function recordBodyStart(buffer: Buffer, at: number): number {
   return storeTimestampAt(buffer, at) + 8 + storeHostLength(buffer, at) + 16
 }
 export function recordBodyLength(buffer: Buffer, at: number): number {
@@ -298,24 +232,12 @@ function isV2(buffer: Buffer, at: number): boolean {
   return buffer[at + 7] === (RECORD_MAGIC_V2 & 0xff)
 }
 
-function storeTimestampAt(buffer: Buffer, at: number): number {
+export function storeTimestampAt(buffer: Buffer, at: number): number {
   return at + (((buffer[at + 39] ?? 0) & SysFlag.bornHostV6) === 0 ? 56 : 68)
 }
 
-function storeHostLength(buffer: Buffer, at: number): number {
+export function storeHostLength(buffer: Buffer, at: number): number {
   return ((buffer[at + 39] ?? 0) & SysFlag.storeHostV6) === 0 ? 8 : 20
-}
-
-function hostLength(host: Host): number {
-  return host.ip.length + 4
-}
-
-function writeHost(target: Buffer, at: number, host: Host): number {
-  const { ip } = host
-  assert(ip.length === 4 || ip.length === 16, 'an address of % bytes', ip.length)
-  for (let i = 0; i < ip.length; i++) target[at + i] = ip[i] ?? 0
-  writeInt32(target, at + ip.length, host.port)
-  return at + ip.length + 4
 }
 
 function readHost(buffer: Buffer, start: number, end: number): Host {

@@ -1,4 +1,6 @@
 import { fc } from '@fast-check/vitest'
+import { decodeBatch } from '../../src/message/batch.ts'
+import type { MessagesDraft } from '../../src/message/batch-draft.ts'
 import { encodeProperties } from '../../src/message/properties.ts'
 import type { Host, RecordDraft } from '../../src/message/record.ts'
 
@@ -20,6 +22,13 @@ export function draft(changes: Partial<RecordDraft> = {}): RecordDraft {
     properties: encodeProperties([['TAGS', 'TagA']]),
     ...changes,
   }
+}
+
+/** A draft for each of their records. */
+export function recordDrafts(drafts: readonly MessagesDraft[]): RecordDraft[] {
+  return drafts.flatMap((some) =>
+    'batch' in some ? decodeBatch(some.batch, some.place).map((content) => ({ ...some.head, ...content })) : some,
+  )
 }
 
 const anyHost: fc.Arbitrary<Host> = fc.record({

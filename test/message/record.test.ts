@@ -10,7 +10,6 @@ import {
   recordBornTimestampMs,
   recordFault,
   recordFlag,
-  recordLength,
   recordOffset,
   recordPreparedTransactionOffset,
   recordProperties,
@@ -21,9 +20,9 @@ import {
   recordStoreTimestampMs,
   recordSysFlag,
   recordTopic,
-  writeRecord,
   type RecordDraft,
 } from '../../src/message/record.ts'
+import { recordLength, writeRecord } from '../../src/message/record-writer.ts'
 import { SysFlag } from '../../src/message/sys-flag.ts'
 import { anyDraft, draft, host } from './drafts.ts'
 

@@ -1,7 +1,7 @@
 /** What a proposal is on its way: the draft that the log encodes, and who waits for its fate. */
 import { assert } from '../../lib/assert.ts'
+import type { MessagesDraft } from '../../message/batch-draft.ts'
 import type { EntryDraft } from '../../message/entry-frame.ts'
-import type { RecordDraft } from '../../message/record.ts'
 import type { EntryId } from '../../raft/types.ts'
 import type { Appended } from '../../store/commit-log.ts'
 import type { AckWhen, Command, Stored } from '../needs.ts'
@@ -16,7 +16,7 @@ export type Done = (error: Error | undefined, stored: readonly Stored[] | undefi
 
 export interface Item {
   /** None once they are encoded in an entry: there are many, and they would wait for its fate. */
-  drafts: readonly RecordDraft[]
+  drafts: readonly MessagesDraft[]
   /** How many records it has. */
   readonly records: number
   readonly command: Command | undefined
@@ -42,6 +42,15 @@ export interface Flight {
   isDrained: boolean
   /** Of its items, what was acknowledged before the commit. */
   earlyBytes: number
+}
+
+/** The drafts of all, in one list. By hand: `flatMap` defines each as a property, and takes 70 to 110 ns for it. */
+export function draftsOf(items: readonly Item[]): readonly MessagesDraft[] {
+  const [first] = items
+  if (items.length === 1 && first !== undefined) return first.drafts
+  const all: MessagesDraft[] = []
+  for (const { drafts } of items) for (const draft of drafts) all.push(draft)
+  return all
 }
 
 export function flightOf(

@@ -13,7 +13,8 @@
 import { assert, present } from '../../lib/assert.ts'
 import { type Clock, oncePerTurn, type Timer } from '../../lib/clock.ts'
 import { TransitMap } from '../../lib/transit-map.ts'
-import { recordLength, type RecordDraft } from '../../message/record.ts'
+import { draftLength, draftMessages, type MessagesDraft } from '../../message/batch-draft.ts'
+import type { RecordDraft } from '../../message/record.ts'
 import type { EntryId } from '../../raft/types.ts'
 import { encodeCommand, versionOf } from '../tables/command-codec.ts'
 import { CommitAcks } from './commit-acks.ts'
@@ -22,9 +23,8 @@ import { ExclusiveChanges } from './exclusive-changes.ts'
 import { LogBacklog } from './log-backlog.ts'
 import type { Leadership } from '../group/leadership.ts'
 import type { AckWhen, Command, Proposals, Stored } from '../needs.ts'
-import { draftsOf } from '../put.ts'
 import { busy, notLeader, undecided } from './proposal-outcomes.ts'
-import { flightOf, storedOf, type Done, type Draft, type Flight, type Item } from './proposal-flight.ts'
+import { draftsOf, flightOf, storedOf, type Done, type Draft, type Flight, type Item } from './proposal-flight.ts'
 import { ProposalQueue } from './proposal-queue.ts'
 import type { QueueCounters } from './queue-counters.ts'
 import { everyUnlessStalled } from './stall.ts'
@@ -102,7 +102,7 @@ export class LocalProposals implements Proposals {
   }
 
   records(
-    drafts: readonly RecordDraft[],
+    drafts: readonly MessagesDraft[],
     done: (error: Error | undefined, stored: readonly Stored[] | undefined) => void,
     when: AckWhen = 'byMode',
   ): void {
@@ -169,10 +169,10 @@ export class LocalProposals implements Proposals {
     }
   }
 
-  #admit(drafts: readonly RecordDraft[], command: Command | undefined, done: Done, when: AckWhen = 'applied'): void {
+  #admit(drafts: readonly MessagesDraft[], command: Command | undefined, done: Done, when: AckWhen = 'applied'): void {
     const { options, clock, commandVersion } = this.#need
-    let bytes = command === undefined ? 0 : COMMAND_BYTES
-    for (const draft of drafts) bytes += recordLength(draft)
+    const bytes = drafts.reduce((sum, draft) => sum + draftLength(draft), command === undefined ? 0 : COMMAND_BYTES)
+    const records = drafts.reduce((sum, draft) => sum + draftMessages(draft), 0)
     const refusal =
       this.#refusal(bytes, command !== undefined) ??
       (command !== undefined && versionOf(command) > commandVersion()
@@ -182,7 +182,7 @@ export class LocalProposals implements Proposals {
     this.#exclusive.began(command)
     const nowMs = clock.monotonicMs()
     const deadlineMs = nowMs + options.decideWithinMs
-    const item: Item = { drafts, records: drafts.length, command, bytes, queuedMs: nowMs, deadlineMs, when, done }
+    const item: Item = { drafts, records, command, bytes, queuedMs: nowMs, deadlineMs, when, done }
     this.#queue.push(item)
     this.#backlog.queued(bytes, nowMs)
     this.#sweep ??= everyUnlessStalled(clock, SWEEP_PERIOD_MS, () => this.#expire())
@@ -231,7 +231,7 @@ export class LocalProposals implements Proposals {
     const { counters, log, clock } = this.#need
     const first = present(items[0], 'an entry has an item')
     const records = draftsOf(items)
-    const queueOffsets = records.map(({ topic, queueId }) => counters.take(topic, queueId))
+    const queueOffsets = counters.take(records)
     let bytes = 0
     for (const item of items) bytes += item.bytes
     const command = first.command === undefined ? undefined : encodeCommand(first.command, this.#need.commandVersion())

@@ -4,7 +4,7 @@
  * A leader says that it stored them, whoever did: mqadmin and the RocketMQ Dashboard hold the address against that of the leader to
  * tell whether a message was consumed, and have it consumed again there.
  */
-import { withStoreHost } from '../../message/record.ts'
+import { withStoreHost } from '../../message/record-writer.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import { QueryMessageRequestHeader, ViewMessageRequestHeader } from '../../remoting/headers/query.ts'
 import { type Call, type Reply, type Route, route } from '../../remoting/route.ts'

@@ -155,7 +155,7 @@ export function replyMessage(need: ReplyMessageNeeds): Route<unknown>[] {
           need.stats.putFailed()
           return reject(error ?? refusal('BROKER_UNDECIDED', 'a reply'))
         }
-        need.stats.put(putOf([draft]))
+        need.stats.put(putOf(draft))
         resolve(stored[0])
       })
     })

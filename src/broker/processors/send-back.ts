@@ -111,7 +111,7 @@ export function sendBack(need: SendBackNeeds): Route<unknown>[] {
       need.proposals.records([draft], (error) => {
         need.admission.leave()
         if (error !== undefined) return reject(error)
-        need.stats.put(putOf([draft]))
+        need.stats.put(putOf(draft))
         resolve()
       })
     })

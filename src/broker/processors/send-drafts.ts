@@ -3,9 +3,10 @@
  * SendMessageProcessor, AbstractSendMessageProcessor, HookUtils). One way for every request that sends.
  */
 import type { Random } from '../../lib/prng.ts'
-import { type BatchMessage, type BatchPlace, decodeBatch } from '../../message/batch.ts'
-import { checkPropertiesLength, findProperty, PropertyName, parseProperties } from '../../message/properties.ts'
-import { PROPERTIES_BYTES_MAX, type RecordDraft } from '../../message/record.ts'
+import { type BatchPlace, bodyLengthInBatch } from '../../message/batch.ts'
+import { type BatchDraft, batchDraft, type MessagesDraft } from '../../message/batch-draft.ts'
+import { findProperty, PropertyName, parseProperties } from '../../message/properties.ts'
+import { PROPERTIES_BYTES_MAX, type RecordDraft, type RecordHead } from '../../message/record.ts'
 import { SysFlag, transactionType, withTransactionType } from '../../message/sys-flag.ts'
 import { isClosedForSend, isRetryTopic, RETRY_TOPIC_PREFIX, SystemTopic, topicFault } from '../../message/topic-name.ts'
 import { Perm, TopicFlag } from '../../remoting/codes.ts'
@@ -51,7 +52,7 @@ export interface SendDraftsNeeds {
 
 /** A send that may be stored. */
 export interface ReadySend {
-  readonly drafts: readonly RecordDraft[]
+  readonly draft: MessagesDraft
   /** What the client is told: of a delayed message, the queue it will be delivered to. */
   readonly queueId: number
   readonly uniqueKey: string | undefined
@@ -210,7 +211,7 @@ export function sendDrafts(need: SendDraftsNeeds): SendDrafts {
       if (isOfTransaction) ackWhen = 'applied'
     }
     const recallHandle = recallHandleOf(header, draft, uniqueKey)
-    return { drafts: [draft], queueId: place.queueId, uniqueKey, recallHandle, ackWhen }
+    return { draft, queueId: place.queueId, uniqueKey, recallHandle, ackWhen }
   }
 
   /** What RocketMQ's hooks do with properties that ask for more than storing. */
@@ -245,28 +246,22 @@ export function sendDrafts(need: SendDraftsNeeds): SendDrafts {
       throw refusal('BROKER_MESSAGE_ILLEGAL', `batch request does not support retry group ${header.topic}`)
     }
     if (transactionType(header.sysFlag) !== 0 || DELAYED.test(header.properties ?? '')) throw tooLarge()
-    const origin = bornHost(sent.connection)
-    const messages = decodeBatch(sent.body, sent.place)
-    if (sizeOf(messages, sent) > options.maxMessageSize) throw tooLarge()
-    const drafts = messages.map(
-      ({ flag, body, properties }): RecordDraft => ({
-        topic: topic.topicName,
-        queueId: place.queueId,
-        flag,
-        sysFlag: place.sysFlag,
-        bornTimestampMs: header.bornTimestamp,
-        bornHost: origin,
-        storeHost: identity.storeHost,
-        reconsumeTimes: header.reconsumeTimes ?? 0,
-        preparedTransactionOffset: 0,
-        body,
-        properties: checkPropertiesLength(properties),
-      }),
-    )
+    const head: RecordHead = {
+      topic: topic.topicName,
+      queueId: place.queueId,
+      sysFlag: place.sysFlag,
+      bornTimestampMs: header.bornTimestamp,
+      bornHost: bornHost(sent.connection),
+      storeHost: identity.storeHost,
+      reconsumeTimes: header.reconsumeTimes ?? 0,
+      preparedTransactionOffset: 0,
+    }
+    const draft = batchDraft(head, sent.body, sent.place ?? { start: 0, end: sent.body.length })
+    if (sizeOf(draft, sent) > options.maxMessageSize) throw tooLarge()
     const properties = header.properties ?? ''
     const uniqueKey = lastProperty(properties, PropertyName.UNIQ_KEY)
     const ackWhen = ackWhenOf(properties)
-    return { drafts, queueId: place.queueId, uniqueKey, recallHandle: undefined, ackWhen }
+    return { draft, queueId: place.queueId, uniqueKey, recallHandle: undefined, ackWhen }
   }
 
   /** RocketMQ attachRecallHandle. */
@@ -290,9 +285,9 @@ export function sendDrafts(need: SendDraftsNeeds): SendDrafts {
  * What has to be within `maxMessageSize`: all of a batch that a client made. Of a message that only came together with others it
  * is the body.
  */
-function sizeOf([first, second]: readonly BatchMessage[], { body, place }: Sent): number {
+function sizeOf({ messages }: BatchDraft, { body, place }: Sent): number {
   if (place === undefined) return body.length
-  return first !== undefined && second === undefined ? first.body.length : place.end - place.start
+  return messages === 1 ? bodyLengthInBatch(body, place.start) : place.end - place.start
 }
 
 const ackWhenOf = (properties: string): AckWhen => (waitsForStore(properties) ? 'byMode' : 'written')

@@ -6,6 +6,7 @@
 import { assert, present } from '../../lib/assert.ts'
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
+import { draftMessages } from '../../message/batch-draft.ts'
 import { encodeOffsetMessageId } from '../../message/message-id.ts'
 import { decodeSendParts, encodePartAnswers, type PartAnswer, type SendPart } from '../../message/send-parts.ts'
 import { RaftmqCode, ResponseCode } from '../../remoting/codes.ts'
@@ -108,7 +109,7 @@ export function sendMany(need: SendManyNeeds): Route<unknown>[] {
   ): void {
     // The drafts are let go once they are encoded: there are many, and they would wait for their fate here.
     const queueIds = ready.map((send) => send.queueId)
-    const counts = ready.map((send) => send.drafts.length)
+    const counts = ready.map((send) => draftMessages(send.draft))
     const records = counts.reduce((sum, count) => sum + count, 0)
     try {
       store.put(ready, (error, stored, code) => {

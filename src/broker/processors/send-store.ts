@@ -10,7 +10,7 @@ import type { Admission } from '../log/admission.ts'
 import type { SlaveAcks, SlaveAnswer } from '../log/slave-acks.ts'
 import { refusal } from '../errors.ts'
 import type { AckWhen, Proposals, Stored } from '../needs.ts'
-import { draftsOf, putOf } from '../put.ts'
+import { putOf } from '../put.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
 import type { ReadySend } from './send-drafts.ts'
 
@@ -65,7 +65,7 @@ export function sendStore(need: SendStoreNeeds): SendStore {
   }
 
   function put(sends: readonly ReadySend[], done: OnStored): void {
-    const puts = sends.map((send) => putOf(send.drafts))
+    const puts = sends.map((send) => putOf(send.draft))
     const messages = puts.reduce((sum, put) => sum + put.messages, 0)
     if (messages > FRAME_RECORDS_MAX) {
       throw refusal('BROKER_MESSAGE_ILLEGAL', `${messages} messages at once are more than ${FRAME_RECORDS_MAX}`)
@@ -92,7 +92,8 @@ export function sendStore(need: SendStoreNeeds): SendStore {
       if (when === 'written' || need.slaveAcks === undefined) return answer(ResponseCode.SUCCESS)
       need.slaveAcks.confirm(first.index, (held) => answer(statuses[held]))
     }
-    need.proposals.records(draftsOf(sends), decided, when)
+    const drafts = sends.map(({ draft }) => draft)
+    need.proposals.records(drafts, decided, when)
   }
 }
 

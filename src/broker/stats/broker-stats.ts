@@ -130,7 +130,7 @@ export class BrokerStats {
 
   /** The leader stored messages by itself: their time had come, or their transaction's end. Each counts for its own topic. */
   delivered(messages: readonly RecordDraft[]): void {
-    for (const message of messages) this.put(putOf([message]))
+    for (const message of messages) this.put(putOf(message))
   }
 
   putFailed(): void {

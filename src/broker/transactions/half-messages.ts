@@ -10,7 +10,8 @@ import {
   replaceProperty,
 } from '../../message/properties.ts'
 import { draftFrom, type Place, withoutRealPlace, withRealPlace } from '../../message/real-place.ts'
-import { type Host, type RecordDraft, recordLength, type StoredMessage, writeRecord } from '../../message/record.ts'
+import type { Host, RecordDraft, StoredMessage } from '../../message/record.ts'
+import { recordLength, writeRecord } from '../../message/record-writer.ts'
 import { SysFlag, withTransactionType } from '../../message/sys-flag.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
 

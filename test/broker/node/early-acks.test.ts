@@ -5,9 +5,10 @@ import { modeCommands } from '../../../src/broker/group/group-mode.ts'
 import type { Draft } from '../../../src/broker/log/proposal-flight.ts'
 import { LocalProposals } from '../../../src/broker/log/proposals.ts'
 import { QueueCounters } from '../../../src/broker/log/queue-counters.ts'
-import { recordLength, type RecordDraft } from '../../../src/message/record.ts'
+import type { RecordDraft } from '../../../src/message/record.ts'
+import { recordLength } from '../../../src/message/record-writer.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
-import { draft } from '../../message/drafts.ts'
+import { draft, recordDrafts } from '../../message/drafts.ts'
 
 const MAX_BYTES = 2_000
 const MAX_MS = 500
@@ -46,7 +47,7 @@ class World {
           this.lastIndex++
           this.proposedMs.set(this.lastIndex, this.clock.monotonicMs())
           this.#terms.set(this.lastIndex, this.leadership.term)
-          for (const one of draft.entry.records) {
+          for (const one of recordDrafts(draft.entry.records)) {
             const sent = this.#byRecord.get(one)
             if (sent !== undefined) sent.index = this.lastIndex
           }

@@ -4,6 +4,7 @@ import { lossCommands } from '../../../src/broker/tables/losses.ts'
 import type { RecordDraft } from '../../../src/message/record.ts'
 import { collectGarbage } from '../../support/collect-garbage.ts'
 import { record, setup } from './proposing.ts'
+import { recordDrafts } from '../../message/drafts.ts'
 
 describe('proposals', () => {
   test('answers records at their commit, a command once it is applied, and much at once as it is applied', async () => {
@@ -184,7 +185,9 @@ describe('proposals', () => {
     const { send, heard, clock, log } = setup({ maxInFlightBytes: 500 })
     for (const bytes of [600, 1]) send('a', 1, bytes)
     clock.turn()
-    expect(log.entries.flatMap(({ entry }) => entry.records.map(({ body }) => body.length))).toEqual([600])
+    expect(log.entries.flatMap(({ entry }) => recordDrafts(entry.records).map(({ body }) => body.length))).toEqual([
+      600,
+    ])
     expect(heard).toEqual(['BROKER_BUSY'])
   })
 

@@ -55,7 +55,7 @@ export function setup(options: Partial<ConstructorParameters<typeof LocalProposa
     log: {
       propose(draft) {
         log.entries.push(draft)
-        draft.placed = { offsets: draft.entry.records.map((_, at) => at * 100), timestampMs: 1 }
+        draft.placed = { offsets: draft.entry.queueOffsets.map((_, at) => at * 100), timestampMs: 1 }
         return { index: log.entries.length, term: log.term }
       },
       proposeRefusal: () => log.refusal,

@@ -1,14 +1,11 @@
 /** A log that applies what is proposed at once: a broker of one node without a disk. */
 import type { Clock } from '../../../src/lib/clock.ts'
-import {
-  decodeRecord,
-  type RecordDraft,
-  recordLength,
-  type StoredMessage,
-  writeRecord,
-} from '../../../src/message/record.ts'
+import type { MessagesDraft } from '../../../src/message/batch-draft.ts'
+import { decodeRecord, type RecordDraft, type StoredMessage } from '../../../src/message/record.ts'
+import { recordLength, writeRecord } from '../../../src/message/record-writer.ts'
 import { takesQueueOffset } from '../../../src/message/sys-flag.ts'
 import type { AckWhen, Command, Proposals, ReplicatedTable, Stored } from '../../../src/broker/needs.ts'
+import { recordDrafts } from '../../message/drafts.ts'
 
 /** What one entry of the log holds. */
 export interface MemoryEntry {
@@ -49,13 +46,15 @@ export class MemoryLog implements Proposals {
   }
 
   records(
-    drafts: readonly RecordDraft[],
+    drafts: readonly MessagesDraft[],
     done: (error: Error | undefined, stored: readonly Stored[] | undefined) => void,
     when: AckWhen = 'byMode',
   ): void {
     this.acks.push(when)
     this.#decide(() =>
-      this.failure === undefined ? done(undefined, this.#now(undefined, drafts).stored) : done(this.failure, undefined),
+      this.failure === undefined
+        ? done(undefined, this.#now(undefined, recordDrafts(drafts)).stored)
+        : done(this.failure, undefined),
     )
   }
 

@@ -3,7 +3,7 @@ import { refusal } from '../../../src/broker/errors.ts'
 import type { SlaveAnswer } from '../../../src/broker/log/slave-acks.ts'
 import type { Proposals } from '../../../src/broker/needs.ts'
 import { topicConfig } from '../../../src/broker/tables/topics.ts'
-import type { RecordDraft } from '../../../src/message/record.ts'
+import type { MessagesDraft } from '../../../src/message/batch-draft.ts'
 import { decodePartAnswers, encodeSendParts, type PartAnswer, sendPartLength } from '../../../src/message/send-parts.ts'
 import { RaftmqCode } from '../../../src/remoting/codes.ts'
 import { collectGarbage } from '../../support/collect-garbage.ts'
@@ -143,7 +143,7 @@ describe('a send to many queues', () => {
   })
 
   test('holds no message in memory beside the log while it waits for its fate', async () => {
-    const sent: WeakRef<RecordDraft>[] = []
+    const sent: WeakRef<MessagesDraft>[] = []
     const waiting: unknown[] = []
     const proposals = (log: MemoryLog): Proposals => ({
       refusalOf: () => undefined,

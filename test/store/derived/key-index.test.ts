@@ -1,7 +1,7 @@
 import { fc, test } from '@fast-check/vitest'
 import { describe, expect } from 'vitest'
 import { Blocks } from '../../../src/lib/blocks.ts'
-import { recordLength, writeRecord } from '../../../src/message/record.ts'
+import { recordLength, writeRecord } from '../../../src/message/record-writer.ts'
 import { javaHashCode } from '../../../src/message/tags-code.ts'
 import { KeyIndex } from '../../../src/store/key-index.ts'
 import { BLOCK_ENTRIES, spreadHash } from '../../../src/store/key-index-block.ts'

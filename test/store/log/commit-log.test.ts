@@ -8,6 +8,7 @@ import { LOG_ORIGIN } from '../../../src/store/log-position.ts'
 import { codeOf } from '../../support/error-code.ts'
 import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
 import { type OpenedNode, closeNode, draftOf, framesAfter, openNode, pumped, readAll } from './log-support.ts'
+import { recordDrafts } from '../../message/drafts.ts'
 
 async function fill(node: OpenedNode, count: number, bodyBytes = 150): Promise<Buffer[]> {
   for (let i = 0; i < count; i++) {
@@ -53,7 +54,9 @@ describe('appending', () => {
     await node.log.stable()
     const frame = await frameBytes(node, 1)
     const records = appended.offsets.map((offset) => recordInFrame(frame, offset) ?? Buffer.alloc(0))
-    expect(records.map((record) => decodeRecord(record, 0).body)).toEqual(draft.records.map(({ body }) => body))
+    expect(records.map((record) => decodeRecord(record, 0).body)).toEqual(
+      recordDrafts(draft.records).map(({ body }) => body),
+    )
     expect(appended.timestampMs).toBe(node.clock.nowMs())
   })
 

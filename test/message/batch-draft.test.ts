@@ -1,0 +1,46 @@
+import { fc, test } from '@fast-check/vitest'
+import { describe, expect } from 'vitest'
+import { encodeBatch } from '../../src/message/batch.ts'
+import { batchDraft, draftMessages, type MessagesDraft } from '../../src/message/batch-draft.ts'
+import { entryLength, writeEntry } from '../../src/message/entry-frame.ts'
+import type { RecordDraft } from '../../src/message/record.ts'
+import { anyDraft, draft } from './drafts.ts'
+
+const PLACE = { index: 7, term: 2, offset: 2 ** 40, timestampMs: 1_763_708_400_999, previousCrc: 5, endsSegment: false }
+
+/** Written behind `at` bytes, into memory that is not clean. */
+function entryOf(records: readonly MessagesDraft[], at: number): { frame: Buffer; offsets: number[] } {
+  const count = records.reduce((sum, some) => sum + draftMessages(some), 0)
+  const entry = { records, queueOffsets: Array.from({ length: count }, (_, n) => 2 ** 33 + n), command: undefined }
+  const length = entryLength(entry)
+  const memory = Buffer.alloc(at + length, 0xa5 + at)
+  const offsets = writeEntry(entry, memory, at, length, PLACE)
+  return { frame: memory.subarray(at), offsets }
+}
+
+/** With the head of the first, as a part of a request that is itself a part of its memory. */
+function batchOf(head: RecordDraft, contents: readonly RecordDraft[]): MessagesDraft {
+  const batch = encodeBatch(contents.map((content) => ({ ...content, properties: content.properties.toString() })))
+  const request = Buffer.concat([Buffer.from('before:part'), batch, Buffer.from('behind')]).subarray(7)
+  return batchDraft(head, request, { start: 4, end: 4 + batch.length })
+}
+
+describe('the draft of a batch', () => {
+  const sends = fc.array(fc.tuple(anyDraft, fc.array(anyDraft, { minLength: 1, maxLength: 5 })), { maxLength: 3 })
+
+  test.prop([sends, anyDraft])('is written as the drafts of its messages are, byte for byte', (batches, alone) => {
+    const oneByOne = batches.flatMap(([head, contents]) =>
+      contents.map(({ flag, body, properties }) => ({ ...head, flag, body, properties })),
+    )
+    const together = batches.map(([head, contents]) => batchOf(head, contents))
+    expect(entryOf([alone, ...together, alone], 3)).toEqual(entryOf([alone, ...oneByOne, alone], 0))
+  })
+
+  test('is refused where its last message is not whole, before anything is written', () => {
+    const one = { flag: 0, body: Buffer.from('body'), properties: 'TAGS\u0001A\u0002' }
+    const batch = encodeBatch([one, one])
+    expect(() => batchDraft(draft(), batch, { start: 0, end: batch.length - 1 })).toThrow(
+      /size 33 of the message at byte 33/,
+    )
+  })
+})
