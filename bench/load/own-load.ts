@@ -37,16 +37,15 @@ async function measure({
   const all = messages.map((one) => ({ topic: one, body }))
   const [first = { topic, body }] = all
   const message = (producer: number, sequence: number) => all[(producer + sequence) % all.length] ?? first
-  const load = (): SendLoad => new SendLoad({ clock, producers, inFlight, ratePerSecond, message })
-  const warming = load()
+  const load = new SendLoad({ clock, producers, inFlight, ratePerSecond, message })
   await sleep(clock, time.warmSeconds * 1_000)
-  await warming.stop()
-  const measured = load()
+  // As the other programs do. A load that began anew would have the work for all that is in flight at the end, and no count of it.
+  load.measureAnew()
   say({ begin: name })
   await sleep(clock, time.seconds * 1_000)
-  const { acknowledged, failed, undecided, seconds, latencyMs } = measured.report()
+  const { acknowledged, failed, undecided, seconds, latencyMs } = load.report()
   say({ end: name, messages: acknowledged, failed: failed + undecided, seconds, ...latencyMs })
-  await measured.stop()
+  await load.stop()
 }
 
 /** Those of the workload before, if they fit; otherwise new ones, each connected and with the routes it needs. */

@@ -44,7 +44,7 @@ export class SendLoad {
   readonly #gap: GapMeter
   readonly #errors = new Map<string, number>()
   readonly #loops: Loop[]
-  readonly #startMs: number
+  #startMs: number
   #acknowledged = 0
   #failed = 0
   #undecided = 0
@@ -76,6 +76,17 @@ export class SendLoad {
       longestGapMs: this.#gap.longest(nowMs).lengthMs,
       errors: Object.fromEntries(this.#errors),
     }
+  }
+
+  /** Forgets what was measured, while the load goes on: what is in flight counts when it ends. */
+  measureAnew(): void {
+    this.#startMs = this.#needs.clock.monotonicMs()
+    this.#gap.reset(this.#startMs)
+    this.#latency.reset()
+    this.#errors.clear()
+    this.#acknowledged = 0
+    this.#failed = 0
+    this.#undecided = 0
   }
 
   /** Starts no more sends and waits for those in flight. */
