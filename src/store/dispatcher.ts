@@ -26,7 +26,7 @@ import type { BadRange } from './bad-ranges.ts'
 import type { ConsumeQueue } from './consume-queue.ts'
 import { type ConsumeQueues, newTopic, type TopicQueues } from './consume-queues.ts'
 import { type PendingTimer, timerKeyHashOfBytes } from './timer-rows.ts'
-import { isTopic } from './topic-table.ts'
+import { isSame } from './topic-table.ts'
 
 /** Where keys go. */
 export interface KeySink {
@@ -66,12 +66,15 @@ interface Reached {
 const SPACE = 0x20
 /** Sets the tags in the key index apart from the keys (RocketMQ IndexService.buildKey). */
 export const TAG_PREFIX = 'T#'
-const UNKNOWN_TOPIC = newTopic('')
+const TIMER_TOPIC = newTopic(SystemTopic.timer)
 
 export class Dispatcher {
   readonly #need: DispatcherNeeds
   /** The topic of the last record: the next one is likely the same, and comparing bytes is cheaper than a string. */
-  #topic: TopicQueues = UNKNOWN_TOPIC
+  #topic: TopicQueues = newTopic('')
+  /** Where that record has it. The length is -1 before the first record of a `dispatch`: topics may have gone meanwhile. */
+  #topicStart = 0
+  #topicLength = -1
   readonly #places: IndexedPlaces = { tags: -1, tagsEnd: -1, keys: -1, keysEnd: -1, uniqueKey: -1, uniqueKeyEnd: -1 }
   /** Java's hash code of `topic#`, which the hashes of its keys go on from. */
   #keySeed = 0
@@ -85,18 +88,13 @@ export class Dispatcher {
     this.#need = need
   }
 
-  /** Forget what was remembered of a topic that may be gone. */
-  forget(): void {
-    this.#topic = UNKNOWN_TOPIC
-    this.#queue = undefined
-  }
-
   /**
    * Dispatches the records in `bytes[start, end)`, back to back. Queues touched are noted in `touched`, each once for one
    * `round` (any number that is new). Returns the end of the last record in the CommitLog.
    */
   dispatch(bytes: Buffer, start: number, end: number, touched: ConsumeQueue[], round: number): number {
     let logEnd = 0
+    this.#topicLength = -1
     for (let at = start; at < end; ) {
       const fault = recordFault(bytes, at, end)
       assert(fault === undefined, 'a committed entry holds no record: %', fault)
@@ -119,7 +117,6 @@ export class Dispatcher {
       dirtied(queue, queue.append(offset, size, tagsCode, timestampMs))
       touch(queue, touched, round)
     }
-    this.forget()
   }
 
   #record(bytes: Buffer, at: number, size: number, touched: ConsumeQueue[], round: number): void {
@@ -161,11 +158,13 @@ export class Dispatcher {
 
   /** Makes the record's topic the current one. */
   #enter(bytes: Buffer, start: number, length: number): void {
-    if (length > 0 && isTopic(this.#topic.bytes, bytes, start, length)) return
+    if (length === this.#topicLength && isSame(bytes, this.#topicStart, bytes, start, length)) return
+    this.#topicStart = start
+    this.#topicLength = length
     this.#topic = this.#need.queues.topicOf(bytes, start, length) ?? this.#named(bytes, start, length)
     this.#keySeed = javaHashCode('#', this.#topic.hash)
     this.#tagSeed = javaHashCode(TAG_PREFIX, this.#keySeed)
-    this.#isTimerTopic = this.#topic.topic === SystemTopic.timer
+    this.#isTimerTopic = this.#topic.hash === TIMER_TOPIC.hash && this.#topic.topic === TIMER_TOPIC.topic
     this.#queue = undefined
   }
 

@@ -238,7 +238,6 @@ export class MessageStore {
   deleteTopic(topic: string, index: number): void {
     // Before the log's start it ended none of those that are known: they begin as they were there.
     if (index <= this.appliedIndex || this.endOffset < this.logStart) return
-    this.#dispatcher.forget()
     for (const queue of this.#writer.queues.removeTopic(topic)) this.#writer.removed(queue)
   }
 

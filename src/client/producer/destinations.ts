@@ -43,11 +43,6 @@ export class Destinations {
     this.#isSilent = isSilent
   }
 
-  /** Whether the topic was sent to before. */
-  knows(topic: string): boolean {
-    return this.#topics.has(topic)
-  }
-
   /** The queue that a request goes to now; undefined where none of the topic's may be written. */
   choose(request: Pick<SendRequest, 'topic' | 'choice'>): MessageQueue | 'noRoute' | undefined {
     const { topic, choice } = request

@@ -52,6 +52,8 @@ export class Producer {
   readonly #inFlight: InFlight
   readonly #room: SendRoom
   #observed: ObservedSends | undefined
+  /** Of the last message. To look one up among thousands costs more than to check it again. */
+  #legalTopic: string | undefined
   #state: 'new' | 'started' | 'closing' | 'closed' = 'new'
   #closed: Promise<void> | undefined
   /** Fires when a close has no more time. */
@@ -288,7 +290,8 @@ export class Producer {
     if (refusal !== undefined) return refused(refusal, done)
     let prepared: PreparedMessage
     try {
-      if (!this.#sender.knows(message.topic)) checkTopicName(message.topic)
+      if (message.topic !== this.#legalTopic) checkTopicName(message.topic)
+      this.#legalTopic = message.topic
       prepared = prepareMessage(message, this.#newMessageId(), this.#options)
     } catch (error) {
       return refused(error, done)

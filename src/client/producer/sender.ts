@@ -93,11 +93,6 @@ export class Sender {
     core.routes.onChange(() => options.clock.endOfTurn(() => this.#silence.look()))
   }
 
-  /** Whether the topic was sent to before. */
-  knows(topic: string): boolean {
-    return this.#destinations.knows(this.#options.namespace.wrap(topic))
-  }
-
   /**
    * Sends. `done` is called exactly once, in a later turn or in this one. For a batch, the result is that of its first
    * message, with all offset ids in a comma list.
