@@ -11,10 +11,12 @@ import type { LatencySummary } from './latency.ts'
 import { closedLoop, openLoop } from './rate.ts'
 import type { Loop } from './rate.ts'
 
+type Sending = Pick<Producer, 'sendCallback'>
+
 export interface SendLoadNeeds {
   readonly clock: Clock
   /** Started already. Each keeps its own connections. */
-  readonly producers: readonly Producer[]
+  readonly producers: readonly Sending[]
   /** Messages in flight per producer. */
   readonly inFlight: number
   /** All producers together; undefined: as fast as `inFlight` allows. */
@@ -94,7 +96,7 @@ export class SendLoad {
     await Promise.all(this.#loops.map((loop) => loop.stop()))
   }
 
-  #send(producer: Producer, n: number, sequence: number, dueMs: number, done: () => void): void {
+  #send(producer: Sending, n: number, sequence: number, dueMs: number, done: () => void): void {
     const { clock } = this.#needs
     producer.sendCallback(this.#needs.message(n, sequence), (error, result) => {
       if (error === undefined) {

@@ -266,3 +266,12 @@ describe('a request', () => {
     expect([await first, fake.bodies('T')]).toEqual(['CLIENT_CLOSED', ['one']])
   })
 })
+
+test('an illegal topic is refused each time, whatever was sent before it', async () => {
+  const producer = await producerOf(await clusterWithTopic())
+  const outcomes: unknown[] = []
+  for (const topic of ['T', 'a b', 'a b', 'T']) {
+    outcomes.push(await producer.send({ topic, body: 'x' }).then(({ status }) => status, errorCode))
+  }
+  expect(outcomes).toEqual(['SEND_OK', 'CLIENT_MESSAGE_ILLEGAL', 'CLIENT_MESSAGE_ILLEGAL', 'SEND_OK'])
+})

@@ -1,7 +1,7 @@
 import { fc, it } from '@fast-check/vitest'
 import { expect } from 'vitest'
 import { javaHashCode } from '../../src/message/tags-code.ts'
-import { topicHash, type TopicRow, TopicTable } from '../../src/store/topic-table.ts'
+import { isSame, topicHash, type TopicRow, TopicTable } from '../../src/store/topic-table.ts'
 
 const name = fc.oneof(
   fc.string({ minLength: 1, maxLength: 12 }),
@@ -40,3 +40,9 @@ it.prop([fc.array(step, { maxLength: 300 })])(
     for (const topic of rows.keys()) expect(find(topic)).toBeUndefined()
   },
 )
+
+it('names that differ in one byte are not the same, wherever that lies; what lies around them does not count', () => {
+  const name = Buffer.from('(abc)')
+  const others = ['[[abc]]', '[[Xbc]]', '[[aXc]]', '[[abX]]'].map((other) => Buffer.from(other))
+  expect(others.map((other) => isSame(name, 1, other, 2, 3))).toEqual([true, false, false, false])
+})

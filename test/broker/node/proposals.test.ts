@@ -2,6 +2,8 @@ import { describe, expect, test } from 'vitest'
 import { modeCommands } from '../../../src/broker/group/group-mode.ts'
 import { lossCommands } from '../../../src/broker/tables/losses.ts'
 import type { RecordDraft } from '../../../src/message/record.ts'
+import { encodeBatch } from '../../../src/message/batch.ts'
+import { batchDraft } from '../../../src/message/batch-draft.ts'
 import { collectGarbage } from '../../support/collect-garbage.ts'
 import { record, setup } from './proposing.ts'
 import { recordDrafts } from '../../message/drafts.ts'
@@ -429,4 +431,18 @@ describe('proposals', () => {
     proposals.close()
     expect(heard.toSorted()).toEqual(['BROKER_NOT_LEADER', 'BROKER_UNDECIDED'])
   })
+})
+
+test('each message of a batch takes a place in its queue, and what comes behind it goes on from there', () => {
+  const { proposals, clock, heard, send } = setup()
+  const one = { flag: 0, body: Buffer.from('x'), properties: '' }
+  const batch = encodeBatch([one, one, one])
+  send('T')
+  proposals.records([batchDraft(record('T'), batch, { start: 0, end: batch.length })], (_error, stored) => {
+    heard.push(`batch ${stored?.map(({ queueOffset, offset }) => `${queueOffset}@${offset}`).join()}`)
+  })
+  send('T')
+  clock.advance(0)
+  proposals.applied({ index: 1, term: 3 }, undefined)
+  expect(heard).toEqual(['stored 0', 'batch 1@100,2@200,3@300', 'stored 4'])
 })
