@@ -37,10 +37,16 @@ async function measure({
   const all = messages.map((one) => ({ topic: one, body }))
   const [first = { topic, body }] = all
   const message = (producer: number, sequence: number) => all[(producer + sequence) % all.length] ?? first
-  const load = new SendLoad({ clock, producers, inFlight, ratePerSecond, message })
+  const begin = (): SendLoad => new SendLoad({ clock, producers, inFlight, ratePerSecond, message })
+  let load = begin()
   await sleep(clock, time.warmSeconds * 1_000)
-  // As the other programs do. A load that began anew would have the work for all that is in flight at the end, and no count of it.
-  load.measureAnew()
+  // At saturation a load that began anew would have the work for all that is in flight at the end, and no count of it. At a fixed
+  // rate one that went on would still have to send what fell due while it was cold.
+  if (ratePerSecond === undefined) load.measureAnew()
+  else {
+    await load.stop()
+    load = begin()
+  }
   say({ begin: name })
   await sleep(clock, time.seconds * 1_000)
   const { acknowledged, failed, undecided, seconds, latencyMs } = load.report()
