@@ -7,7 +7,7 @@ import type { Measured } from '../scenario.ts'
 import { figure as text } from '../../src/report/text.ts'
 import type { Comparison, Entrant } from './comparisons.ts'
 import { judgedSoFar, outcomeOf, roundLines } from './outcome.ts'
-import { needsRound } from './rounds.ts'
+import { needsRound } from '../rounds.ts'
 import { takeTurn, type TurnResult } from './turn.ts'
 
 export interface CompareNeeds {

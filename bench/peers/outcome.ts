@@ -7,7 +7,7 @@ import { median, spreadOf } from '../../src/report/statistics.ts'
 import { figure as text } from '../../src/report/text.ts'
 import { isReached } from '../tables.ts'
 import type { Comparison, Entrant, FigureName, Relation } from './comparisons.ts'
-import { type Judged, ratiosOf } from './rounds.ts'
+import { type Judged, ratiosOf } from '../rounds.ts'
 import type { TurnResult } from './turn.ts'
 
 /** Key of an entrant → its turns, round by round. */

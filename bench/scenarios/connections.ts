@@ -5,11 +5,11 @@ import { quickWorkload, type Workload } from '../load/workload.ts'
 import { NodeCluster } from '../node-cluster.ts'
 import { median } from '../../src/report/statistics.ts'
 import type { Plot } from '../../src/report/plot.ts'
+import { type Judged, LEAST_ROUNDS, needsRound, ratiosOf } from '../rounds.ts'
 import type { Bench, Measured, Metric, Scenario } from '../scenario.ts'
 
 const PRODUCERS = [1, 10, 100, 500, 2_000]
 const QUICK = [1, 20]
-const RUNS = 3
 /** Of the peak, with the most connections. */
 const SHARE = 0.7
 const DEPTH_EACH = 64
@@ -48,8 +48,15 @@ async function measure(bench: Bench): Promise<Measured> {
   const rows = READINGS.flatMap((reading) => counts.map((clients): Row => ({ reading, clients, rates: [] })))
   const cluster = await NodeCluster.start({ nodes: 3, dir: join(bench.dir, 'producers'), flush: 'sync' })
   try {
-    for (let number = 1; number <= (bench.isQuick ? 1 : RUNS); number++) {
+    for (let number = 1; number <= (bench.isQuick ? 1 : LEAST_ROUNDS); number++) {
       for (const row of rows) row.rates.push(await runOnce(bench, cluster, row))
+    }
+    for (const reading of bench.isQuick ? [] : READINGS) {
+      await runWhileClose(
+        bench,
+        cluster,
+        rows.filter((row) => row.reading === reading),
+      )
     }
   } finally {
     await cluster.close()
@@ -58,6 +65,18 @@ async function measure(bench: Bench): Promise<Measured> {
     metrics: READINGS.flatMap((reading) => metricsOf(rows.filter((row) => row.reading === reading))),
     notes: [],
     plots: [throughputPlot(rows)],
+  }
+}
+
+/** Of one reading: its best and its most connections in turns, for as long as it is open on which side of the bar those are. */
+async function runWhileClose(bench: Bench, cluster: NodeCluster, rows: readonly Row[]): Promise<void> {
+  const best = rows.find(({ rates }) => median(rates) === peakOf(rows))
+  const most = rows.at(-1)
+  if (best === undefined || most === undefined) return
+  const bar = { kind: 'least', value: SHARE, of: 'median' } as const
+  const judged = (): Judged[] => [{ ratios: ratiosOf(most.rates, best.rates), bar }]
+  while (needsRound(most.rates.length, judged())) {
+    for (const row of [best, most]) row.rates.push(await runOnce(bench, cluster, row))
   }
 }
 

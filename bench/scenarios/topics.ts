@@ -8,14 +8,15 @@ import { quickWorkload } from '../load/workload.ts'
 import { NodeCluster, TOPIC } from '../node-cluster.ts'
 import type { Plot } from '../../src/report/plot.ts'
 import { rssMegabytesOf } from '../process-usage.ts'
+import { type Judged, needsRound, ratiosOf } from '../rounds.ts'
 import type { Bench, Measured, Metric, Scenario } from '../scenario.ts'
 import { openFilesOf } from '../usage-sampler.ts'
 
 const BETWEEN = [100, 1_000]
 const MOST = 10_000
 const QUICK_MOST = 20
-/** One topic and the most, in turns, so often. */
-const PAIRS = 3
+/** What the most topics take, of what one takes. */
+const SHARE = { kind: 'least', value: 0.5, of: 'median' } as const
 /** Code that serves many topics is compiled later than code that serves one. */
 const WARM_SECONDS = 10
 const QUEUES = 4
@@ -39,14 +40,20 @@ interface Row {
 async function measure(bench: Bench): Promise<Measured> {
   const rows: Row[] = []
   const most = bench.isQuick ? QUICK_MOST : MOST
-  const pairs = Array.from({ length: bench.isQuick ? 1 : PAIRS }, () => [1, most])
-  for (const count of [...(bench.isQuick ? [] : BETWEEN), ...pairs.flat()]) {
+  const run = async (count: number): Promise<void> => {
     const row = await rowOf(bench, count)
     rows.push(row)
     const { rate, rssMegabytes, openFiles, startMs } = row
     bench.say(
       `${count} topics: ${Math.round(rate)}/s, ${Math.round(rssMegabytes)} MB, ${openFiles} open files, start ${Math.round(Math.max(...startMs))} ms`,
     )
+  }
+  const ratesOf = (count: number): number[] => rows.filter((row) => row.count === count).map(({ rate }) => rate)
+  const judged = (): Judged[] => [{ ratios: ratiosOf(ratesOf(most), ratesOf(1)), bar: SHARE }]
+  for (const count of bench.isQuick ? [] : BETWEEN) await run(count)
+  for (let done = 0; needsRound(done, judged(), bench.isQuick ? 1 : undefined); done++) {
+    await run(1)
+    await run(most)
   }
   const ones = rows.filter(({ count }) => count === 1)
   const counts = [...new Set(rows.map(({ count }) => count))].toSorted((a, b) => a - b)
@@ -97,7 +104,7 @@ function metricsOf(same: readonly Row[], ones: readonly Row[], isMost: boolean):
   const each = (of: (row: Row) => number): readonly number[] => same.map(of)
   return [
     { name: name('acknowledged'), unit: '/s', values: each(({ rate }) => rate) },
-    { name: name('of what one topic takes'), unit: '×', values: ratios, ...bar('least', 0.5, 'median') },
+    { name: name('of what one topic takes'), unit: '×', values: ratios, ...(isMost ? { bar: SHARE } : {}) },
     {
       name: name('memory of the largest node (RSS)'),
       unit: 'MB',

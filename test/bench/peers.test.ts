@@ -1,6 +1,6 @@
 import { fc, test } from '@fast-check/vitest'
 import { describe, expect } from 'vitest'
-import { isClose, LEAST_ROUNDS, MOST_ROUNDS, needsRound, ratiosOf } from '../../bench/peers/rounds.ts'
+import { isClose, LEAST_ROUNDS, MOST_ROUNDS, needsRound, ratiosOf } from '../../bench/rounds.ts'
 import { comparisons } from '../../bench/peers/comparisons.ts'
 import { readOptions } from '../../bench/peers/options.ts'
 import {
