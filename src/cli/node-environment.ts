@@ -18,9 +18,28 @@ const ALLOCATOR: Readonly<Record<string, string>> = {
 const YOUNG_GENERATION = '--max-semi-space-size'
 const YOUNG_GENERATION_MB = 8
 
+/**
+ * V8's memory reducer is for a process that has become idle, and takes one for that whose heap it has not marked for 100 s: a
+ * follower under load. It compacts the heap and gives up the young generation, all of which the node takes again within a
+ * minute. Without it the young generation of an idle node shrinks all the same. V8 looks at this flag only while it starts, and
+ * Node takes it from no variable.
+ */
+const NO_MEMORY_REDUCER = '--no-memory-reducer'
+
+/** What a process is started with, as `child_process.fork` takes it. */
+export interface Surroundings {
+  readonly env: NodeJS.ProcessEnv
+  /** Arguments for Node itself. */
+  readonly execArgv: string[]
+}
+
 /** `given`, and what it does not say itself. */
-export function nodeEnvironment(given: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
-  const options = given['NODE_OPTIONS'] ?? ''
+export function nodeSurroundings({ env, execArgv }: Surroundings): Surroundings {
+  const options = env['NODE_OPTIONS'] ?? ''
   const own = options.includes(YOUNG_GENERATION) ? '' : `${YOUNG_GENERATION}=${YOUNG_GENERATION_MB}`
-  return { ...ALLOCATOR, ...given, NODE_OPTIONS: `${options} ${own}`.trim() }
+  return {
+    env: { ...ALLOCATOR, ...env, NODE_OPTIONS: `${options} ${own}`.trim() },
+    // Of two that contradict each other V8 takes the last.
+    execArgv: [NO_MEMORY_REDUCER, ...execArgv],
+  }
 }

@@ -10,7 +10,7 @@ import { defineErrors } from '../lib/errors.ts'
 import { readFromChild, type ToChild } from './child-channel.ts'
 import type { NodePlan } from './cluster-plan.ts'
 import { newsOf } from './node-news.ts'
-import { nodeEnvironment } from './node-environment.ts'
+import { nodeSurroundings } from './node-environment.ts'
 import { isServing, notServing } from './readiness.ts'
 import { nextDelayMs } from './restart-delay.ts'
 import { describeError } from './user-errors.ts'
@@ -201,8 +201,8 @@ function forkNode(need: SupervisorNeeds, plan: NodePlan): ChildProcess {
   try {
     const flags = need.verbose ? ['--verbose'] : []
     const main = fileURLToPath(new URL('./main.js', import.meta.url))
-    const env = nodeEnvironment(process.env)
-    return fork(main, [...flags, 'broker', '-c', config], { stdio: ['ignore', log, log, 'ipc'], env })
+    const { env, execArgv } = nodeSurroundings(process)
+    return fork(main, [...flags, 'broker', '-c', config], { stdio: ['ignore', log, log, 'ipc'], env, execArgv })
   } finally {
     closeSync(log)
   }

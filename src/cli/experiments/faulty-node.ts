@@ -9,7 +9,7 @@ import { assert, present } from '../../lib/assert.ts'
 import { readFromChild, type ToChild } from '../child-channel.ts'
 import { writeNodeProperties } from '../cluster-folder.ts'
 import type { NodePlan } from '../cluster-plan.ts'
-import { nodeEnvironment } from '../node-environment.ts'
+import { nodeSurroundings } from '../node-environment.ts'
 
 /**
  * What a node writes to: the machine's disk as `raftmq broker` has it; one that can be broken while the node runs; one
@@ -61,8 +61,7 @@ export class FaultyNode {
     const { program, args } = commandOf(this.#how.disk, config, faults)
     const child = fork(program, args, {
       stdio: ['ignore', log, log, 'ipc'],
-      execArgv: [],
-      env: nodeEnvironment({ ...process.env, ...this.#how.environment }),
+      ...nodeSurroundings({ env: { ...process.env, ...this.#how.environment }, execArgv: [] }),
     })
     closeSync(log)
     this.#child = child
