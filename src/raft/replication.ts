@@ -115,7 +115,7 @@ export class Replication {
       const commit = this.#tellable(progress)
       if (commit <= progress.toldCommit || progress.id === this.#node.id) continue
       progress.toldCommit = commit
-      this.#node.send({ ...saidTo(this.#node, progress), type: 'commit', session: progress.session, commit })
+      this.#node.send({ type: 'commit', ...saidTo(this.#node, progress), session: progress.session, commit })
     }
   }
 

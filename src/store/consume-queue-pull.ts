@@ -27,9 +27,9 @@ export interface PullRequest {
   /** At least one message is given, however large. */
   readonly maxBytes: number
   /** Only messages whose tags hash to one of these; the client looks at the tags themselves. */
-  readonly tagsCodes?: ReadonlySet<number>
+  readonly tagsCodes?: ReadonlySet<number> | undefined
   /** Only messages whose record this accepts. */
-  readonly accept?: (record: Buffer) => boolean
+  readonly accept?: ((record: Buffer) => boolean) | undefined
   /** The slices stay as they are until it ends; without one, for good. */
   readonly loan?: Loan
 }

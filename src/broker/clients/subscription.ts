@@ -69,14 +69,14 @@ export function parseSubscription(given: {
   const { topic, type, version } = given
   const expression = given.expression?.trim() ?? ''
   const expressionType = type === undefined || type === '' ? 'TAG' : type
-  const data = { classFilterMode: false, topic, subVersion: version, expressionType }
+  const dataOf = (subString: string, tagsSet: readonly string[] = []): SubscriptionData => {
+    const codeSet = tagsSet.map((tag) => javaHashCode(tag))
+    return { classFilterMode: false, topic, subVersion: version, expressionType, subString, tagsSet, codeSet }
+  }
   if (!isTagExpression(type)) {
-    const filter = compileFilter(expressionType, expression)
-    return { data: { ...data, subString: expression, tagsSet: [], codeSet: [] }, tagsCodes: undefined, filter }
+    return { data: dataOf(expression), tagsCodes: undefined, filter: compileFilter(expressionType, expression) }
   }
-  if (expression === '' || expression === ALL) {
-    return { data: { ...data, subString: ALL, tagsSet: [], codeSet: [] }, tagsCodes: undefined, filter: undefined }
-  }
+  if (expression === '' || expression === ALL) return { data: dataOf(ALL), tagsCodes: undefined, filter: undefined }
   const tags = expression
     .split('||')
     .map((tag) => tag.trim())
@@ -84,12 +84,8 @@ export function parseSubscription(given: {
   if (tags.length === 0) {
     throw refusal('BROKER_SUBSCRIPTION_UNREADABLE', "parse the consumer's subscription failed: subString split error")
   }
-  const codeSet = tags.map((tag) => javaHashCode(tag))
-  return {
-    data: { ...data, subString: expression, tagsSet: tags, codeSet },
-    tagsCodes: new Set(codeSet),
-    filter: undefined,
-  }
+  const data = dataOf(expression, tags)
+  return { data, tagsCodes: new Set(data.codeSet), filter: undefined }
 }
 
 /** A filter of a type other than tags. Throws BROKER_SUBSCRIPTION_UNREADABLE or FILTER_SYNTAX. */

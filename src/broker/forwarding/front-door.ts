@@ -167,9 +167,9 @@ export class FrontDoor {
     const asked = readForward(meta, payload)
     return new Promise((resolve) => {
       const call: Call = {
-        ...asked,
         hold: () => undefined,
         respond: (reply) => resolve(encodeForwardAnswer(reply)),
+        ...asked,
       }
       const { locator, ownId, forwarding } = this.#need
       const placed = locator.current()

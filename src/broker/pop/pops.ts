@@ -206,7 +206,7 @@ export class Pops {
     const release = claims.take([queueKey(queue)])
     try {
       const taken = await this.#read(queue, room, request)
-      if (taken !== undefined) return { ...taken, release }
+      if (taken !== undefined) return { release, ...taken }
     } catch (error) {
       release()
       throw error

@@ -103,7 +103,7 @@ export function popMessage(need: PopMessageNeeds): Route<unknown>[] {
         // Nothing awaits between this look and the wait: what arrives later finds it waiting.
         const isMore = pops.isWorthwhile(request)
         if (isMore && how.round < ROUNDS_MAX) return attempt(request, call, { ...how, round: how.round + 1 })
-        nothing(request, call, { ...how, isMore })
+        nothing(request, call, { isMore, ...how })
       },
       (error: unknown) => fail(need.recover, call, error),
     )
@@ -140,8 +140,8 @@ export function popMessage(need: PopMessageNeeds): Route<unknown>[] {
     const isWaiting =
       isTime &&
       popHold.wait({
-        ...waitingFor(request),
         deadlineMs: how.deadlineMs,
+        ...waitingFor(request),
         // What is left may hold something far behind: others have their turn first.
         againMs: how.isMore ? clock.monotonicMs() : againMs(request),
         resume: (mayWait) => {
@@ -168,7 +168,7 @@ export function popMessage(need: PopMessageNeeds): Route<unknown>[] {
     const look = (mayWait: boolean): void => {
       const hasMsg = pops.isWorthwhile(request)
       const isTime = mayWait && deadlineMs > clock.monotonicMs()
-      const waiting = { ...waitingFor(request), deadlineMs, againMs: againMs(request), isNotice: true, resume: look }
+      const waiting = { deadlineMs, ...waitingFor(request), againMs: againMs(request), isNotice: true, resume: look }
       if (!hasMsg && isTime && popHold.wait(waiting)) return
       call.respond({ code: ResponseCode.SUCCESS, header: { hasMsg, pollingFull: !hasMsg && isTime } })
     }
@@ -194,7 +194,7 @@ export function popMessage(need: PopMessageNeeds): Route<unknown>[] {
       const from = Math.max(min, offsets.get(queue.topic, consumerGroup, queue.queueId) ?? min)
       rest += Math.max(0, max - from)
       if (left <= 0) continue
-      const result = await store.pull({ ...queue, queueOffset: from, maxCount: left, maxBytes })
+      const result = await store.pull({ queueOffset: from, maxCount: left, maxBytes, ...queue })
       // As with a pop: one message always goes, of the first queue that has any.
       const isFit = result.bytes <= maxBytes || slices.length === 0
       if (isFit) slices.push(...result.slices)

@@ -145,9 +145,11 @@ export function pullMessage(need: PullMessageNeeds): Route<unknown>[] {
       queueOffset: pull.queueOffset,
       maxCount: Math.max(1, Math.min(header.maxMsgNums, options.maxTransferCountOnMessageInMemory)),
       maxBytes: Math.min(header.maxMsgBytes ?? maxBytes, maxBytes),
+      tagsCodes,
+      accept,
       loan: pull.loan,
     }
-    const result = store.pull(withFilters(request, tagsCodes, accept))
+    const result = store.pull(request)
     if (!(result instanceof Promise)) return finish(pull, result, mayPark)
     result
       .catch((error: unknown) => need.rotten.behind(request, error))
@@ -240,13 +242,4 @@ export function pullMessage(need: PullMessageNeeds): Route<unknown>[] {
     const waitMs = options.longPollingEnable ? header.suspendTimeoutMillis : options.shortPollingTimeMills
     return clock.monotonicMs() + waitingTime(waitMs, call)
   }
-}
-
-function withFilters(
-  request: PullRequest,
-  tagsCodes: ReadonlySet<number> | undefined,
-  accept: ((record: Buffer) => boolean) | undefined,
-): PullRequest {
-  if (accept !== undefined) return { ...request, accept }
-  return tagsCodes === undefined ? request : { ...request, tagsCodes }
 }

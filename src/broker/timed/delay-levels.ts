@@ -47,5 +47,5 @@ export function delayedDraft(draft: RecordDraft, level: number): RecordDraft {
 export function deliveredDraft(waiting: RecordDraft): RecordDraft | undefined {
   const place = realPlace(waiting)
   if (place === undefined) return undefined
-  return draftFrom(waiting, { ...place, preparedTransactionOffset: 0, properties: waiting.properties })
+  return draftFrom(waiting, { preparedTransactionOffset: 0, properties: waiting.properties, ...place })
 }

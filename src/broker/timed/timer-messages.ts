@@ -20,8 +20,8 @@ export function deliveredTimer(waiting: StoredMessage, nowMs: number): RecordDra
   const since = String(waiting.storeTimestampMs)
   const properties = noteProperty(waiting.properties, PropertyName.TIMER_ENQUEUE_MS, since)
   return draftFrom(waiting, {
-    ...place,
     properties: noteProperty(properties, PropertyName.TIMER_DEQUEUE_MS, String(nowMs)),
+    ...place,
   })
 }
 

@@ -37,7 +37,7 @@ export function halfDraft(draft: RecordDraft, uniqueKey: string): RecordDraft {
 export function committedDraft(half: StoredMessage, place: Place): RecordDraft {
   const sysFlag = withTransactionType(half.sysFlag, SysFlag.transactionCommit)
   const properties = withoutRealPlace(half.properties)
-  return draftFrom(half, { ...place, sysFlag, preparedTransactionOffset: half.offset, properties })
+  return draftFrom(half, { sysFlag, preparedTransactionOffset: half.offset, properties, ...place })
 }
 
 /** The half once more, for the end of its queue; it remembers where it was first. `checkTimes`: asked so often. */

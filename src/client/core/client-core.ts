@@ -146,7 +146,7 @@ export class ClientCore {
   readonly invoke: Invoke = async (address: string, request: Request, options?: InvokeOptions) => {
     const { timeoutMs = this.options.requestTimeoutMs, signal } = options ?? {}
     if (signal?.aborted === true) throw abortedError(signal)
-    const answer = this.remoting.invoke(address, { ...request, language: LanguageCode.OTHER }, timeoutMs)
+    const answer = this.remoting.invoke(address, { language: LanguageCode.OTHER, ...request }, timeoutMs)
     try {
       return await (signal === undefined ? answer : unlessAborted(answer, signal))
     } catch (error) {
@@ -172,7 +172,7 @@ export class ClientCore {
 
   /** Tells a server something that needs no answer. Best effort. */
   tell(address: string, request: Request): void {
-    this.remoting.invokeOneway(address, { ...request, language: LanguageCode.OTHER }).catch((error: unknown) => {
+    this.remoting.invokeOneway(address, { language: LanguageCode.OTHER, ...request }).catch((error: unknown) => {
       this.options.log.debug({ address, error: errorMessage(error) }, 'a one-way request could not be sent')
     })
   }

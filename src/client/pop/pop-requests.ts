@@ -97,7 +97,7 @@ export async function changeInvisible(
   address: string,
   { group, popped, invisibleMs }: { readonly group: string; readonly popped: Popped; readonly invisibleMs: number },
 ): Promise<Popped> {
-  const header = { ...headerOf(group, popped), invisibleTime: invisibleMs }
+  const header = { invisibleTime: invisibleMs, ...headerOf(group, popped) }
   const answer = succeeded(await invoke(address, { code: RequestCode.CHANGE_MESSAGE_INVISIBLETIME, header }))
   const [start, , , reviveQid, flag, ...rest] = popped.receipt.split(' ')
   const isOrdered = reviveQid === ORDER_REVIVE_QID

@@ -204,9 +204,9 @@ export class PoppedFeed implements Feed {
     const { group, namespace, invisibleMs, pollMs, isFromFirst, ordered, clock, requestTimeoutMs } = options
     this.lastPopMs = clock.monotonicMs()
     const place = { group, namespace, topic, brokerName, queueId, subscription }
-    const request = { ...place, maxMessages, invisibleMs, pollMs, ordered }
+    const request = { maxMessages, invisibleMs, pollMs, ordered, isFromFirst, bornMs: clock.nowMs(), ...place }
     const limits = { timeoutMs: pollMs + requestTimeoutMs, signal: core.closing }
-    return pop(core.invoke, address, { ...request, isFromFirst, bornMs: clock.nowMs() }, limits)
+    return pop(core.invoke, address, request, limits)
   }
 
   #arrived(all: readonly Popped[]): void {
