@@ -12,10 +12,10 @@ const COUNTS = [1, 2, 3, 4]
 const QUEUES_OF_A_GROUP = 4
 const RUNS = 3
 /**
- * As long for one group as for four: each of twelve nodes meets a quarter of the messages, and for the first half minute its
- * processor time goes into code that is still being compiled.
+ * For each group, so that every node has met about as many messages before it is measured. V8 compiles by how often code has
+ * run: four groups that share two cores are after 45 s where one is after ten.
  */
-const WARM_SECONDS = 45
+const WARM_SECONDS_A_GROUP = 30
 
 export const groups: Scenario = {
   name: 'groups',
@@ -89,7 +89,8 @@ async function runOnce(
     const cpu = (): number => cluster.processes.reduce((sum, { pid }) => sum + (cpuMicrosOf(pid) ?? Number.NaN), 0)
     let [before, after] = [0, 0]
     // As deep for each group: what is measured is the group, not how thin one load is spread.
-    const workload = saturating('saturated', { inFlight: IN_FLIGHT * brokers, warmSeconds: WARM_SECONDS })
+    const warmSeconds = WARM_SECONDS_A_GROUP * brokers
+    const workload = saturating('saturated', { inFlight: IN_FLIGHT * brokers, warmSeconds })
     const figures = await cluster.load(bench, {
       workloads: [bench.isQuick ? quickWorkload(workload) : workload],
       onBegin: () => (before = cpu()),
