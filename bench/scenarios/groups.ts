@@ -5,12 +5,13 @@ import { Admin } from '../../src/client/index.ts'
 import { IN_FLIGHT, saturating } from '../load/loads.ts'
 import { quickWorkload } from '../load/workload.ts'
 import { NodeCluster, TOPIC } from '../node-cluster.ts'
-import type { Bench, Measured, Scenario } from '../scenario.ts'
+import { type Judged, needsRound, ratiosOf } from '../rounds.ts'
+import type { Bar, Bench, Measured, Scenario } from '../scenario.ts'
 import { cpuMicrosOf } from '../process-usage.ts'
 
 const COUNTS = [1, 2, 3, 4]
 const QUEUES_OF_A_GROUP = 4
-const RUNS = 3
+const OF_ONE: Bar = { kind: 'most', value: 1.15, of: 'median' }
 /**
  * For each group, so that every node has met about as many messages before it is measured. V8 compiles by how often code has
  * run: four groups that share two cores are after 45 s where one is after ten.
@@ -33,15 +34,18 @@ interface Row {
 
 async function measure(bench: Bench): Promise<Measured> {
   const rows: readonly Row[] = COUNTS.map((count) => ({ count, rates: [], micros: [] }))
-  for (let number = 1; number <= (bench.isQuick ? 1 : RUNS); number++) {
-    for (const { count, rates, micros } of rows) {
+  const [one, ...more] = rows
+  const judged = ({ micros }: Row): Judged => ({ ratios: ratiosOf(micros, one?.micros ?? []), bar: OF_ONE })
+  for (let number = 1; ; number++) {
+    const open = more.filter((row) => needsRound(number - 1, [judged(row)], bench.isQuick ? 1 : undefined))
+    if (one === undefined || open.length === 0) break
+    for (const { count, rates, micros } of [one, ...open]) {
       const { rate, microsPerMessage } = await runOnce(bench, count, join(bench.dir, `${count}-${number}`))
       rates.push(rate)
       micros.push(microsPerMessage)
       bench.say(`${count} groups, run ${number}: ${Math.round(rate)}/s, ${microsPerMessage.toFixed(1)} µs a message`)
     }
   }
-  const [one] = rows
   return {
     metrics: rows.flatMap(({ count, rates, micros }) => [
       { name: `${count} groups: acknowledged`, unit: '/s', values: rates },
@@ -52,8 +56,8 @@ async function measure(bench: Bench): Promise<Measured> {
             {
               name: `${count} groups: processor time for a message, of one group's`,
               unit: '×',
-              values: micros.map((value, round) => value / (one?.micros[round] ?? Number.NaN)),
-              bar: { kind: 'most', value: 1.15, of: 'median' } as const,
+              values: ratiosOf(micros, one?.micros ?? []),
+              bar: OF_ONE,
             },
           ]),
     ]),
