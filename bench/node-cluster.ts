@@ -11,6 +11,23 @@ import type { Bench } from './scenario.ts'
 
 export const TOPIC = 'RaftmqBench'
 
+/** Keys of nodes whose disk is not to fill: what has been written is dropped as soon as it may be, a segment at a time. */
+export function keepingNothing(segmentMebibytes: number): Readonly<Record<string, string>> {
+  return {
+    mappedFileSizeCommitLog: String(segmentMebibytes * 1_024 * 1_024),
+    fileReservedTime: '0',
+    deleteWhen: Array.from({ length: 24 }, (_, hour) => String(hour).padStart(2, '0')).join(';'),
+  }
+}
+
+interface NamedNode {
+  readonly name: string
+  /** The name of its group. */
+  readonly broker: string
+  readonly pid: number
+  readonly address: string
+}
+
 export class NodeCluster {
   readonly namesrv: string
   readonly #namesrv: Namesrv
@@ -49,10 +66,16 @@ export class NodeCluster {
     return Math.max(...this.#nodes.map(({ term }) => term))
   }
 
+  /** The names of its groups. */
+  get brokers(): readonly string[] {
+    return [...new Set(this.#nodes.map(({ plan }) => plan.broker))]
+  }
+
   /** With names for plots. */
-  get named(): readonly { readonly name: string; readonly pid: number; readonly address: string }[] {
+  get named(): readonly NamedNode[] {
     return this.#nodes.map(({ plan, isLeader, pid }) => ({
       name: `${plan.broker} ${plan.id}${isLeader ? ' (leader)' : ''}`,
+      broker: plan.broker,
       pid,
       address: `${HOST}:${plan.ports.client}`,
     }))

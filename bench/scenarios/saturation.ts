@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import { saturating } from '../load/loads.ts'
 import { quickWorkload } from '../load/workload.ts'
-import { NodeCluster } from '../node-cluster.ts'
+import { keepingNothing, NodeCluster } from '../node-cluster.ts'
 import type { Bench, Measured, Scenario } from '../scenario.ts'
 import { UsageSampler } from '../usage-sampler.ts'
 
@@ -17,12 +17,8 @@ export const saturation: Scenario = {
   run: measure,
 }
 
-/** The disk is not to fill: what has been written is dropped as soon as it may be, in segments that are few at a time. */
-const properties = {
-  mappedFileSizeCommitLog: String(256 * 1_024 * 1_024),
-  fileReservedTime: '0',
-  deleteWhen: Array.from({ length: 24 }, (_, hour) => String(hour).padStart(2, '0')).join(';'),
-}
+/** Segments that are few at a time. */
+const properties = keepingNothing(256)
 
 async function measure(bench: Bench): Promise<Measured> {
   const minutes = bench.isQuick ? QUICK_MINUTES : bench.soakMinutes

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { startConsumers } from '../load/consumers-process.ts'
 import { paced, saturating } from '../load/loads.ts'
 import { quickWorkload } from '../load/workload.ts'
-import { NodeCluster, TOPIC } from '../node-cluster.ts'
+import { keepingNothing, NodeCluster, TOPIC } from '../node-cluster.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
 import { type Plot, type Series, slopeOf } from '../../src/report/plot.ts'
 import type { Bench, Measured, Metric, Scenario } from '../scenario.ts'
@@ -82,11 +82,7 @@ async function measure(bench: Bench): Promise<Measured> {
 }
 
 /** Small segments, kept for a short time: what a long run does is seen in a short one. */
-const properties = {
-  mappedFileSizeCommitLog: String(64 * 1024 * 1024),
-  fileReservedTime: '0',
-  deleteWhen: Array.from({ length: 24 }, (_, hour) => String(hour).padStart(2, '0')).join(';'),
-}
+const properties = keepingNothing(64)
 
 function settled({ points }: Series): Series['points'] {
   return points.slice(Math.floor(points.length * SETTLED_SHARE))
