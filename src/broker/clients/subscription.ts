@@ -48,24 +48,23 @@ export function subscriptionOf(data: SubscriptionData): Subscription {
   const codes = new Set(data.codeSet)
   for (const tag of data.tagsSet) codes.add(javaHashCode(tag))
   if (codes.size > 0) return { data, tagsCodes: codes, filter: undefined }
-  return parseSubscription({
-    topic: data.topic,
-    expression: data.subString,
-    type: data.expressionType,
-    version: data.subVersion,
-  })
+  const { topic, subString: expression, expressionType: type, subVersion: version } = data
+  return parseSubscription({ topic, expression, type, version }, compileFilter)
+}
+
+/** A subscription as a request carries it. */
+interface Expression {
+  readonly topic: string
+  readonly expression: string | undefined
+  readonly type: string | undefined
+  readonly version: number
 }
 
 /**
  * The subscription of an expression `A || B`, `*` or nothing, or of an SQL92 expression. Throws
  * BROKER_SUBSCRIPTION_UNREADABLE or FILTER_SYNTAX.
  */
-export function parseSubscription(given: {
-  readonly topic: string
-  readonly expression: string | undefined
-  readonly type: string | undefined
-  readonly version: number
-}): Subscription {
+export function parseSubscription(given: Expression, compile: typeof compileFilter): Subscription {
   const { topic, type, version } = given
   const expression = given.expression?.trim() ?? ''
   const expressionType = type === undefined || type === '' ? 'TAG' : type
@@ -74,7 +73,7 @@ export function parseSubscription(given: {
     return { classFilterMode: false, topic, subVersion: version, expressionType, subString, tagsSet, codeSet }
   }
   if (!isTagExpression(type)) {
-    return { data: dataOf(expression), tagsCodes: undefined, filter: compileFilter(expressionType, expression) }
+    return { data: dataOf(expression), tagsCodes: undefined, filter: compile(expressionType, expression) }
   }
   if (expression === '' || expression === ALL) return { data: dataOf(ALL), tagsCodes: undefined, filter: undefined }
   const tags = expression

@@ -22,6 +22,7 @@ import type { PullResets } from '../clients/pull-resets.ts'
 import type { PopHold } from '../pop/hold.ts'
 import type { PopRequest, PopResult, Pops } from '../pop/pops.ts'
 import { messageOffsetInfo, ORDER_REVIVE_QID, orderCountInfo, startOffsetInfo } from '../pop/receipt.ts'
+import { CarriedFilters } from '../clients/carried-filters.ts'
 import { parseSubscription } from '../clients/subscription.ts'
 import { isReadable, type TopicConfig, type Topics } from '../tables/topics.ts'
 import { fail, type Recover } from './failure.ts'
@@ -62,6 +63,7 @@ interface Place {
 
 export function popMessage(need: PopMessageNeeds): Route<unknown>[] {
   const { topics, offsets, pops, popHold, store, identity, clock, options } = need
+  const filters = new CarriedFilters()
 
   return [
     route({ code: RequestCode.POP_MESSAGE, request: PopMessageRequestHeader, handle: pop }),
@@ -162,7 +164,7 @@ export function popMessage(need: PopMessageNeeds): Route<unknown>[] {
   function notify(header: NotificationRequestHeader, call: Call): undefined {
     checkPlace(header)
     const { topic, exp, expType } = header
-    parseSubscription({ topic, expression: exp, type: expType, version: 0 })
+    parseSubscription({ topic, expression: exp, type: expType, version: 0 }, filters.compile)
     const request = { ...plain(header, header.order ?? false), attemptId: header.attemptId }
     const deadlineMs = clock.monotonicMs() + waitingTime(header.pollTime, call)
     const look = (mayWait: boolean): void => {
@@ -226,7 +228,10 @@ export function popMessage(need: PopMessageNeeds): Route<unknown>[] {
     }
     checkPlace(header)
     const { topic, exp, expType } = header
-    const { tagsCodes, filter } = parseSubscription({ topic, expression: exp, type: expType, version: 0 })
+    const { tagsCodes, filter } = parseSubscription(
+      { topic, expression: exp, type: expType, version: 0 },
+      filters.compile,
+    )
     return {
       ...plain(header, header.order ?? false),
       maxCount: header.maxMsgNums,

@@ -2,6 +2,7 @@
 import { Perm, PullFlag } from '../../remoting/codes.ts'
 import type { PullMessageRequestHeader } from '../../remoting/headers/pull.ts'
 import type { Call } from '../../remoting/route.ts'
+import { CarriedFilters } from '../clients/carried-filters.ts'
 import type { Clients } from '../clients/clients.ts'
 import type { GoneTopics } from '../clients/gone-topics.ts'
 import {
@@ -48,6 +49,7 @@ export interface CheckedPull {
 /** What it returns throws the refusal (`BROKER_*`) of a pull that may not be answered. */
 export function pullChecks(need: PullChecksNeeds): (header: PullMessageRequestHeader, call: Call) => CheckedPull {
   const { topics, groups, clients, leadership, identity, options } = need
+  const filters = new CarriedFilters()
 
   return (header, call) => {
     if ((options.brokerPermission & Perm.read) === 0) {
@@ -94,7 +96,10 @@ export function pullChecks(need: PullChecksNeeds): (header: PullMessageRequestHe
     if ((header.sysFlag & PullFlag.subscription) !== 0) {
       const { topic, subscription, expressionType, subVersion } = header
       checkExpressionType(expressionType, options)
-      return parseSubscription({ topic, expression: subscription, type: expressionType, version: subVersion })
+      return parseSubscription(
+        { topic, expression: subscription, type: expressionType, version: subVersion },
+        filters.compile,
+      )
     }
     const members = clients.consumerGroup(header.consumerGroup)
     if (members === undefined) {
