@@ -42,6 +42,18 @@ test('a producer sends to the other broker group alone while one keeps silent', 
   )
 })
 
+test('with thousands in flight a broker group gets batches in a row, and both get about as many', async () => {
+  const { namesrv } = await twoGroups()
+  const producer = opened(new Producer({ namesrv, sendTimeoutMs: 60_000, attemptTimeoutMs: 60_000 }))
+  await producer.start()
+  await producer.send({ topic: 'T', body: 'for the route' })
+  const results = await Promise.all(Array.from({ length: 8_192 }, () => producer.send({ topic: 'T', body: 'x' })))
+  const groups = results.map(({ queue }) => queue.brokerName)
+  const last = groups.slice(-4_096)
+  expect(last.filter((name, at) => at > 0 && name !== last[at - 1]).length).toBeLessThanOrEqual(4)
+  expect(Math.abs(groups.filter((name) => name === groups[0]).length - 4_096)).toBeLessThanOrEqual(512)
+})
+
 test('a consumer that closes stores how far it is at the one broker group, whatever the other keeps waiting', async () => {
   const { namesrv, first, second } = await twoGroups()
   for (const group of [first, second]) group.put('T', 0, 'x')

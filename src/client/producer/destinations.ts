@@ -9,7 +9,7 @@ import type { RouteRow } from '../core/route-cache.ts'
 import { autoCreateRoute, type TopicRoute } from '../core/topic-route.ts'
 import { PAUSE_MS } from './parkings.ts'
 import type { ResolvedProducerOptions } from './producer-options.ts'
-import { queueOfKey, RoundRobin } from './queue-selector.ts'
+import { lapsOf, queueOfKey, RoundRobin } from './queue-selector.ts'
 import type { SendRequest } from './send-request.ts'
 
 /** A topic that was sent to. */
@@ -43,8 +43,11 @@ export class Destinations {
     this.#isSilent = isSilent
   }
 
-  /** The queue that a request goes to now; undefined where none of the topic's may be written. */
-  choose(request: Pick<SendRequest, 'topic' | 'choice'>): MessageQueue | 'noRoute' | undefined {
+  /** The queue that a request goes to now; undefined where none of the topic's may be written. `inFlight`: messages. */
+  choose(
+    request: Pick<SendRequest, 'topic' | 'choice' | 'messages'>,
+    inFlight: number,
+  ): MessageQueue | 'noRoute' | undefined {
     const { topic, choice } = request
     const known = this.#topics.get(topic)
     const route = known?.row?.route ?? this.route(topic)
@@ -55,7 +58,8 @@ export class Destinations {
     // One broker group needs no passing over: if its leader is away there is nowhere else to go.
     const { writeQueues } = route
     const isOfOne = writeQueues[0]?.brokerName === writeQueues[writeQueues.length - 1]?.brokerName
-    return turn.next(writeQueues, isOfOne ? undefined : this.#isUsable)
+    if (isOfOne) return turn.next(writeQueues)
+    return turn.next(writeQueues, this.#isUsable, lapsOf(inFlight, writeQueues.length, request.messages))
   }
 
   /** The route as it is known: the topic's own, or the borrowed one of a topic that will be created by sending. */

@@ -123,7 +123,7 @@ export class Sender {
   /** Sends a request that is not answered. False: there is no leader, or the connection takes no more. */
   async sendOneway(request: SendRequest): Promise<boolean> {
     if ((await this.findRoute(request.topic)) === undefined) return false
-    const queue = this.#destinations.choose(request)
+    const queue = this.#destinations.choose(request, this.#inFlight.messages)
     if (queue === undefined || queue === 'noRoute') return false
     const address = this.#core.routes.leader(queue.brokerName)
     return address !== undefined && this.#courier.tell(address, request, queue)
@@ -153,7 +153,7 @@ export class Sender {
   /** `isNext`: of those that wait for room at the same connection. */
   #attempt(send: Send, isNext = false): void {
     if (send.done === undefined) return
-    const queue = this.#destinations.choose(send.request)
+    const queue = this.#destinations.choose(send.request, this.#inFlight.messages)
     if (queue === 'noRoute') return this.#park(send, true)
     if (queue === undefined) return this.#trouble(send, 'noRoute', noWriteQueueError(send.request.topic))
     const address = this.#core.routes.leader(queue.brokerName)
