@@ -1,20 +1,23 @@
 /** Scenario `waiting`: what consumers cost that wait for messages, and what joining costs. */
+import { rmSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { join } from 'node:path'
 import { Admin } from '../../src/client/index.ts'
 import { startConsumers } from '../load/consumers-process.ts'
 import { NodeCluster, TOPIC } from '../node-cluster.ts'
 import type { Plot } from '../../src/report/plot.ts'
+import { median } from '../../src/report/statistics.ts'
 import { cpuMicrosOf } from '../process-usage.ts'
 import type { Bench, Measured, Metric, Scenario } from '../scenario.ts'
 
-const CONSUMERS = [1, 100, 500, 2_000]
+/** Consumers of each run, which has a new cluster. The most are close to the bar, and have three. */
+const RUNS = [1, 100, 500, 2_000, 2_000, 2_000]
 const QUICK = [1, 20]
 const QUEUES = 4
 const MOST_QUEUES = 1_000
 /** After the last has joined: groups settle, and the first heartbeats are over. */
 const SETTLE_MS = 10_000
-// Two rounds of heartbeats, four of held pulls.
+/** Two rounds of heartbeats, and of held pulls. */
 const IDLE_MS = 60_000
 
 export const waiting: Scenario = {
@@ -34,20 +37,40 @@ interface Waiting {
 async function measure(bench: Bench): Promise<Measured> {
   const inFours: Waiting[] = []
   const inOne: Waiting[] = []
-  for (const count of bench.isQuick ? QUICK : CONSUMERS) {
-    inFours.push(await measureWaiting(bench, { consumers: count, members: QUEUES, queues: QUEUES }))
-    inOne.push(await measureWaiting(bench, { consumers: count, members: count, queues: Math.min(count, MOST_QUEUES) }))
-    const said = [inFours, inOne].flatMap((all) => all.slice(-1)).map(waitingText)
-    bench.say(`${count} consumers: groups of ${QUEUES}: ${said[0]}; one group: ${said[1]}`)
+  for (const consumers of bench.isQuick ? QUICK : RUNS) {
+    const fours = await measureWaiting(bench, { consumers, members: QUEUES, queues: QUEUES })
+    const one = await measureWaiting(bench, { consumers, members: consumers, queues: Math.min(consumers, MOST_QUEUES) })
+    inFours.push(fours)
+    inOne.push(one)
+    bench.say(`${consumers} consumers: groups of ${QUEUES}: ${waitingText(fours)}; one group: ${waitingText(one)}`)
   }
+  const [fours, ones] = [rowsOf(inFours), rowsOf(inOne)]
   return {
     metrics: [
-      ...inFours.flatMap((one) => waitingMetrics(`in groups of ${QUEUES}`, one)),
-      ...inOne.flatMap((one) => waitingMetrics('in one group', one)),
+      ...fours.flatMap((row) => waitingMetrics(`in groups of ${QUEUES}`, row)),
+      ...ones.flatMap((row) => waitingMetrics('in one group', row)),
     ],
     notes: [],
-    plots: waitingPlots(inFours, inOne),
+    plots: waitingPlots(fours, ones),
   }
+}
+
+/** All runs with one number of consumers. */
+interface Row {
+  readonly consumers: number
+  readonly joinMillis: readonly number[]
+  readonly idlePercents: readonly number[]
+}
+
+function rowsOf(all: readonly Waiting[]): readonly Row[] {
+  return [...new Set(all.map(({ consumers }) => consumers))].map((consumers) => {
+    const runs = all.filter((run) => run.consumers === consumers)
+    return {
+      consumers,
+      joinMillis: runs.map((run) => run.joinMillis),
+      idlePercents: runs.map((run) => run.idlePercent),
+    }
+  })
 }
 
 const waitingText = ({ idlePercent, joinMillis }: Waiting): string =>
@@ -80,6 +103,7 @@ async function measureWaiting(
   } finally {
     admin.close()
     await cluster.close()
+    rmSync(dir, { recursive: true, force: true })
   }
 }
 
@@ -89,24 +113,24 @@ const spent = (to: readonly number[], from: readonly number[]): readonly number[
 
 const cpuOf = (pids: readonly number[]): readonly number[] => pids.map((pid) => cpuMicrosOf(pid) ?? 0)
 
-function waitingMetrics(how: string, { consumers, joinMillis, idlePercent }: Waiting): readonly Metric[] {
+function waitingMetrics(how: string, { consumers, joinMillis, idlePercents }: Row): readonly Metric[] {
   const name = `${consumers.toLocaleString('en-US')} consumers that wait, ${how}`
   return [
     {
       name: `${name}: processor share of the busiest node`,
       unit: '%',
-      values: [idlePercent],
+      values: idlePercents,
       bar: { kind: 'below', value: 3, of: 'median' },
     },
-    { name: `${name}: processor time of the nodes for each that joined`, unit: 'ms', values: [joinMillis] },
+    { name: `${name}: processor time of the nodes for each that joined`, unit: 'ms', values: joinMillis },
   ]
 }
 
-function waitingPlots(inFours: readonly Waiting[], inOne: readonly Waiting[]): readonly Plot[] {
+function waitingPlots(inFours: readonly Row[], inOne: readonly Row[]): readonly Plot[] {
   const x = { label: 'consumers', unit: '', isLog: true }
-  const series = (of: (one: Waiting) => number): Plot['series'] => [
-    { name: `in groups of ${QUEUES}`, points: inFours.map((one) => [one.consumers, of(one)]) },
-    { name: 'in one group', points: inOne.map((one) => [one.consumers, of(one)]) },
+  const series = (of: (one: Row) => readonly number[]): Plot['series'] => [
+    { name: `in groups of ${QUEUES}`, points: inFours.map((one) => [one.consumers, median(of(one))]) },
+    { name: 'in one group', points: inOne.map((one) => [one.consumers, median(of(one))]) },
   ]
   return [
     {
@@ -114,7 +138,7 @@ function waitingPlots(inFours: readonly Waiting[], inOne: readonly Waiting[]): r
       kind: 'lines',
       x,
       y: { label: 'of one core', unit: '%' },
-      series: series((one) => one.idlePercent),
+      series: series((one) => one.idlePercents),
       bar: { value: 3, text: '3 %' },
     },
     {
