@@ -43,6 +43,8 @@ export const resultNameOf = ({ name }: Pick<Comparison, 'name'>): string => `pee
 
 const closed = { bodyBytes: 128, warmSeconds: 4, seconds: 8 } as const
 const sync64: Workload = { ...closed, name: 'sync64', title: '64 sync threads, 128 B', clients: 64, inFlight: 1 }
+/** The first thing that servers meet. What it says of a Java server is how long that takes to compile itself. */
+const whileNew: Workload = { ...sync64, name: 'new', title: 'new servers, 64 sync threads, 128 B' }
 const async1000: Workload = {
   ...closed,
   name: 'async1000',
@@ -104,6 +106,16 @@ const least = (value: number): Bar => ({ kind: 'least', value, of: 'median' })
 const most = (value: number): Bar => ({ kind: 'most', value, of: 'median' })
 const orCeiling = { ceiling: CEILING, share: 0.8 }
 
+/**
+ * Seconds of load behind `whileNew` before anything is held against a bar. On two cores the compilers of three JVMs take half of
+ * all processor time at first: DLedger has a tenth of its rate after 10 s, and all of it after 60 to 90. RaftMQ and the client have
+ * theirs after 20.
+ */
+const WARM_SECONDS = { rocketmq: 80, raftmq: 20, ceiling: 15 } as const
+
+const warmedFor = (warmSeconds: number, workloads: readonly Workload[]): readonly Workload[] =>
+  workloads.map((workload) => (workload === sync64 ? { ...sync64, warmSeconds } : workload))
+
 /** The same stock Java client against RaftMQ and a RocketMQ; `timesFaster` is for both loads at saturation. */
 function underJava(need: {
   readonly name: string
@@ -115,16 +127,22 @@ function underJava(need: {
 }): Comparison {
   const { name, key, contender, timesFaster, latency, workloads = [sync64, async1000, one, paced] } = need
   const saturating = workloads.filter((workload) => workload === sync64 || workload === async1000)
+  const first = saturating.length === 0 ? [] : [whileNew]
   const pair = { kind: 'ratio', of: RAFTMQ, to: key } as const
   return {
     name,
     title: `stock Java client: RaftMQ and ${contender.title}`,
     entrants: [
-      { key: CEILING, contender: nullBroker, workloads: saturating },
-      { key: RAFTMQ, contender: raftmqUnderJava('sync'), workloads },
-      { key, contender, workloads },
+      { key: CEILING, contender: nullBroker, workloads: warmedFor(WARM_SECONDS.ceiling, saturating) },
+      {
+        key: RAFTMQ,
+        contender: raftmqUnderJava('sync'),
+        workloads: [...first, ...warmedFor(WARM_SECONDS.raftmq, workloads)],
+      },
+      { key, contender, workloads: [...first, ...warmedFor(WARM_SECONDS.rocketmq, workloads)] },
     ].filter(({ workloads }) => workloads.length > 0),
-    relations: workloads.map((workload): Relation => {
+    relations: [...workloads, ...first].map((workload): Relation => {
+      if (workload === whileNew) return { ...pair, workload, figure: 'rate' }
       if (saturating.includes(workload)) {
         const bar = timesFaster === undefined ? {} : { bar: least(timesFaster), orShareOf: orCeiling }
         return { ...pair, workload, figure: 'rate', ...bar }
@@ -187,10 +205,12 @@ function underOwnClients(need: {
   }
 }
 
+const atSaturation = { timesFaster: 1.5, workloads: [sync64, async1000] }
+
 export const comparisons: readonly Comparison[] = [
   underJava({ name: 'dledger', key: 'DLedger', contender: rocketmq('dledger'), timesFaster: 4, latency: 0.5 }),
-  underJava({ name: 'pair', key: 'SYNC_MASTER pair', contender: rocketmq('pair'), timesFaster: 1.5 }),
-  underJava({ name: 'controller', key: 'controller mode', contender: rocketmq('controller'), timesFaster: 1.5 }),
+  underJava({ name: 'pair', key: 'SYNC_MASTER pair', contender: rocketmq('pair'), ...atSaturation }),
+  underJava({ name: 'controller', key: 'controller mode', contender: rocketmq('controller'), ...atSaturation }),
   underJava({ name: 'single', key: 'single broker', contender: rocketmq('single') }),
   underJava({ name: 'consume', key: 'single broker', contender: rocketmq('single'), workloads: [readAll] }),
   underOwnClients({

@@ -59,6 +59,16 @@ describe('a comparison', () => {
   const dledger = comparison('dledger')
   const saturated = /^64 sync threads.*RaftMQ ÷ DLedger/
 
+  test.each(['dledger', 'pair', 'controller'])('%s: no rate has a bar before its JVMs had 90 s of load', (name) => {
+    const { entrants, relations } = comparison(name)
+    const workloads = entrants.at(-1)?.workloads ?? []
+    const barred = workloads.findIndex((one) =>
+      relations.some(({ workload, bar }) => workload.name === one.name && bar),
+    )
+    const before = workloads.slice(0, barred).reduce((sum, one) => sum + one.warmSeconds + one.seconds, 0)
+    expect(before + (workloads[barred]?.warmSeconds ?? 0)).toBeGreaterThanOrEqual(90)
+  })
+
   test('holds the median of the rounds against its bar', () => {
     const rates = { 'null broker': [1_000, 1_000, 1_000], RaftMQ: [50, 400, 500], DLedger: [100, 100, 100] }
     expect(verdict(dledger, turnsOf(dledger, rates), saturated)).toBe(true)
