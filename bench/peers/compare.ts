@@ -5,7 +5,7 @@ import type { Children } from '../children.ts'
 import { quickWorkload } from '../load/workload.ts'
 import type { Measured } from '../scenario.ts'
 import { figure as text } from '../../src/report/text.ts'
-import type { Comparison, Entrant } from './comparisons.ts'
+import { type Comparison, type Entrant, turnWorkloads } from './comparisons.ts'
 import { judgedSoFar, outcomeOf, roundLines } from './outcome.ts'
 import { needsRound } from '../rounds.ts'
 import { takeTurn, type TurnResult } from './turn.ts'
@@ -37,7 +37,9 @@ export async function compare(comparison: Comparison, needs: CompareNeeds): Prom
   return outcomeOf(comparison, turns, needs.fsyncMs)
 }
 
-async function turnOf({ key, contender, workloads }: Entrant, round: number, needs: CompareNeeds): Promise<TurnResult> {
+async function turnOf(entrant: Entrant, round: number, needs: CompareNeeds): Promise<TurnResult> {
+  const { key, contender } = entrant
+  const workloads = turnWorkloads(entrant)
   const dir = join(needs.dir, `${key.replaceAll(' ', '-')}-${round}`)
   mkdirSync(dir, { recursive: true })
   try {

@@ -15,7 +15,13 @@ export interface Entrant {
   readonly key: string
   readonly contender: Contender
   readonly workloads: readonly Workload[]
+  /** By the name of a workload: how long this one warms up for it, where that is not the workload's own time. */
+  readonly warmSeconds?: Readonly<Record<string, number>>
 }
+
+/** What a turn of the entrant runs. */
+export const turnWorkloads = ({ workloads, warmSeconds }: Entrant): readonly Workload[] =>
+  workloads.map((workload) => ({ ...workload, warmSeconds: warmSeconds?.[workload.name] ?? workload.warmSeconds }))
 
 /** One entrant's figure held against another's, inside a round. */
 export interface Relation {
@@ -111,10 +117,11 @@ const orCeiling = { ceiling: CEILING, share: 0.8 }
  * all processor time at first: DLedger has a tenth of its rate after 10 s, and all of it after 60 to 90. RaftMQ and the client have
  * theirs after 20.
  */
-const WARM_SECONDS = { rocketmq: 80, raftmq: 20, ceiling: 15 } as const
-
-const warmedFor = (warmSeconds: number, workloads: readonly Workload[]): readonly Workload[] =>
-  workloads.map((workload) => (workload === sync64 ? { ...sync64, warmSeconds } : workload))
+const WARM_SECONDS = {
+  rocketmq: { [sync64.name]: 80 },
+  raftmq: { [sync64.name]: 20 },
+  ceiling: { [sync64.name]: 15 },
+} as const
 
 /** The same stock Java client against RaftMQ and a RocketMQ; `timesFaster` is for both loads at saturation. */
 function underJava(need: {
@@ -128,18 +135,15 @@ function underJava(need: {
   const { name, key, contender, timesFaster, latency, workloads = [sync64, async1000, one, paced] } = need
   const saturating = workloads.filter((workload) => workload === sync64 || workload === async1000)
   const first = saturating.length === 0 ? [] : [whileNew]
+  const all = [...first, ...workloads]
   const pair = { kind: 'ratio', of: RAFTMQ, to: key } as const
   return {
     name,
     title: `stock Java client: RaftMQ and ${contender.title}`,
     entrants: [
-      { key: CEILING, contender: nullBroker, workloads: warmedFor(WARM_SECONDS.ceiling, saturating) },
-      {
-        key: RAFTMQ,
-        contender: raftmqUnderJava('sync'),
-        workloads: [...first, ...warmedFor(WARM_SECONDS.raftmq, workloads)],
-      },
-      { key, contender, workloads: [...first, ...warmedFor(WARM_SECONDS.rocketmq, workloads)] },
+      { key: CEILING, contender: nullBroker, workloads: saturating, warmSeconds: WARM_SECONDS.ceiling },
+      { key: RAFTMQ, contender: raftmqUnderJava('sync'), workloads: all, warmSeconds: WARM_SECONDS.raftmq },
+      { key, contender, workloads: all, warmSeconds: WARM_SECONDS.rocketmq },
     ].filter(({ workloads }) => workloads.length > 0),
     relations: [...workloads, ...first].map((workload): Relation => {
       if (workload === whileNew) return { ...pair, workload, figure: 'rate' }

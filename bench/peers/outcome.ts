@@ -138,10 +138,7 @@ const isRate = ({ ratePerSecond, clients, inFlight, consume }: Workload): boolea
 
 /** Everybody side by side: rates of one plot, latencies of another. */
 function plotsOf({ title, entrants }: Comparison, turns: Turns): readonly Plot[] {
-  // By name: entrants may warm up for different times.
-  const all = [
-    ...new Map(entrants.flatMap(({ workloads }) => workloads.map((one) => [one.name, one] as const))).values(),
-  ]
+  const all = [...new Set(entrants.flatMap(({ workloads }) => workloads))]
   const plot = (need: {
     readonly what: string
     readonly y: Plot['y']

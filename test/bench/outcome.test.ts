@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import type { LoadFigures } from '../../bench/load/workload.ts'
-import { type Comparison, comparisons } from '../../bench/peers/comparisons.ts'
+import { type Comparison, comparisons, turnWorkloads } from '../../bench/peers/comparisons.ts'
 import { judgedSoFar, outcomeOf, roundLines, type Turns } from '../../bench/peers/outcome.ts'
 import { isReached } from '../../bench/tables.ts'
 
@@ -61,7 +61,7 @@ describe('a comparison', () => {
 
   test.each(['dledger', 'pair', 'controller'])('%s: no rate has a bar before its JVMs had 90 s of load', (name) => {
     const { entrants, relations } = comparison(name)
-    const workloads = entrants.at(-1)?.workloads ?? []
+    const workloads = entrants.slice(-1).flatMap(turnWorkloads)
     const barred = workloads.findIndex((one) =>
       relations.some(({ workload, bar }) => workload.name === one.name && bar),
     )
