@@ -37,8 +37,8 @@ export const nodeMutants: readonly Mutant[] = [
   {
     name: 'sync flush is content with a write',
     file: 'store/log-files',
-    find: 'await this.#file.writevDurable(',
-    replace: 'await this.#file.writev(',
+    find: 'if (ahead === undefined)',
+    replace: 'if (ahead === undefined) return Promise.resolve(file.writev(buffers, position)); else if (false)',
     scope: 'node',
     known: 'DLedger T1: SYNC_FLUSH ignored',
   },

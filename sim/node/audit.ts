@@ -11,6 +11,7 @@ import { addressOf, type Machine } from './machine.ts'
 import { QUEUES, TOPIC } from './messages.ts'
 import { queueKey, type NaiveQueue } from './naive-queues.ts'
 import { type HeldQueue, readQueue } from './read-queue.ts'
+import { unpadded } from './unpadded.ts'
 
 interface TablesState {
   readonly appliedIndex: number
@@ -109,7 +110,7 @@ function segmentsOf(machine: Machine): ReadonlyMap<string, Buffer> {
   const segments = new Map<string, Buffer>()
   for (const [path, { bytes }] of machine.disk.names) {
     const name = /^\/store\/commitlog\/(\d{20})$/.exec(path)?.[1]
-    if (name !== undefined) segments.set(name, bytes)
+    if (name !== undefined) segments.set(name, unpadded(bytes))
   }
   return segments
 }

@@ -8,6 +8,7 @@ import { folderOf, type Disk } from './disk.ts'
 import type { Dropped } from './dropped.ts'
 import { Inode } from './inode.ts'
 import type { Sync, WriteLog } from './write-log.ts'
+import { unpadded } from './unpadded.ts'
 
 export interface DiskViewNeeds {
   readonly disk: Disk
@@ -149,7 +150,12 @@ export class DiskView implements FileSystem {
       writevDurable: async (buffers, position) => {
         check()
         await this.#changing(path, WRITE_MS)
-        await this.#settling(path, this.#write(path, inode, Buffer.concat(buffers), position))
+        const bytes = Buffer.concat(buffers)
+        // Padding comes in a buffer of its own, behind the frames.
+        const last = buffers.at(-1) ?? bytes
+        const paddingBytes = unpadded(Buffer.from(last)).length === 0 ? last.length : 0
+        if (paddingBytes > 0) this.#disk.counts.add('padded write')
+        await this.#settling(path, this.#write(path, inode, bytes, position, paddingBytes))
       },
       fdatasync: async () => {
         check()
@@ -181,11 +187,12 @@ export class DiskView implements FileSystem {
     this.#need.writes.gone(path)
   }
 
-  #write(path: string, inode: Inode, bytes: Buffer, position: number): readonly Sync[] {
+  #write(path: string, inode: Inode, bytes: Buffer, position: number, paddingBytes = 0): readonly Sync[] {
     const { capacityBytes } = this.#disk.faults
     const grows = Math.max(0, position + bytes.length - inode.size)
     const room = capacityBytes === Infinity ? Infinity : capacityBytes - this.#disk.usedBytes
-    if (grows <= room) return [inode.write(position, bytes), this.#need.writes.wrote(path, position, bytes)]
+    const frames = bytes.subarray(0, bytes.length - paddingBytes)
+    if (grows <= room) return [inode.write(position, bytes), this.#need.writes.wrote(path, position, frames)]
     // What fits is written: after a rejection any part may be there.
     inode.write(position, bytes.subarray(0, Math.max(0, bytes.length - (grows - Math.max(0, room)))))
     this.#disk.counts.add('write to a full disk')

@@ -3,6 +3,7 @@ import { Violation } from '../world/violation.ts'
 import type { Disk } from './disk.ts'
 import type { Machine } from './machine.ts'
 import { type NaiveQueue, naiveQueues, SEGMENT } from './naive-queues.ts'
+import { unpadded } from './unpadded.ts'
 
 export class LongestLog {
   readonly #machines: readonly Machine[]
@@ -40,6 +41,6 @@ export class LongestLog {
 
 function logBytes(disk: Disk): number {
   let sum = 0
-  for (const [path, { size }] of disk.names) if (SEGMENT.test(path)) sum += size
+  for (const [path, { bytes }] of disk.names) if (SEGMENT.test(path)) sum += unpadded(bytes).length
   return sum
 }

@@ -3,6 +3,7 @@ import { findFrame, scanFrames } from './frame-scan.ts'
 import type { OpenFile, ReadableFile } from './file-system.ts'
 import { givenBy } from './given-bytes.ts'
 import type { LogPosition } from './log-position.ts'
+import { endBeforePadding } from './padding.ts'
 
 export interface FramesBehind {
   readonly frames: readonly Buffer[]
@@ -38,9 +39,9 @@ class Walk implements FramesBehind {
     while (this.#position.offset < until) {
       const next = await this.#next(given, base, until)
       const { offset } = this.#position
-      const end = next?.offset ?? until
+      const end = next?.offset ?? base + (await endBeforePadding(given, offset - base, until - base))
       if (end > offset) this.damaged.push({ offset, end })
-      this.#position = { ...this.#position, offset: end, index: (next?.index ?? 0) - 1 }
+      this.#position = { ...this.#position, offset: next?.offset ?? until, index: (next?.index ?? 0) - 1 }
       this.#isChained = false
     }
   }

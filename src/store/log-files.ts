@@ -8,7 +8,9 @@ import type { DescriptorPool } from './descriptor-pool.ts'
 import { synced } from './errors.ts'
 import type { FileSystem, OpenFile } from './file-system.ts'
 import type { CommitTarget } from './commit-target.ts'
+import { LACK_OF_ROOM } from './lack-of-room.ts'
 import type { LogPosition } from './log-position.ts'
+import type { Padding } from './padding.ts'
 import { segmentName } from './segment.ts'
 
 export interface LogFilesNeeds {
@@ -16,6 +18,7 @@ export interface LogFilesNeeds {
   /** The folder of the segments. */
   readonly folder: string
   readonly descriptors: DescriptorPool
+  readonly padding: Padding
   /**
    * Called before the log is cut, with the segments that end behind `to`: when it resolves, nothing on disk says that
    * more is durable than `to`.
@@ -41,8 +44,21 @@ export class LogFiles implements CommitTarget {
     return this.#file.writev(buffers, offset - this.#current)
   }
 
-  async writeDurable(buffers: readonly Buffer[], offset: number): Promise<void> {
-    await this.#file.writevDurable(buffers, offset - this.#current)
+  writeDurable(buffers: readonly Buffer[], offset: number): Promise<void> {
+    const { padding } = this.#need
+    const file = this.#file
+    const position = offset - this.#current
+    let length = 0
+    for (const buffer of buffers) length += buffer.length
+    const ahead = padding.after(position, length)
+    if (ahead === undefined) return file.writevDurable(buffers, position)
+    return padding
+      .measured(() => file.writevDurable([...buffers, ahead], position))
+      .catch((error: unknown) => {
+        throwUnlessLackOfRoom(error)
+        // The frames alone may fit.
+        return file.writevDurable(buffers, position)
+      })
   }
 
   async sync(): Promise<void> {
@@ -50,10 +66,13 @@ export class LogFiles implements CommitTarget {
   }
 
   async roll(start: LogPosition): Promise<void> {
+    // A segment that another one follows is as long as its frames: the leader's may end before ours would.
+    await this.#unpad(start.offset)
     await syncFile(this.#file)
     const next = await beginSegment(this.#need, start.offset)
     const full = this.#file
     this.#file = next
+    this.#need.padding.gone()
     if (this.#current !== start.offset) this.#starts.push(start.offset)
     await full.close()
   }
@@ -77,6 +96,7 @@ export class LogFiles implements CommitTarget {
       this.#starts.pop()
     }
     await this.#file.truncate(to.offset - this.#current)
+    this.#need.padding.gone()
     await syncFile(this.#file)
     this.#announced = undefined
   }
@@ -86,6 +106,7 @@ export class LogFiles implements CommitTarget {
     await this.#file.close()
     this.#starts = [start]
     this.#file = file
+    this.#need.padding.gone()
   }
 
   /** Retention removed the segments that begin before `offset`. */
@@ -93,13 +114,27 @@ export class LogFiles implements CommitTarget {
     this.#starts = this.#starts.filter((start) => start >= offset)
   }
 
-  close(): Promise<void> {
-    return this.#file.close()
+  /** `end`: where the log ends, if all of it is written. Padding that stays is cut off by the next start. */
+  async close(end: LogPosition | undefined): Promise<void> {
+    try {
+      if (end !== undefined) await this.#unpad(end.offset).catch(throwUnlessLackOfRoom)
+    } finally {
+      await this.#file.close()
+    }
+  }
+
+  async #unpad(offset: number): Promise<void> {
+    const length = offset - this.#current
+    if (this.#need.padding.isBehind(length)) await this.#file.truncate(length)
   }
 
   get #current(): number {
     return present(this.#starts.at(-1), 'segment that is written')
   }
+}
+
+function throwUnlessLackOfRoom(error: unknown): void {
+  if (!LACK_OF_ROOM.has(errorCode(error) ?? '')) throw error
 }
 
 /** Makes the empty file of a segment, durably. */

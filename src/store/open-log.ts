@@ -17,6 +17,7 @@ import { LogReset } from './log-reset.ts'
 import { type LogSetupNeeds, beginLog } from './log-setup.ts'
 import { LogStartFile } from './log-start.ts'
 import { LogUpkeep } from './log-upkeep.ts'
+import { Padding } from './padding.ts'
 import { PositionLookup } from './position-lookup.ts'
 import { type RecoveredLog, recoverLog } from './recovery.ts'
 import { listSegments } from './segment-files.ts'
@@ -169,6 +170,7 @@ function putTogether(need: OpenLogNeeds, found: LogFolder, recovered: RecoveredL
       fileSystem,
       folder,
       descriptors,
+      padding: new Padding(clock, options.segmentBytes),
       async beforeTruncate(to, cut) {
         await repair.idle()
         if (hooks.beforeCut !== undefined) await hooks.beforeCut(to, await framesBehind(descriptors, to, cut))
@@ -236,7 +238,7 @@ function putTogether(need: OpenLogNeeds, found: LogFolder, recovered: RecoveredL
       await scrub.stop()
       await mark.close()
       await startFile.close()
-      await files.close()
+      await files.close(end)
       descriptors.close()
       if (end !== undefined) await need.folder.leaveCleanMarker(end)
     },

@@ -64,7 +64,7 @@ export interface RecoveryReport {
   readonly scannedBytes: number
   /** Bytes above the mark, written and synced again. */
   readonly rewrittenBytes: number
-  /** Bytes of a torn tail, cut off. */
+  /** Bytes of a torn tail and of padding, cut off. */
   readonly cutBytes: number
 }
 

@@ -237,14 +237,19 @@ async function checkGoesOn(
   expect(told(await readAll(again.log))).toEqual(told(frames))
 }
 
-describe.each(['sync', 'async'] as const)('a log with %s flush', (mode) => {
-  const scripts = mode === 'sync' ? 12 : 6
+/** So many small flushes that the log is padded from then on. */
+const PADDED: readonly Step[] = Array.from({ length: 16 }, (_, n) => [appendStep(1, 0, 1, n), stableStep]).flat()
 
+describe.each([
+  { what: 'sync flush', mode: 'sync', scripts: 12, first: [] },
+  { what: 'sync flush and padding', mode: 'sync', scripts: 6, first: PADDED },
+  { what: 'async flush', mode: 'async', scripts: 6, first: [] },
+] as const)('a log with $what', ({ mode, scripts, first }) => {
   test.each(Array.from({ length: scripts }, (_, i) => i + 1))(
     'loses no stable entry wherever it crashes (script %i)',
     async (seed) => {
       let disk = new FaultyFileSystem()
-      const script = scriptOf(seed, 60, () => disk, mode)
+      const script = { steps: [...first, ...scriptOf(seed, 60, () => disk, mode).steps] }
       await run(disk, script, new Model(), mode)
       const changes = disk.changeCount
       expect(changes).toBeGreaterThan(60)
@@ -257,7 +262,10 @@ describe.each(['sync', 'async'] as const)('a log with %s flush', (mode) => {
         // In async mode only the cache has what is stable: a power failure may take it.
         if (mode === 'sync') disk.crash(random)
         else disk.kill()
-        const node = await openNode(disk, { clock: new ManualClock() })
+        const node = await openNode(disk, {
+          clock: new ManualClock(),
+          onDamagedTail: (damage) => Promise.resolve(expect(damage, `crash at ${at}`).not.toBe('rot')),
+        })
         const found = await checkRecovered(node, model)
         await checkGoesOn(disk, node, found, random)
       }
