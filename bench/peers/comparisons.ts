@@ -89,6 +89,12 @@ const readAll: Workload = {
   warmSeconds: 0,
   seconds: 0,
 }
+/** Each stores a million more, and reads the first million with a new group. */
+const readsBefore: readonly Workload[] = ['first', 'second', 'third', 'fourth'].map((turn) => ({
+  ...readAll,
+  name: `${turn}Consume`,
+  title: `new servers, their ${turn} push consumer`,
+}))
 const pipeline: Workload = { ...async1000, name: 'pipeline', title: 'deep pipeline (4,096), 128 B', inFlight: 4_096 }
 const pipeline1k: Workload = {
   ...pipeline,
@@ -134,7 +140,7 @@ function underJava(need: {
 }): Comparison {
   const { name, key, contender, timesFaster, latency, workloads = [sync64, async1000, one, paced] } = need
   const saturating = workloads.filter((workload) => workload === sync64 || workload === async1000)
-  const first = saturating.length === 0 ? [] : [whileNew]
+  const first = workloads.includes(readAll) ? readsBefore : [whileNew]
   const all = [...first, ...workloads]
   const pair = { kind: 'ratio', of: RAFTMQ, to: key } as const
   return {
@@ -146,7 +152,7 @@ function underJava(need: {
       { key, contender, workloads: all, warmSeconds: WARM_SECONDS.rocketmq },
     ].filter(({ workloads }) => workloads.length > 0),
     relations: [...workloads, ...first].map((workload): Relation => {
-      if (workload === whileNew) return { ...pair, workload, figure: 'rate' }
+      if (first.includes(workload)) return { ...pair, workload, figure: 'rate' }
       if (saturating.includes(workload)) {
         const bar = timesFaster === undefined ? {} : { bar: least(timesFaster), orShareOf: orCeiling }
         return { ...pair, workload, figure: 'rate', ...bar }
