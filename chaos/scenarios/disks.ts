@@ -14,7 +14,7 @@ import {
 import { join } from 'node:path'
 import { Admin } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
-import { frameLength } from '../../src/message/entry-frame.ts'
+import { frameFault, frameLength } from '../../src/message/entry-frame.ts'
 import type { FaultyNode } from '../../src/cli/experiments/faulty-node.ts'
 import type { Heal, Scenario, Scene } from '../scenario.ts'
 
@@ -46,13 +46,21 @@ function segments(store: string): readonly string[] {
     .map((name) => join(folder, name))
 }
 
+/** Where the last sound frame of a segment lies. Padding may follow it. */
+function lastFrameIn(bytes: Buffer): { readonly at: number; readonly end: number } {
+  let [at, end] = [0, 0]
+  while (end < bytes.length && frameFault(bytes, end, bytes.length) === undefined) {
+    at = end
+    end += frameLength(bytes, at)
+  }
+  return { at, end }
+}
+
 /** Turns one bit round in the middle of the entries of the first segment. */
 function flipBit(store: string): void {
   const path = present(segments(store)[0], 'a segment')
   const bytes = readFileSync(path)
-  let end = 0
-  while (end + 32 < bytes.length && frameLength(bytes, end) > 0) end += frameLength(bytes, end)
-  const at = Math.floor(end / 2)
+  const at = Math.floor(lastFrameIn(bytes).end / 2)
   const file = openSync(path, 'r+')
   writeSync(file, Buffer.from([(bytes[at] ?? 0) ^ 4]), 0, 1, at)
   closeSync(file)
@@ -61,10 +69,8 @@ function flipBit(store: string): void {
 /** Cuts the last entry of the log in two. */
 function tearTail(store: string): void {
   const path = present(segments(store).at(-1), 'a segment')
-  const bytes = readFileSync(path)
-  let last = 0
-  for (let at = 0; at + 32 < bytes.length && frameLength(bytes, at) > 0; at += frameLength(bytes, at)) last = at
-  truncateSync(path, last + Math.floor(frameLength(bytes, last) / 2))
+  const { at, end } = lastFrameIn(readFileSync(path))
+  truncateSync(path, Math.floor((at + end) / 2))
 }
 
 /** What is made of the log, and can be made of it again. */

@@ -6,6 +6,7 @@ import { Admin, Producer, PushConsumer } from '../../src/client/index.ts'
 import { opened } from '../support/open.ts'
 import { until } from '../support/until.ts'
 import { converged, figuresOf, leaderOf } from './cluster-state.ts'
+import { unpadded } from '../../sim/node/unpadded.ts'
 
 const start = async (options: StartClusterOptions = {}): Promise<Cluster> => opened(await startCluster(options))
 
@@ -41,7 +42,7 @@ const everyHour = Array.from({ length: 24 }, (_, hour) => hour).join(';')
 async function logBytes(node: ClusterNode): Promise<Buffer> {
   const folder = join(node.dir, 'store', 'commitlog')
   const names = (await readdir(folder)).filter((name) => /^\d{20}$/.test(name)).sort()
-  return Buffer.concat(await Promise.all(names.map((name) => readFile(join(folder, name)))))
+  return unpadded(Buffer.concat(await Promise.all(names.map((name) => readFile(join(folder, name))))))
 }
 
 describe('a group of three nodes', () => {
@@ -93,7 +94,7 @@ describe('a group of three nodes', () => {
     of.kill(damaged)
     const path = join(damaged.dir, 'store', 'commitlog', '0'.repeat(20))
     const bytes = await readFile(path)
-    const at = Math.floor(bytes.length / 2)
+    const at = Math.floor(unpadded(bytes).length / 2)
     bytes.writeUInt8(bytes.readUInt8(at) ^ 0x10, at)
     await writeFile(path, bytes)
     // Without its index files the node reads its whole log when it starts, and finds the damage.

@@ -21,6 +21,7 @@ import type { Namesrv } from '../../src/namesrv/namesrv.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { until } from '../support/until.ts'
 import { runtime, tablesState, withRemoting } from './admin-calls.ts'
+import { unpadded } from '../../sim/node/unpadded.ts'
 
 /** RocketMQ's conf/2m-2s-sync, with ports and folders of its own. */
 function sample(role: 'SYNC_MASTER' | 'ASYNC_MASTER' | 'SLAVE'): Readonly<Record<string, string>> {
@@ -155,10 +156,7 @@ const untilCommitted = (master: Node, slave: Node): Promise<unknown> =>
 async function logOf({ folder }: Node): Promise<Buffer> {
   const names = (await readdir(join(folder, 'commitlog'))).sort()
   const bytes = Buffer.concat(await Promise.all(names.map((name) => readFile(join(folder, 'commitlog', name)))))
-  // Files are laid out to their full size.
-  let end = bytes.length
-  while (end > 0 && bytes[end - 1] === 0) end--
-  return bytes.subarray(0, end)
+  return unpadded(bytes)
 }
 
 async function bodies(group: string, count: number): Promise<string[]> {
