@@ -66,7 +66,7 @@ export class LogFiles implements CommitTarget {
   }
 
   async roll(start: LogPosition): Promise<void> {
-    // A segment that another one follows is as long as its frames: the leader's may end before ours would.
+    // A segment that another one follows is as long as its frames.
     await this.#unpad(start.offset)
     await syncFile(this.#file)
     const next = await beginSegment(this.#need, start.offset)

@@ -19,8 +19,10 @@ const SMALL_BYTES = 32 * 1024
 const SMALL_IN_A_ROW = 16
 const MIN_BYTES = 32 * 1024
 const MAX_BYTES = 256 * 1024
-/** Padding ends with a page, so that no sector holds the end of one and the beginning of the next. */
-const PAGE_BYTES = 4096
+/** On a full disk the room of one segment may be all there is to let go of old ones (`room-reserve.ts`): padding must leave most of it. */
+const SEGMENT_SHARE = 1 / 8
+/** Padding ends with a sector, so that none is torn between two of them. */
+const SECTOR_BYTES = 512
 /** A padded write that takes this long meets a disk whose limit is bytes: half as many follow, and after the fewest none for a while. */
 const SLOW_MS = 10
 const REST_MS = 10_000
@@ -30,16 +32,15 @@ let source: Buffer | undefined
 /** When the file that is written is padded, and by how much. Positions are in that file. */
 export class Padding {
   readonly #clock: Pick<Clock, 'monotonicMs'>
-  readonly #segmentBytes: number
+  readonly #mostBytes: number
   #end = 0
   #bytes = MIN_BYTES
   #smallInARow = 0
   #restUntilMs = -Infinity
 
-  /** `segmentBytes`: no file is padded beyond it. */
   constructor(clock: Pick<Clock, 'monotonicMs'>, segmentBytes: number) {
     this.#clock = clock
-    this.#segmentBytes = segmentBytes
+    this.#mostBytes = segmentBytes * SEGMENT_SHARE
   }
 
   /** Whether padding may stand behind `position`. */
@@ -57,7 +58,7 @@ export class Padding {
     this.#smallInARow = length <= SMALL_BYTES ? this.#smallInARow + 1 : 0
     const from = position + length
     if (from <= this.#end || this.#smallInARow < SMALL_IN_A_ROW) return undefined
-    const to = Math.min(from + this.#bytes - (from % PAGE_BYTES), this.#segmentBytes)
+    const to = Math.floor((from + Math.min(this.#bytes, this.#mostBytes)) / SECTOR_BYTES) * SECTOR_BYTES
     if (to <= from || this.#clock.monotonicMs() < this.#restUntilMs) return undefined
     this.#end = to
     source ??= Buffer.alloc(MAX_BYTES, PADDING_BYTE)

@@ -50,10 +50,11 @@ describe('a log is padded', () => {
     expect(paddingBytes()).toBe(0)
   })
 
-  test('not beyond the end of its segment', async () => {
-    const { disk, node } = await opened({ options: { segmentBytes: 10_000 } })
-    await flush(node, 20)
-    expect(disk.content(SEGMENT).length).toBe(10_000)
+  test('by little of a segment, whose room may be all that a full disk has to let go of old ones', async () => {
+    const { node, paddingBytes } = await opened({ options: { segmentBytes: 64 * KIB } })
+    await flush(node, 16)
+    expect(paddingBytes()).toBeGreaterThan(0)
+    expect(paddingBytes()).toBeLessThanOrEqual(8 * KIB)
   })
 
   test('not for a while where the disk is slow to take it, and again after that', async () => {
@@ -116,7 +117,7 @@ describe('padding goes', () => {
     expect(paddingBytes()).toBe(0)
   })
 
-  test('from a segment that the leader ends early', async () => {
+  test('from a segment that is full', async () => {
     const { disk, node, paddingBytes } = await opened()
     await flush(node, 20)
     const bytes = framesAfter(node.log.end, 1, [draftOf(1)], () => true)
