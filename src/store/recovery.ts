@@ -109,7 +109,8 @@ class Recovery {
     try {
       const segment = await this.#last(lastOffset, file)
       if (segment.isFull) {
-        // The frame that ends the segment was the last thing written.
+        // The frame that ends the segment was the last thing written. Its padding may be cut off in the cache alone.
+        await syncFile(file)
         await file.close()
         file = await beginSegment(this.#need, segment.end.offset)
         this.#segments.push(new Segment(segment.end))

@@ -38,11 +38,11 @@ export async function tailDamage(tail: Tail): Promise<TailDamage | undefined> {
   const isHead = headFault(head, 0, head.length) === undefined
   const sound = await findFrame(file, base, from + 1, until)
   const end = from + (isHead ? frameLength(head, 0) : FRAME_HEADER_BYTES)
-  // What looks like padding in a sector that was written may be the frame's own.
-  const sectorEnd = (offset: number): number => Math.min(base + roundUp(offset - base), until)
-  if (end > sectorEnd(written) && sound === undefined) return (await isWhole(tail, written)) ? 'rot' : undefined
+  // What looks like padding may be the frame's own: in a sector that was written, and as its last few bytes.
+  const reach = Math.min(Math.max(base + roundUp(written - base), written + LIKE_PADDING_BYTES), until)
+  if (end > reach && sound === undefined) return (await isWhole(tail, written)) ? 'rot' : undefined
   const checked = Math.min(end, sound?.offset ?? until)
-  const bytes = await readExactly(file, from - base, sectorEnd(checked) - from)
+  const bytes = await readExactly(file, from - base, Math.min(roundUp(checked - base), until - base) - (from - base))
   return bytes !== undefined && lacksSector(bytes, from - base, checked - from) ? 'unwritten' : 'rot'
 }
 

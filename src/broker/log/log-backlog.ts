@@ -35,6 +35,8 @@ const CALM_MS = 1_000
 const STILL_MS = 1_000
 /** A log that decides within this time is waited for by what is little beside what it holds. */
 const QUICK_MS = 5
+/** Where it stalls that wait ends with the next sweep of the proposals. It must not be taken for a log that takes nothing. */
+const GATHERED_MS = 25
 /** With less in the log, a handful of small messages, nobody is busy enough to gain by waiting; more than the second is no small entry. */
 const GATHER_FROM_BYTES = 2 * 1024
 const GATHER_TO_BYTES = 128 * 1024
@@ -89,6 +91,7 @@ export class LogBacklog {
    * would cost more than an entry does.
    */
   isGathering(nowMs: number): boolean {
+    if (this.#waitMs * STUCK_SHARE <= GATHERED_MS) return false
     if (this.#isBehind || this.#decidedInMs > QUICK_MS || nowMs - this.#movedMs > QUICK_MS) return false
     return this.#loggedBytes >= GATHER_FROM_BYTES && this.#queuedBytes < Math.min(this.#loggedBytes, GATHER_TO_BYTES)
   }

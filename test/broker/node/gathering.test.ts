@@ -2,8 +2,8 @@ import { describe, expect, test } from 'vitest'
 import { setup } from './proposing.ts'
 
 /** A log that took `decidedInMs` for its first entry, and holds a second one of `messages`, 500 bytes each. */
-function holding(messages: number, decidedInMs = 1) {
-  const made = setup({ maxInFlightBytes: 2 ** 30, maxEntryBytes: 2 ** 20 })
+function holding(messages: number, decidedInMs = 1, queueWaitMs = 200) {
+  const made = setup({ maxInFlightBytes: 2 ** 30, maxEntryBytes: 2 ** 20, queueWaitMs })
   const { clock, log, proposals } = made
   const turn = (count: number): number => {
     for (let n = 0; n < count; n++) made.send('a', 1, 500)
@@ -63,6 +63,10 @@ describe('sends leave in the turn in which they come', () => {
     const group = holding(10)
     group.mode = 'async'
     expect(group.turn(1)).toBe(3)
+  })
+
+  test('where they may wait so briefly that they would be refused for it', () => {
+    expect(holding(10, 1, 20).turn(1)).toBe(3)
   })
 
   test('where deciding takes long, as between far places', () => {

@@ -110,6 +110,17 @@ describe('behind the mark', () => {
     expect(await toldAt(disk)).toMatchObject({ damage: 'unwritten', lastIndex: 3 })
   })
 
+  test('a rotted frame whose last sector holds only a byte like padding is not taken for one that was cut short', async () => {
+    const disk = new FaultyFileSystem()
+    const node = await openNode(disk)
+    node.log.appendMembership({ index: 1, term: 1 }, Buffer.alloc(457, 1).fill(PADDING_BYTE, 456))
+    await node.log.stable()
+    expect(disk.content(SEGMENT)).toHaveLength(SECTOR_BYTES + 1)
+    disk.kill()
+    disk.flip(SEGMENT, 100, 0)
+    expect(await toldAt(disk)).toMatchObject({ damage: 'unwritten', lastIndex: 0 })
+  })
+
   test.each([
     ['its body', 57],
     ['its length', 9],

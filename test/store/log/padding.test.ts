@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { deferred } from '../../../src/lib/deferred.ts'
 import { seededRandom } from '../../../src/lib/prng.ts'
 import type { FramesBehind } from '../../../src/store/frames-behind.ts'
 import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
@@ -128,6 +129,30 @@ describe('padding goes', () => {
     expect(disk.content(`data/commitlog/${String(disk.content(SEGMENT).length).padStart(20, '0')}`).length).toBe(
       64 * KIB,
     )
+  })
+
+  test('for good before a start begins the next segment, where a process was killed as it cut it off', async () => {
+    const { disk, node } = await opened({ options: { segmentBytes: 64 * KIB } })
+    await flush(node, 15)
+    const cutOff = deferred<void>()
+    let isCut = false
+    disk.before = (operation, path) => {
+      isCut ||= operation === 'truncate' && path === SEGMENT
+      if (!isCut || operation !== 'fdatasync' || path !== SEGMENT) return undefined
+      cutOff.resolve()
+      return new Promise(() => undefined)
+    }
+    const bytes = framesAfter(node.log.end, 1, [draftOf(1)], () => true)
+    node.log.appendFrames({ first: 16, last: 16, bytes }, [{ term: 1, first: 16, last: 16 }])
+    void node.log.stable()
+    await cutOff.promise
+    // The mark reaches the end of the segment: the next start has nothing to write again.
+    node.clock.advance(150)
+    await new Promise((resolve) => setImmediate(resolve))
+    disk.kill()
+    await openNode(disk)
+    disk.crash(seededRandom(1), 0)
+    expect((await openNode(disk)).log.end.index).toBe(16)
   })
 
   test('with what is cut off, and is not told as damage in that', async () => {
