@@ -66,9 +66,7 @@ export class LogFiles implements CommitTarget {
   }
 
   async roll(start: LogPosition): Promise<void> {
-    // A segment that another one follows is as long as its frames.
-    await this.#unpad(start.offset)
-    await syncFile(this.#file)
+    await endSegment(this.#file, start.offset - this.#current)
     const next = await beginSegment(this.#need, start.offset)
     const full = this.#file
     this.#file = next
@@ -116,16 +114,12 @@ export class LogFiles implements CommitTarget {
 
   /** `end`: where the log ends, if all of it is written. Padding that stays is cut off by the next start. */
   async close(end: LogPosition | undefined): Promise<void> {
+    const length = (end?.offset ?? Infinity) - this.#current
     try {
-      if (end !== undefined) await this.#unpad(end.offset).catch(throwUnlessLackOfRoom)
+      if (this.#need.padding.isBehind(length)) await this.#file.truncate(length).catch(throwUnlessLackOfRoom)
     } finally {
       await this.#file.close()
     }
-  }
-
-  async #unpad(offset: number): Promise<void> {
-    const length = offset - this.#current
-    if (this.#need.padding.isBehind(length)) await this.#file.truncate(length)
   }
 
   get #current(): number {
@@ -135,6 +129,15 @@ export class LogFiles implements CommitTarget {
 
 function throwUnlessLackOfRoom(error: unknown): void {
   if (!LACK_OF_ROOM.has(errorCode(error) ?? '')) throw error
+}
+
+/**
+ * Makes a full segment durable, and as long as its frames: before another one follows it. It is cut whatever its length seems to
+ * be, for the cache may show a cut that a process before this one made and whose sync failed.
+ */
+export async function endSegment(file: OpenFile, length: number): Promise<void> {
+  await file.truncate(length)
+  await syncFile(file)
 }
 
 /** Makes the empty file of a segment, durably. */

@@ -21,7 +21,7 @@ import { storeErrors } from './errors.ts'
 import { type FileSystem, type OpenFile, type ReadableFile, readExactly } from './file-system.ts'
 import { SCAN_CHUNK_BYTES, findFrame, scanFrames } from './frame-scan.ts'
 import { givenBy } from './given-bytes.ts'
-import { beginSegment, syncFile } from './log-files.ts'
+import { beginSegment, endSegment, syncFile } from './log-files.ts'
 import { LogOutline, type TermRun } from './log-outline.ts'
 import type { LogPosition } from './log-position.ts'
 import type { LogStart } from './log-start.ts'
@@ -110,7 +110,7 @@ class Recovery {
       const segment = await this.#last(lastOffset, file)
       if (segment.isFull) {
         // The frame that ends the segment was the last thing written. Its padding may be cut off in the cache alone.
-        await syncFile(file)
+        await endSegment(file, segment.end.offset - lastOffset)
         await file.close()
         file = await beginSegment(this.#need, segment.end.offset)
         this.#segments.push(new Segment(segment.end))
