@@ -85,7 +85,7 @@ describe('a log is padded', () => {
     const { disk, node } = await opened()
     await flush(node, 15)
     disk.fail('fdatasync', 'EIO', { path: /commitlog/ })
-    await expect(flush(node, 1)).rejects.toThrow()
+    await expect(flush(node, 1)).rejects.toThrow(/EIO/)
     expect(node.failures).toHaveLength(1)
   })
 })
