@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest'
 import { Producer } from '../../src/client/producer/producer.ts'
 import type { ProducerOptions } from '../../src/client/producer/producer-options.ts'
+import { systemClock } from '../../src/lib/clock.ts'
 import { seededRandom } from '../../src/lib/prng.ts'
 import type { SendPart } from '../../src/message/send-parts.ts'
 import { RaftmqCode, RequestCode } from '../../src/remoting/codes.ts'
@@ -158,13 +159,20 @@ test.each([
   for (const topic of TOPICS) expect(fake.bodies(topic).filter((body) => body === 'x')).toHaveLength(1)
 })
 
-test('the parts of a request that found its broker busy come back as one request', async () => {
+test('the parts of a request that found its broker busy come back as one request, however slow the machine', async () => {
   const fake = await cluster()
   takes(fake)
   let draws = 0
-  const producer = await producerOf(fake, { random: { ...seededRandom(1), next: () => (draws++ % 2) * 0.9 } })
-  let refusals = 1
-  takes(fake, () => (refusals-- > 0 ? { code: 2, remark: 'busy' } : undefined))
+  const random = { ...seededRandom(1), next: () => (draws++ % 2) * 0.9 }
+  // While the answer is dealt with, 20 ms pass between two looks at the clock.
+  let aheadMs = 0
+  let stepMs = 0
+  const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + (aheadMs += stepMs) }
+  const producer = await producerOf(fake, { random, clock, sendTimeoutMs: 60_000 })
+  takes(fake, () => {
+    stepMs = sends(fake).length === 1 ? 20 : 0
+    return stepMs > 0 ? { code: 2, remark: 'busy' } : undefined
+  })
   await sendAll(producer, 'x')
   expect(sends(fake)).toEqual([MANY, MANY])
 })

@@ -19,8 +19,8 @@ const request = {
 }
 
 /** Its place in the order, and until when it is paused. */
-function send(order: number, untilMs = 0): Send {
-  const made = new Send(request, { startMs: 0, deadlineMs: 10_000 + order, order }, () => undefined)
+function send(order: number, untilMs = 0, topic = 'T'): Send {
+  const made = new Send({ ...request, topic }, { startMs: 0, deadlineMs: 10_000 + order, order }, () => undefined)
   made.backOff = new BackOff()
   made.backOff.untilMs = untilMs
   return made
@@ -91,6 +91,29 @@ describe('parked sends', () => {
     parkings.add(send(2, 200), false)
     await pass(clock, 100)
     expect(gone).toEqual([[2, 200]])
+  })
+
+  test('of several topics go on by one timer, however long it took to park them', async () => {
+    const { clock, parkings, gone } = setup()
+    for (const [order, topic] of ['T', 'U', 'V'].entries()) {
+      await pass(clock, 1.5)
+      parkings.add(send(order, 230, topic), false)
+    }
+    expect(clock.armed).toBe(1)
+    for (let n = 0; n < 300; n++) await pass(clock, 1)
+    expect(gone).toEqual([0, 1, 2].map((order) => [order, 250.5]))
+    expect(clock.armed).toBe(0)
+  })
+
+  test('of another topic wait for their own time', async () => {
+    const { clock, parkings, gone } = setup()
+    parkings.add(send(1, 900, 'T'), false)
+    parkings.add(send(2, 300, 'U'), false)
+    for (let n = 0; n < 20; n++) await pass(clock, 50)
+    expect(gone).toEqual([
+      [2, 300],
+      [1, 900],
+    ])
   })
 
   test('say whose time is over first, until they are taken', () => {

@@ -1,6 +1,7 @@
 /**
  * Sends that wait for a leader, or for a busy one to take more, *parked* by topic: they go on together when the route was
- * asked again or their pause is over, in the order in which they were sent.
+ * asked again or their pause is over, in the order in which they were sent. One alarm ends the pauses of all topics: sends
+ * whose time comes about together go on in one turn, and share what it writes.
  */
 import { Alarm } from '../../lib/alarm.ts'
 import type { Clock } from '../../lib/clock.ts'
@@ -22,34 +23,41 @@ interface Parking {
   sends: Send[]
   /** Some of them wait for the route; otherwise a pause is enough. */
   needsRoute: boolean
-  /** Ends the pause that is under way. */
-  pause: Alarm | undefined
 }
 
-/** The shortest pause, and by which longer ones are counted. */
+interface Pause {
+  untilMs: number
+  readonly end: () => void
+}
+
+/** Pauses end at a multiple of this. */
 export const PAUSE_MS = 50
 
 export class Parkings {
   readonly #needs: ParkingsNeeds
   readonly #byTopic = new Map<string, Parking>()
+  readonly #pauses = new Map<Parking, Pause>()
+  readonly #alarm: Alarm
 
   constructor(needs: ParkingsNeeds) {
     this.#needs = needs
+    this.#alarm = new Alarm(needs.clock, () => this.#endPauses())
   }
 
-  /** `needsRoute`: the route may be stale; otherwise the send goes on after a pause, its own (`backOff`) or the shortest. */
+  /** `needsRoute`: the route may be stale; otherwise the send goes on after its pause (`backOff`). */
   add(send: Send, needsRoute: boolean): void {
     const { topic } = send.request
     const parking = this.#byTopic.get(topic)
     if (parking === undefined) {
-      const fresh: Parking = { sends: [send], needsRoute, pause: undefined }
+      const fresh: Parking = { sends: [send], needsRoute }
       this.#byTopic.set(topic, fresh)
       void this.#recover(topic, fresh)
       return
     }
     parking.sends.push(send)
     parking.needsRoute ||= needsRoute
-    parking.pause?.before(this.#pausedUntilMs([send]))
+    const pause = this.#pauses.get(parking)
+    if (pause !== undefined) this.#shorten(pause, [send])
   }
 
   /** Takes out those that `isWanted`. */
@@ -90,20 +98,31 @@ export class Parkings {
   /** Until the first of them may go on; a newcomer may end it earlier. */
   #pause(parking: Parking): Promise<undefined> {
     return new Promise((resolve) => {
-      parking.pause = new Alarm(this.#needs.clock, () => {
-        parking.pause = undefined
-        resolve(undefined)
-      })
-      parking.pause.before(this.#pausedUntilMs(parking.sends))
+      const pause = { untilMs: Number.POSITIVE_INFINITY, end: () => resolve(undefined) }
+      this.#pauses.set(parking, pause)
+      this.#shorten(pause, parking.sends)
     })
   }
 
-  #pausedUntilMs(sends: readonly Send[]): number {
-    let untilMs = Number.POSITIVE_INFINITY
-    for (const send of sends) untilMs = Math.min(untilMs, pausedUntilMs(send))
+  /** Has `pause` end when the first of `sends` may go on, if that is sooner. */
+  #shorten(pause: Pause, sends: readonly Send[]): void {
+    let firstMs = Number.POSITIVE_INFINITY
+    for (const send of sends) firstMs = Math.min(firstMs, pausedUntilMs(send))
+    pause.untilMs = Math.min(pause.untilMs, Math.ceil(firstMs / PAUSE_MS) * PAUSE_MS)
+    this.#alarm.before(pause.untilMs)
+  }
+
+  #endPauses(): void {
     const nowMs = this.#needs.clock.monotonicMs()
-    // Whole pauses: those whose time comes about together go on in one turn, and share what it writes.
-    return nowMs + Math.max(1, Math.ceil((untilMs - nowMs) / PAUSE_MS)) * PAUSE_MS
+    let nextMs = Number.POSITIVE_INFINITY
+    for (const [parking, { untilMs, end }] of this.#pauses) {
+      if (untilMs > nowMs) nextMs = Math.min(nextMs, untilMs)
+      else {
+        this.#pauses.delete(parking)
+        end()
+      }
+    }
+    this.#alarm.before(nextMs)
   }
 }
 

@@ -38,6 +38,12 @@ const MIN_ATTEMPT_MS = 5
 /** A leader that owes answers and stores nothing for so long is looked up again: by then a group has elected another. */
 const SILENT_MS = 500
 
+/** What a pause is counted from, and its share of chance: see `busyPauseMs`. */
+interface Moment {
+  readonly nowMs: number
+  readonly draw: number
+}
+
 export class Sender {
   readonly #core: ClientCore
   readonly #options: ResolvedProducerOptions
@@ -52,7 +58,7 @@ export class Sender {
   readonly #courier: Courier
   #order = 0
   /** Parts of a request that is refused as a whole have one answer. With one pause they come back as one request, too. */
-  #lastRefusal: { readonly answer: SendAnswer; readonly error: Error; readonly draw: number } | undefined
+  #lastRefusal: { readonly answer: SendAnswer; readonly error: Error; readonly moment: Moment } | undefined
 
   constructor(core: ClientCore, options: ResolvedProducerOptions, inFlight: InFlight) {
     this.#core = core
@@ -184,9 +190,13 @@ export class Sender {
 
   #refused(send: Send, answer: SendAnswer): void {
     if (this.#lastRefusal?.answer !== answer) {
-      this.#lastRefusal = { answer, error: withoutStack(() => refusal(answer)), draw: this.#options.random.next() }
+      this.#lastRefusal = { answer, error: withoutStack(() => refusal(answer)), moment: this.#moment() }
     }
-    this.#judge(send, verdictOfResponse(answer.code), this.#lastRefusal.error, this.#lastRefusal.draw)
+    this.#judge(send, verdictOfResponse(answer.code), this.#lastRefusal.error, this.#lastRefusal.moment)
+  }
+
+  #moment(): Moment {
+    return { nowMs: this.#clock.monotonicMs(), draw: this.#options.random.next() }
   }
 
   #unanswered(send: Send, error: Error | undefined): void {
@@ -201,21 +211,20 @@ export class Sender {
     this.#judge(send, verdictOfTrouble(trouble), error)
   }
 
-  /** `draw`: for its pause, see `busyPauseMs`. */
-  #judge(send: Send, verdict: Verdict, error: Error | undefined, draw?: number): void {
+  #judge(send: Send, verdict: Verdict, error: Error | undefined, { nowMs, draw } = this.#moment()): void {
     if (send.done === undefined) return
     send.lastError = error
     send.lastVerdict = verdict
     if (verdict.counts) send.counted += 1
     if (this.#core.closing.aborted) return this.#end(send, this.#closedError(send, verdict), undefined)
     const { retries, retryUndecided } = this.#options
-    const at = { nowMs: this.#clock.monotonicMs(), deadlineMs: send.deadlineMs }
+    const at = { nowMs, deadlineMs: send.deadlineMs }
     const state = { counted: send.counted, sawUndecided: send.sawUndecided, remainingMs: at.deadlineMs - at.nowMs }
     const decision = decideSend(verdict, state, { retries, retryUndecided, minAttemptMs: MIN_ATTEMPT_MS })
     if (verdict.outcome === 'undecided') send.sawUndecided = true
     if (decision.action === 'fail') return this.#end(send, this.#failure(send, decision.error), undefined)
     send.backOff ??= new BackOff()
-    send.backOff.judged(decision, at, draw ?? this.#options.random.next())
+    send.backOff.judged(decision, at, draw)
     if (verdict.suspectMs > 0 && send.address !== '') this.#core.routes.suspect(send.address, verdict.suspectMs)
     this.#park(send, verdict.refreshRoute)
   }
