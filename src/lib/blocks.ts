@@ -9,6 +9,8 @@
 import { assert } from './assert.ts'
 
 const PAGE_BYTES = 4_096
+/** A loan keeps its blocks from the collector, also those of which nothing is wanted: a pull may pass over hundreds. */
+const LOAN_BLOCKS_MAX = 32
 
 export class Block {
   /** Of any content when the block is taken. */
@@ -79,7 +81,7 @@ export class Loan {
   add(block: Block): void {
     if (this.#blocks.at(-1) === block) return
     block.hold()
-    this.#blocks.push(block)
+    if (this.#blocks.length < LOAN_BLOCKS_MAX) this.#blocks.push(block)
   }
 
   /** Nothing that was lent is looked at any more. */
@@ -87,4 +89,10 @@ export class Loan {
     for (const block of this.#blocks) block.letGo()
     this.#blocks = []
   }
+}
+
+/** `block` stays as it is until `loan` ends; without one, for good. */
+export function lend(block: Block, loan: Loan | undefined): void {
+  if (loan === undefined) block.hold()
+  else loan.add(block)
 }

@@ -7,6 +7,7 @@
  *     points      p       p        p     p        p     where frames are known to begin
  *     cells       |................|..............|..   each begins at the first point in its 256 KiB
  */
+import type { Block, Blocks, Loan } from '../lib/blocks.ts'
 import type { BadRange, BadRanges } from './bad-ranges.ts'
 import type { DescriptorPool } from './descriptor-pool.ts'
 import type { EntryPoint, EntryPoints } from './entry-points.ts'
@@ -15,7 +16,7 @@ import { findFrame, scanFrames } from './frame-scan.ts'
 import { givenBy } from './given-bytes.ts'
 import type { Segment } from './segment.ts'
 import type { TailCache } from './tail-cache.ts'
-import { type VerifiedChunk, chunkOf } from './verified-chunks.ts'
+import { type VerifiedChunk, chunkOf, lent } from './verified-chunks.ts'
 
 export interface ChunkLoaderNeeds {
   readonly tail: TailCache
@@ -23,12 +24,36 @@ export interface ChunkLoaderNeeds {
   readonly descriptors: DescriptorPool
   /** Bytes read and verified at a time. */
   readonly chunkBytes: number
+  /** What is read into for those who give it back (decision 21). */
+  readonly blocks: Blocks
+}
+
+/** Who wants a chunk. */
+export interface Asker {
+  /** Of the segment. Without them a chunk has as many bytes as a cell, wherever it begins. */
+  readonly points?: EntryPoints
+  /** The chunk stays as it is until it ends; without one, for good. */
+  readonly loan: Loan | undefined
+}
+
+interface Reading {
+  readonly from: EntryPoint
+  /** The frame that reaches this offset is the last. */
+  readonly enough: number
+  /** Otherwise a block would be lost with each chunk, and V8 would count it: see `uncountedMemory`. */
+  readonly isGivenBack: boolean
+}
+
+interface Loading {
+  readonly found: Promise<VerifiedChunk | BadRange>
+  /** Of all who wait for it. Each has it lent before the first goes on, who may put it out of the cache again. */
+  readonly loans: (Loan | undefined)[]
 }
 
 export class ChunkLoader {
   readonly #need: ChunkLoaderNeeds
   /** What is being read, by the offset that it begins at. */
-  #loading = new Map<number, Promise<VerifiedChunk | BadRange>>()
+  #loading = new Map<number, Loading>()
 
   constructor(need: ChunkLoaderNeeds) {
     this.#need = need
@@ -46,22 +71,24 @@ export class ChunkLoader {
     return first !== undefined && first.offset < point.offset ? first : point
   }
 
-  /**
-   * The sound frames from `from` on, up to the end of its cell; or, when there is none, what is damaged there. Without
-   * `points` as many as a cell has.
-   */
-  load(segment: Segment, from: EntryPoint, points?: EntryPoints): Promise<VerifiedChunk | BadRange> {
+  /** The sound frames from `from` on, up to the end of its cell; or, when there is none, what is damaged there. */
+  load(segment: Segment, from: EntryPoint, { points, loan }: Asker): Promise<VerifiedChunk | BadRange> {
     const loading = this.#loading
     const running = loading.get(from.offset)
-    if (running !== undefined) return running
+    if (running !== undefined) {
+      running.loans.push(loan)
+      return running.found
+    }
     const { chunkBytes, descriptors } = this.#need
     const next = points?.after(from.offset - (from.offset % chunkBytes) + chunkBytes - 1)
     const enough = next?.offset ?? from.offset + chunkBytes
-    const load = descriptors
-      .use(segment.start.offset, (file) => this.#read(file, segment, from, enough))
+    const loans = [loan]
+    const found = descriptors
+      .use(segment.start.offset, (file) => this.#read(file, segment, { from, enough, isGivenBack: loan !== undefined }))
       .finally(() => loading.delete(from.offset))
-    loading.set(from.offset, load)
-    return load
+      .then((read) => ('frames' in read ? handedTo(loans, read) : read))
+    loading.set(from.offset, { found, loans })
+    return found
   }
 
   /** The log was cut or replaced: what is being read is for those who asked before. */
@@ -69,10 +96,17 @@ export class ChunkLoader {
     this.#loading = new Map()
   }
 
-  async #read(file: OpenFile, segment: Segment, from: EntryPoint, enough: number): Promise<VerifiedChunk | BadRange> {
+  async #read(file: OpenFile, segment: Segment, reading: Reading): Promise<VerifiedChunk | BadRange> {
+    const { from, enough, isGivenBack } = reading
     const base = segment.start.offset
     const stop = this.#stopOf(segment, from)
     const frames: Buffer[] = []
+    const blocks: Block[] = []
+    const take = (length: number): Buffer => {
+      const block = this.#need.blocks.take(length)
+      blocks.push(block)
+      return block.bytes.subarray(0, length)
+    }
     const given = givenBy(file)
     const position = { ...segment.start, offset: from.offset, index: from.index - 1 }
     await scanFrames({
@@ -81,12 +115,13 @@ export class ChunkLoader {
       from: { position, isChained: false },
       until: stop.offset,
       chunkBytes: Math.min(enough, stop.offset) - from.offset,
+      memory: isGivenBack ? take : undefined,
       onFrame(frame, end) {
         frames.push(frame)
         return end.offset < enough
       },
     })
-    const chunk = chunkOf(frames)
+    const chunk = chunkOf(frames, blocks)
     if (chunk !== undefined) return chunk
     // At a point a frame begins, whatever became of it: a medium that fails may take seconds for each place behind.
     const after = segment.points?.after(from.offset)
@@ -106,4 +141,11 @@ export class ChunkLoader {
     if (damaged !== undefined && damaged.offset <= offset) return { offset: damaged.offset, index: damaged.first }
     return { offset, index: offset === segment.end.offset ? segment.end.index + 1 : tail.firstIndex }
   }
+}
+
+/** Lends a chunk that was just read, and lets go of it as who took its blocks. */
+function handedTo(loans: readonly (Loan | undefined)[], chunk: VerifiedChunk): VerifiedChunk {
+  for (const loan of loans) lent(chunk, loan)
+  for (const block of chunk.blocks) block.letGo()
+  return chunk
 }

@@ -278,9 +278,9 @@ export class CommitLog {
     return this.#parts.reader.frameInMemory(offset, loan)
   }
 
-  /** The verified frame that holds byte `offset`; undefined when it is not kept. Rejects with `STORE_ROT`. */
-  frameAt(offset: number): Promise<Buffer | undefined> {
-    return this.#parts.reader.frameAt(offset)
+  /** The verified frame that holds byte `offset`; undefined when it is not kept; lent as by `read`. Rejects with `STORE_ROT`. */
+  frameAt(offset: number, loan?: Loan): Promise<Buffer | undefined> {
+    return this.#parts.reader.frameAt(offset, loan)
   }
 
   /** What is known to have rotted, ascending. */

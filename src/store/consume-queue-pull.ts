@@ -90,8 +90,9 @@ export class QueuePull {
   /** The frame used last: records of one entry lie in one. */
   #frame: Buffer = EMPTY
   #frameOffset = 0
-  /** The last slice may still grow: it ends at this CommitLog offset. */
-  #lastEnd = -1
+  /** Of that frame, what was taken and is no slice yet: it may still grow. A view for each record was a tenth of a pull's time. */
+  #takenFrom = 0
+  #takenUntil = 0
 
   constructor(need: {
     queue: ConsumeQueue
@@ -163,45 +164,44 @@ export class QueuePull {
         continue
       }
       const offset = unitOffset(bytes, at, minUnitOffset)
-      const record = this.#record(offset, size)
-      if (record === undefined) return this.#readFrame(offset)
-      if (!this.#isNamed(record, size)) return this.#repair()
+      if (!this.#hasFrame(offset)) return this.#readFrame(offset)
+      const start = offset - this.#frameOffset
+      if (!this.#isNamed(start, size)) return this.#repair()
       this.#next++
-      if (accept !== undefined && !accept(record)) continue
-      this.#add(record, offset, size)
+      if (accept === undefined || accept(this.#frame.subarray(start, start + size))) this.#take(start, size)
     }
     return undefined
   }
 
-  #add(record: Buffer, offset: number, size: number): void {
-    const last = this.#slices.length - 1
-    const previous = this.#slices[last]
-    if (previous !== undefined && offset === this.#lastEnd && isBehind(previous, record)) {
-      this.#slices[last] = joined(previous, record)
-    } else {
-      this.#slices.push(record)
-    }
-    this.#lastEnd = offset + size
+  /** The record at `start` of the frame. */
+  #take(start: number, size: number): void {
+    if (start !== this.#takenUntil) this.#beginSlice(start)
+    this.#takenUntil += size
     this.#count++
     this.#bytes += size
     this.#status = 'found'
   }
 
-  /** The record, if its frame is the one used last or in memory. */
-  #record(offset: number, size: number): Buffer | undefined {
-    let at = offset - this.#frameOffset
-    if (at < 0 || at >= this.#frame.length) {
-      const frame = this.#log.frameInMemory(offset, this.#request.loan)
-      // Why there is none is told by who reads the disk.
-      if (frame === undefined || isLost(frame)) return undefined
-      this.#useFrame(frame)
-      at = offset - this.#frameOffset
-    }
-    return this.#frame.subarray(at, at + size)
+  /** What was taken so far becomes a slice. */
+  #beginSlice(start: number): void {
+    if (this.#takenUntil > this.#takenFrom) this.#slices.push(this.#frame.subarray(this.#takenFrom, this.#takenUntil))
+    this.#takenFrom = start
+    this.#takenUntil = start
+  }
+
+  /** Whether the frame that holds `offset` is the one used last, or is in memory and becomes that. */
+  #hasFrame(offset: number): boolean {
+    const at = offset - this.#frameOffset
+    if (at >= 0 && at < this.#frame.length) return true
+    const frame = this.#log.frameInMemory(offset, this.#request.loan)
+    // Why there is none is told by who reads the disk.
+    if (frame === undefined || isLost(frame)) return false
+    this.#useFrame(frame)
+    return true
   }
 
   async #readFrame(offset: number): Promise<void> {
-    const found = this.#log.frameAt(offset).then((frame) => unlessLost(frame, offset))
+    const found = this.#log.frameAt(offset, this.#request.loan).then((frame) => unlessLost(frame, offset))
     const frame = await found.catch((error: unknown) => this.#failed(error))
     if (this.#isDone) return
     if (frame !== undefined) return this.#useFrame(frame)
@@ -217,19 +217,22 @@ export class QueuePull {
   }
 
   #useFrame(frame: Buffer): void {
+    this.#beginSlice(0)
     this.#frame = frame
     this.#frameOffset = frameOffset(frame, 0)
   }
 
-  /** Whether the bytes are the record that the unit names: this queue, this place. */
-  #isNamed(record: Buffer, size: number): boolean {
-    if (record.length !== size || recordFault(record, 0, size) !== undefined || recordSize(record, 0) !== size)
-      return false
-    if (recordQueueId(record, 0) !== this.#queue.queueId || recordQueueOffset(record, 0) !== this.#next) return false
-    const topicStart = recordTopicStart(record, 0)
-    const topicLength = recordTopicLength(record, 0)
+  /** Whether the bytes at `start` of the frame are the record that the unit names: this queue, this place. */
+  #isNamed(start: number, size: number): boolean {
+    const frame = this.#frame
+    const end = start + size
+    if (end > frame.length || recordFault(frame, start, end) !== undefined) return false
+    if (recordSize(frame, start) !== size || recordQueueId(frame, start) !== this.#queue.queueId) return false
+    if (recordQueueOffset(frame, start) !== this.#next) return false
+    const topicStart = recordTopicStart(frame, start)
+    const topicLength = recordTopicLength(frame, start)
     if (topicLength !== this.#topic.length) return false
-    for (let i = 0; i < topicLength; i++) if (record[topicStart + i] !== this.#topic[i]) return false
+    for (let i = 0; i < topicLength; i++) if (frame[topicStart + i] !== this.#topic[i]) return false
     return true
   }
 
@@ -243,6 +246,7 @@ export class QueuePull {
   }
 
   #result(): PullResult {
+    this.#beginSlice(0)
     return {
       status: this.#status,
       slices: this.#slices,
@@ -261,11 +265,3 @@ export function emptyResult(status: PullStatus, next: number, min: number, max: 
 }
 
 const EMPTY = Buffer.alloc(0)
-
-function isBehind(previous: Buffer, record: Buffer): boolean {
-  return previous.buffer === record.buffer && previous.byteOffset + previous.length === record.byteOffset
-}
-
-function joined(previous: Buffer, record: Buffer): Buffer {
-  return Buffer.from(previous.buffer, previous.byteOffset, previous.length + record.length)
-}

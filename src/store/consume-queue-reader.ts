@@ -40,6 +40,9 @@ export interface UnitRange {
   readonly count: number
 }
 
+/** Pages read with one that a reader has reached. A read for each page, 254 messages, took a consumer a twentieth of its rate. */
+const PAGES_AHEAD = 15
+
 export class ConsumeQueueReader implements UnitReader {
   readonly #pages: PageStore
   readonly #log: LogSource
@@ -62,13 +65,27 @@ export class ConsumeQueueReader implements UnitReader {
     const pageStart = pageIndex * UNITS_PER_PAGE
     const page = this.#pages.cached(pageNumber, queueOffset)
     if (page === undefined) {
-      const through = Math.min(queue.written, pageStart + UNITS_PER_PAGE)
-      return this.#pages.read(pageNumber, through).then(() => true)
+      const behind = this.#pagesAhead(queue, pageIndex, pageNumber)
+      return this.#pages.read(pageNumber, writtenOf(queue, pageIndex), behind).then(() => true)
     }
     run.bytes = page.bytes
     run.at = unitAt(queueOffset)
     run.end = PAGE_HEADER_BYTES + (page.through - pageStart) * UNIT_BYTES
     return true
+  }
+
+  /**
+   * `writtenOf` each page of the queue that lies behind this one on disk, for a reader that comes from the page before. Not for who
+   * searches; and not where so many read that the cache has lost that page: it would lose these, too.
+   */
+  #pagesAhead(queue: ConsumeQueue, pageIndex: number, pageNumber: number): number[] {
+    const before = queue.pageNumber(pageIndex - 1)
+    if (before === undefined || !this.#pages.cache.has(before)) return []
+    const ahead: number[] = []
+    for (let at = 1; at <= PAGES_AHEAD && queue.pageNumber(pageIndex + at) === pageNumber + at; at++) {
+      if ((pageIndex + at) * UNITS_PER_PAGE < queue.written) ahead.push(writtenOf(queue, pageIndex + at))
+    }
+    return ahead
   }
 
   /** What the unit at `queueOffset` says; undefined when the queue has none there, or none that can be made again. */
@@ -113,7 +130,7 @@ export class ConsumeQueueReader implements UnitReader {
     const pageNumber = queue.pageNumber(pageIndex)
     if (pageNumber === undefined) return undefined
     const pageStart = pageIndex * UNITS_PER_PAGE
-    const through = Math.min(queue.written, pageStart + UNITS_PER_PAGE)
+    const through = writtenOf(queue, pageIndex)
     const page = this.#pages.cached(pageNumber, pageStart) ?? (await this.#pages.read(pageNumber, through))
     return readPageHeader(page.bytes, queue.number, pageIndex)?.firstTimestampMs
   }
@@ -135,7 +152,7 @@ export class ConsumeQueueReader implements UnitReader {
 
   async #repair(queue: ConsumeQueue, pageIndex: number, pageNumber: number): Promise<void> {
     const first = Math.max(queue.min, pageIndex * UNITS_PER_PAGE)
-    const end = Math.min(queue.written, (pageIndex + 1) * UNITS_PER_PAGE)
+    const end = writtenOf(queue, pageIndex)
     const from = (await this.#offsetBefore(queue, pageIndex)) ?? this.#log.startOffset
     const until = Math.min(await this.#offsetFrom(queue, end), this.#derivedEnd())
     const units = Buffer.alloc(Math.max(0, end - first) * UNIT_BYTES)
@@ -207,4 +224,9 @@ export class ConsumeQueueReader implements UnitReader {
       ? unitOffset(run.bytes, run.at, queue.minUnitOffset)
       : Infinity
   }
+}
+
+/** The units of the page below this queueOffset are on disk. */
+function writtenOf(queue: ConsumeQueue, pageIndex: number): number {
+  return Math.min(queue.written, (pageIndex + 1) * UNITS_PER_PAGE)
 }

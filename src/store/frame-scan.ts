@@ -31,7 +31,9 @@ export interface Scan {
   /** Offset in the log to stop at. */
   readonly until: number
   readonly chunkBytes?: number
-  /** A sound frame, as a view that may be kept. Returning false ends the walk behind it. */
+  /** Gives so many bytes to read into; without it they are new, and the collector's. */
+  readonly memory?: ((length: number) => Buffer) | undefined
+  /** A sound frame, as a view of that memory. Returning false ends the walk behind it. */
   readonly onFrame: (frame: Buffer, end: LogPosition) => boolean
 }
 
@@ -44,7 +46,7 @@ export interface ScanEnd {
 
 /** Tells all sound frames from `from` on until `until` or the first fault. */
 export async function scanFrames(scan: Scan): Promise<ScanEnd> {
-  const { file, base, until, onFrame } = scan
+  const { file, base, until, onFrame, memory = uncountedMemory } = scan
   const chunkBytes = scan.chunkBytes ?? SCAN_CHUNK_BYTES
   let { position, isChained } = scan.from
   // Of a part of a byte nothing is read, and a read that falls short counts as the end of the file.
@@ -52,7 +54,7 @@ export async function scanFrames(scan: Scan): Promise<ScanEnd> {
   let wanted = chunkBytes
   while (position.offset < until) {
     const length = Math.min(wanted, until - position.offset)
-    const chunk = uncountedMemory(length)
+    const chunk = memory(length)
     const got = await file.pread(chunk, position.offset - base)
     const isAll = got < length || position.offset + got >= until
     let at = 0

@@ -4,7 +4,7 @@
  * verified chunk stays for the next reader, which makes it one checksum per frame, not per pull.
  */
 import { assert, present } from '../lib/assert.ts'
-import type { Loan } from '../lib/blocks.ts'
+import { Loan } from '../lib/blocks.ts'
 import { errorCode } from '../lib/errors.ts'
 import { frameIndex } from '../message/entry-frame.ts'
 import { joinAdjacent } from './arena.ts'
@@ -16,7 +16,7 @@ import type { LogOutline } from './log-outline.ts'
 import type { Segment } from './segment.ts'
 import type { SegmentList } from './segment-list.ts'
 import type { TailCache } from './tail-cache.ts'
-import { type VerifiedChunk, type VerifiedChunks, frameHolding } from './verified-chunks.ts'
+import { type VerifiedChunk, type VerifiedChunks, frameHolding, lent } from './verified-chunks.ts'
 
 /** Consecutive entries: whole frames, back to back, over one or more buffers. */
 export interface EntryBytes {
@@ -40,6 +40,8 @@ export interface LogReaderNeeds {
 
 /** What a reader looks for on disk. */
 interface Wanted {
+  /** What is found stays as it is until it ends; without one, for good. */
+  readonly loan: Loan | undefined
   /** False once it was dropped or cut off. */
   isKept(): boolean
   segment(): Segment | undefined
@@ -74,8 +76,8 @@ export class LogReader {
 
   /**
    * Entries from `first`, at most up to `last` and about `maxBytes`, at least one. Undefined when any of `first..last`
-   * is not kept (any more, or yet). Rejects with `STORE_ROT` when the first one is damaged. What comes from the tail
-   * cache is lent: see `TailCache.lend`.
+   * is not kept (any more, or yet). Rejects with `STORE_ROT` when the first one is damaged. The bytes stay as they
+   * are until `loan` ends; without one, for good.
    */
   read(
     first: number,
@@ -84,7 +86,7 @@ export class LogReader {
     loan?: Loan,
   ): EntryBytes | undefined | Promise<EntryBytes | undefined> {
     assert(first <= last, 'a range is not empty')
-    return this.#readInMemory(first, last, maxBytes, loan) ?? this.#readCold(first, last, maxBytes)
+    return this.#readInMemory(first, last, maxBytes, loan) ?? this.#readCold(first, last, maxBytes, loan)
   }
 
   /** The frame that holds byte `offset`, if the tail cache or a chunk read lately has it. */
@@ -98,14 +100,15 @@ export class LogReader {
       return frame
     }
     const chunk = chunks.holding(offset)
-    return chunk === undefined ? undefined : frameHolding(chunk, offset)
+    return chunk === undefined ? undefined : frameHolding(lent(chunk, loan), offset)
   }
 
   /** The whole frame that holds byte `offset`, verified; undefined when it is not kept. */
-  async frameAt(offset: number): Promise<Buffer | undefined> {
-    const frame = this.frameInMemory(offset)
+  async frameAt(offset: number, loan?: Loan): Promise<Buffer | undefined> {
+    const frame = this.frameInMemory(offset, loan)
     if (frame !== undefined || !this.#isKept(offset)) return frame
     const chunk = await this.#seek({
+      loan,
       isKept: () => this.#isKept(offset),
       segment: () => this.#need.segments.atOffset(offset),
       point: (points) => points.atOffset(offset),
@@ -113,7 +116,7 @@ export class LogReader {
       isInRange: (range) => offset >= range.offset && offset < range.end,
     })
     // Undefined: it moved into memory, or out of the log, while the disk was read.
-    return chunk === undefined ? this.frameInMemory(offset) : frameHolding(chunk, offset)
+    return chunk === undefined ? this.frameInMemory(offset, loan) : frameHolding(chunk, offset)
   }
 
   /**
@@ -126,7 +129,9 @@ export class LogReader {
     if (from.offset >= loader.diskEnd(segment)) return undefined
     const known = bad.atOffset(from.offset)
     if (known !== undefined) return { offset: known.end, index: known.last + 1 }
-    const found = await loader.load(segment, from)
+    const loan = new Loan()
+    const found = await loader.load(segment, from, { loan })
+    loan.end()
     if (generation !== this.#generation) return undefined
     if (!('frames' in found)) {
       bad.add(found)
@@ -144,14 +149,15 @@ export class LogReader {
       return entries
     }
     const chunk = chunks.holdingIndex(first)
-    return chunk === undefined ? undefined : gatherFrom(chunk, first, last, maxBytes)
+    return chunk === undefined ? undefined : gatherFrom(lent(chunk, loan), first, last, maxBytes)
   }
 
-  #readCold(first: number, last: number, maxBytes: number): undefined | Promise<EntryBytes | undefined> {
+  #readCold(first: number, last: number, maxBytes: number, loan?: Loan): undefined | Promise<EntryBytes | undefined> {
     const { outline } = this.#need
     const isKept = (): boolean => first > outline.start.index && last <= outline.end.index
     if (!isKept()) return undefined
     const wanted: Wanted = {
+      loan,
       isKept,
       segment: () => this.#need.segments.atIndex(first),
       point: (points) => points.atIndex(first),
@@ -159,7 +165,7 @@ export class LogReader {
       isInRange: (range) => first >= range.first && first <= range.last,
     }
     return this.#seek(wanted).then((chunk) =>
-      chunk === undefined ? this.#readInMemory(first, last, maxBytes) : gatherFrom(chunk, first, last, maxBytes),
+      chunk === undefined ? this.#readInMemory(first, last, maxBytes, loan) : gatherFrom(chunk, first, last, maxBytes),
     )
   }
 
@@ -201,7 +207,9 @@ export class LogReader {
           at = { offset: rot.end, index: rot.last + 1 }
           continue
         }
-        const found = chunks.holding(at.offset) ?? (await loader.load(segment, at, points))
+        const { loan } = wanted
+        const cached = chunks.holding(at.offset)
+        const found = cached === undefined ? await loader.load(segment, at, { points, loan }) : lent(cached, loan)
         if (!isCurrent()) return undefined
         if ('frames' in found) {
           chunks.add(found)

@@ -13,7 +13,7 @@ export interface FrameSource {
    * The same from wherever it is; undefined when the log does not hold it (any more). Rejects with `STORE_ROT` when it is
    * damaged. Frames behind it are likely in memory afterwards.
    */
-  frameAt(offset: number): Promise<Buffer | undefined>
+  frameAt(offset: number, loan?: Loan): Promise<Buffer | undefined>
 }
 
 export interface LogSource extends FrameSource {

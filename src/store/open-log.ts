@@ -1,5 +1,6 @@
 /** Opens a data folder's log: puts the parts together. No logic of its own. */
 import { unreachable } from '../lib/assert.ts'
+import { Blocks } from '../lib/blocks.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { BadRange } from './bad-ranges.ts'
 import { ChunkLoader } from './chunk-loader.ts'
@@ -154,13 +155,15 @@ function putTogether(need: OpenLogNeeds, found: LogFolder, recovered: RecoveredL
   const { outline, segments, bad, file } = recovered
   const tail = new TailCache(options.tailCacheBytes)
   const chunks = new VerifiedChunks(options.readCacheBytes)
+  // Chunks come back one for each that is read, or some at a time when answers have left.
+  const blocks = new Blocks(options.readCacheBytes / 4)
   const reader = new LogReader({
     outline,
     segments,
     tail,
     bad,
     chunks,
-    loader: new ChunkLoader({ tail, bad, descriptors, chunkBytes: options.readChunkBytes }),
+    loader: new ChunkLoader({ tail, bad, descriptors, chunkBytes: options.readChunkBytes, blocks }),
     loadPoints: (segment) => indexes.loadPoints(segment),
     onRot: hooks.onRot,
   })

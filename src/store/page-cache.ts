@@ -34,6 +34,11 @@ export class PageCache {
     return this.#pages.size
   }
 
+  /** Makes it no younger. */
+  has(pageNumber: number): boolean {
+    return this.#pages.has(pageNumber)
+  }
+
   get(pageNumber: number): CachedPage | undefined {
     const page = this.#pages.get(pageNumber)
     if (page === undefined) return undefined

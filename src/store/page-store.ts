@@ -101,11 +101,37 @@ export class PageStore {
     return page !== undefined && queueOffset < page.through ? page : undefined
   }
 
-  /** Reads a page whose units below `through` are written now. */
-  read(pageNumber: number, through: number): Promise<CachedPage> {
+  /**
+   * Reads a page whose units below `through` are written now. `behind` says the same of pages that follow it on disk and are
+   * wanted soon: those that nobody has read come along, as far as one read takes them.
+   */
+  read(pageNumber: number, through: number, behind: readonly number[] = []): Promise<CachedPage> {
     const running = this.#reading.get(pageNumber)
     if (running !== undefined) return running
-    const reading = this.#read(pageNumber, through)
+    const end = behind.findIndex((_, at) => !this.#comesAlong(pageNumber, at + 1))
+    const along = end < 0 ? behind : behind.slice(0, end)
+    const bytes = Buffer.allocUnsafeSlow((1 + along.length) * PAGE_BYTES)
+    const read = this.#files.read(this.#fileOf(pageNumber), bytes, this.#positionOf(pageNumber))
+    const pageAt = (at: number, through: number): Promise<CachedPage> => {
+      const page = { bytes: bytes.subarray(at * PAGE_BYTES, (at + 1) * PAGE_BYTES), through }
+      return this.#keep(
+        pageNumber + at,
+        read.then(() => page),
+      )
+    }
+    // The one that is waited for comes last into the cache, and so leaves it last.
+    for (const [at, next] of along.entries()) void pageAt(at + 1, next)
+    return pageAt(0, through)
+  }
+
+  #comesAlong(first: number, at: number): boolean {
+    const pageNumber = first + at
+    return (
+      this.#fileOf(pageNumber) === this.#fileOf(first) && !this.#reading.has(pageNumber) && !this.cache.has(pageNumber)
+    )
+  }
+
+  #keep(pageNumber: number, reading: Promise<CachedPage>): Promise<CachedPage> {
     this.#reading.set(pageNumber, reading)
     const isCurrent = (): boolean => this.#reading.get(pageNumber) === reading && this.#reading.delete(pageNumber)
     reading.then((page) => {
@@ -113,12 +139,6 @@ export class PageStore {
       if (isCurrent()) this.cache.put(pageNumber, page)
     }, isCurrent)
     return reading
-  }
-
-  async #read(pageNumber: number, through: number): Promise<CachedPage> {
-    const bytes = Buffer.allocUnsafeSlow(PAGE_BYTES)
-    await this.#files.read(this.#fileOf(pageNumber), bytes, this.#positionOf(pageNumber))
-    return { bytes, through }
   }
 
   /** Writes units (`at` above 0) and new pages (`at` 0). What lies together on disk is written together. */

@@ -3,7 +3,7 @@
  * are used again: who keeps one beyond the next change of the log has it lent (`lend`). Invariant: a frame that is not written yet is here.
  */
 import { assert, present } from '../lib/assert.ts'
-import type { Block, Loan } from '../lib/blocks.ts'
+import { type Block, lend, type Loan } from '../lib/blocks.ts'
 import { frameIndex, frameLength, frameOffset } from '../message/entry-frame.ts'
 import { Arena } from './arena.ts'
 
@@ -67,9 +67,7 @@ export class TailCache {
   lend(first: number, last: number, loan: Loan | undefined): void {
     const before = this.#head - this.firstIndex
     for (let index = first; index <= last; index++) {
-      const block = present(this.#blocks[before + index], 'block of a cached frame')
-      if (loan === undefined) block.hold()
-      else loan.add(block)
+      lend(present(this.#blocks[before + index], 'block of a cached frame'), loan)
     }
   }
 

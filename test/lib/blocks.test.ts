@@ -68,3 +68,18 @@ test('a loan holds its blocks until it ends, however often that is said', () => 
   expect(blocks.take(8 * KIB).bytes).toBe(block.bytes)
   expect(blocks.take(8 * KIB).bytes).not.toBe(block.bytes)
 })
+
+test('a loan of very many blocks leaves most to the collector, and nobody else gets those', () => {
+  const blocks = new Blocks(1_000 * KIB)
+  const taken = Array.from({ length: 100 }, () => blocks.take(4 * KIB))
+  const loan = new Loan()
+  for (const block of taken) {
+    loan.add(block)
+    block.letGo()
+  }
+  const usedAgain = (): number =>
+    taken.map(() => blocks.take(4 * KIB)).filter(({ bytes }) => taken.some((block) => block.bytes === bytes)).length
+  expect(usedAgain()).toBe(0)
+  loan.end()
+  expect(usedAgain()).toBe(32)
+})

@@ -224,7 +224,7 @@ async function openFiles(folder: DataFolder, parts: BrokerParts): Promise<StateF
 function logSource(log: CommitLog): LogSource {
   return {
     frameInMemory: (offset, loan) => log.frameInMemory(offset, loan),
-    frameAt: (offset) => log.frameAt(offset),
+    frameAt: (offset, loan) => log.frameAt(offset, loan),
     get startOffset() {
       return log.start.offset
     },
