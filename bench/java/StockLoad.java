@@ -27,6 +27,8 @@ public final class StockLoad {
     private static final int FILL_BATCH = 100;
     private static final long FILL_GIVES_UP_MS = 120_000;
     private static final long CONSUME_GIVES_UP_MS = 120_000;
+    /** Messages stored for consumers so far. */
+    private static int stored = 0;
 
     public static void main(String[] args) throws Exception {
         DefaultMQProducer producer = new DefaultMQProducer("stock_load");
@@ -83,14 +85,14 @@ public final class StockLoad {
         load.free.acquire(workload.clients * workload.inFlight);
     }
 
-    /** Stores at least so many messages, then reads them all from the first with a new group. */
+    /** Stores messages until there are so many, then reads them from the first with a new group. */
     private static void consume(DefaultMQProducer producer, String namesrv, String topic, Workload workload) throws Exception {
         String own = topic + "Consume";
         makeTopic(producer, own);
         List<Message> batch = new ArrayList<>();
         for (int i = 0; i < FILL_BATCH; i++) batch.add(new Message(own, new byte[workload.size]));
         long fillEnd = System.currentTimeMillis() + FILL_GIVES_UP_MS;
-        for (int stored = 0; stored < workload.consume; stored += FILL_BATCH) {
+        for (; stored < workload.consume; stored += FILL_BATCH) {
             while (true) {
                 try {
                     if (producer.send(batch).getSendStatus() == SendStatus.SEND_OK) break;

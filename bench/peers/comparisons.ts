@@ -89,7 +89,7 @@ const readAll: Workload = {
   warmSeconds: 0,
   seconds: 0,
 }
-/** Each stores a million more, and reads the first million with a new group. */
+/** The first stores the million; each reads it with a new group. */
 const readsBefore: readonly Workload[] = ['first', 'second', 'third', 'fourth'].map((turn) => ({
   ...readAll,
   name: `${turn}Consume`,

@@ -7,6 +7,9 @@
  * sync may be as before or as after. Errors carry Node's codes (`ENOSPC`, `EIO`, `ENOENT`, …).
  */
 
+/** A disk writes no less at once, and a loss of power tears a write nowhere else. */
+export const SECTOR_BYTES = 512
+
 /**
  * - `read`: must exist
  * - `write`: must exist; read and write

@@ -9,7 +9,7 @@
  * Padding is no part of the log. It stands only in the file that is written, and goes when that is closed, cut or opened.
  */
 import type { Clock } from '../lib/clock.ts'
-import type { ReadableFile } from './file-system.ts'
+import { type ReadableFile, SECTOR_BYTES } from './file-system.ts'
 
 /** Neither zeros, which rot may leave and some disks do not store, nor a byte of any text in UTF-8. */
 export const PADDING_BYTE = 0xfe
@@ -21,8 +21,6 @@ const MIN_BYTES = 32 * 1024
 const MAX_BYTES = 256 * 1024
 /** On a full disk the room of one segment may be all there is to let go of old ones (`room-reserve.ts`): padding must leave most of it. */
 const SEGMENT_SHARE = 1 / 8
-/** Padding ends with a sector, so that none is torn between two of them. */
-const SECTOR_BYTES = 512
 /** A padded write that takes this long meets a disk whose limit is bytes: half as many follow, and after the fewest none for a while. */
 const SLOW_MS = 10
 const REST_MS = 10_000
@@ -58,6 +56,7 @@ export class Padding {
     this.#smallInARow = length <= SMALL_BYTES ? this.#smallInARow + 1 : 0
     const from = position + length
     if (from <= this.#end || this.#smallInARow < SMALL_IN_A_ROW) return undefined
+    // Padding ends with a sector, so that none is torn between two of them.
     const to = Math.floor((from + Math.min(this.#bytes, this.#mostBytes)) / SECTOR_BYTES) * SECTOR_BYTES
     if (to <= from || this.#clock.monotonicMs() < this.#restUntilMs) return undefined
     this.#end = to

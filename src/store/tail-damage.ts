@@ -8,14 +8,12 @@
  *     rot          every sector of it is there, and it is no frame: it was whole once, and may be acknowledged
  */
 import { FRAME_HEADER_BYTES, frameFault, frameLength, headFault, withLength } from '../message/entry-frame.ts'
-import { type ReadableFile, readExactly } from './file-system.ts'
+import { type ReadableFile, readExactly, SECTOR_BYTES } from './file-system.ts'
 import { findFrame } from './frame-scan.ts'
 import { endBeforePadding, PADDING_BYTE } from './padding.ts'
 
 export type TailDamage = 'unwritten' | 'rot'
 
-/** A disk writes no less at once, and a loss of power tears a write nowhere else. */
-const SECTOR_BYTES = 512
 /** So many of a frame's last bytes may look like padding: it ends in a text, or in a number. */
 const LIKE_PADDING_BYTES = 8
 

@@ -35,8 +35,10 @@ const CALM_MS = 1_000
 const STILL_MS = 1_000
 /** A log that decides within this time is waited for by what is little beside what it holds. */
 const QUICK_MS = 5
-/** Where it stalls that wait ends with the next sweep of the proposals. It must not be taken for a log that takes nothing. */
-const GATHERED_MS = 25
+/** How often those that wait for the log are looked at. */
+export const SWEEP_PERIOD_MS = 20
+/** Where it stalls that wait ends with the next sweep. It must not be taken for a log that takes nothing. */
+const GATHERED_MS = QUICK_MS + SWEEP_PERIOD_MS
 /** With less in the log, a handful of small messages, nobody is busy enough to gain by waiting; more than the second is no small entry. */
 const GATHER_FROM_BYTES = 2 * 1024
 const GATHER_TO_BYTES = 128 * 1024

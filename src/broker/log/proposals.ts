@@ -20,7 +20,7 @@ import { encodeCommand, versionOf } from '../tables/command-codec.ts'
 import { CommitAcks } from './commit-acks.ts'
 import { EarlyAcks, type EarlyAcksNeeds } from './early-acks.ts'
 import { ExclusiveChanges } from './exclusive-changes.ts'
-import { LogBacklog } from './log-backlog.ts'
+import { LogBacklog, SWEEP_PERIOD_MS } from './log-backlog.ts'
 import type { Leadership } from '../group/leadership.ts'
 import type { AckWhen, Command, Proposals, Stored } from '../needs.ts'
 import { busy, notLeader, undecided } from './proposal-outcomes.ts'
@@ -61,7 +61,6 @@ export interface ProposalsNeeds {
   readonly options: ProposalOptions
 }
 
-const SWEEP_PERIOD_MS = 20
 /** What a command without records is taken to weigh. */
 const COMMAND_BYTES = 256
 
