@@ -61,7 +61,7 @@ export class ConsumeQueueReader implements UnitReader {
   find(queue: ConsumeQueue, queueOffset: number, run: UnitRun): boolean | Promise<boolean> {
     const pageIndex = pageIndexOf(queueOffset)
     const pageNumber = queue.pageNumber(pageIndex)
-    if (pageNumber === undefined || queueOffset >= queue.written) return false
+    if (pageNumber === undefined || queue.isRemoved || queueOffset >= queue.written) return false
     const pageStart = pageIndex * UNITS_PER_PAGE
     const page = this.#pages.cached(pageNumber, queueOffset)
     if (page === undefined) {
@@ -128,7 +128,7 @@ export class ConsumeQueueReader implements UnitReader {
     const chunk = queue.chunks.find((chunk) => pageIndexOf(chunk.first) === pageIndex)
     if (chunk !== undefined && chunk.first % UNITS_PER_PAGE === 0) return chunk.firstTimestampMs
     const pageNumber = queue.pageNumber(pageIndex)
-    if (pageNumber === undefined) return undefined
+    if (pageNumber === undefined || queue.isRemoved) return undefined
     const pageStart = pageIndex * UNITS_PER_PAGE
     const through = writtenOf(queue, pageIndex)
     const page = this.#pages.cached(pageNumber, pageStart) ?? (await this.#pages.read(pageNumber, through))
@@ -196,33 +196,24 @@ export class ConsumeQueueReader implements UnitReader {
 
   /** Where to begin reading: the record of the last sound unit before the page. */
   async #offsetBefore(queue: ConsumeQueue, pageIndex: number): Promise<number | undefined> {
-    const run: UnitRun = { bytes: Buffer.alloc(0), at: 0, end: 0 }
     const last = pageIndex * UNITS_PER_PAGE - 1
-    if (last < queue.min) return undefined
-    let found = this.find(queue, last, run)
-    if (found instanceof Promise) {
-      await found
-      found = this.find(queue, last, run)
-    }
-    if (found !== true || !isUnitSound(run.bytes, run.at, unitSalt(queue.number, last))) return undefined
-    return unitOffset(run.bytes, run.at, queue.minUnitOffset)
+    return last < queue.min ? undefined : this.#soundOffset(queue, last)
   }
 
   /** Where to stop reading: the record of the first sound unit behind the page; Infinity when there is none. */
   async #offsetFrom(queue: ConsumeQueue, queueOffset: number): Promise<number> {
+    return queueOffset >= queue.next ? Infinity : ((await this.#soundOffset(queue, queueOffset)) ?? Infinity)
+  }
+
+  /** Of the record at `queueOffset`, if its unit is sound as it is. */
+  async #soundOffset(queue: ConsumeQueue, queueOffset: number): Promise<number | undefined> {
     const run: UnitRun = { bytes: Buffer.alloc(0), at: 0, end: 0 }
-    if (queueOffset >= queue.next) return Infinity
-    if (!queue.findInMemory(queueOffset, run)) {
-      let found = this.find(queue, queueOffset, run)
-      if (found instanceof Promise) {
-        await found
-        found = this.find(queue, queueOffset, run)
-      }
-      if (found !== true) return Infinity
+    for (;;) {
+      const found = queue.findInMemory(queueOffset, run) || this.find(queue, queueOffset, run)
+      if (found instanceof Promise) await found
+      else if (!found || !isUnitSound(run.bytes, run.at, unitSalt(queue.number, queueOffset))) return undefined
+      else return unitOffset(run.bytes, run.at, queue.minUnitOffset)
     }
-    return isUnitSound(run.bytes, run.at, unitSalt(queue.number, queueOffset))
-      ? unitOffset(run.bytes, run.at, queue.minUnitOffset)
-      : Infinity
   }
 }
 

@@ -30,18 +30,19 @@ interface Setup {
   readonly clock: ManualClock
   readonly parkings: Parkings
   readonly gone: (readonly [order: number, atMs: number])[]
-  readonly asked: string[]
+  /** Topics, each with how many sends had gone on by then. */
+  readonly asked: (readonly [topic: string, gone: number])[]
 }
 
 function setup(): Setup {
   const clock = new ManualClock()
   const gone: (readonly [number, number])[] = []
-  const asked: string[] = []
+  const asked: (readonly [string, number])[] = []
   const parkings = new Parkings({
     clock,
     closing: new AbortController().signal,
     refresh: (topic) => {
-      asked.push(topic)
+      asked.push([topic, gone.length])
       return Promise.resolve(undefined)
     },
     goOn: ({ order }) => gone.push([order, clock.monotonicMs()]),
@@ -66,7 +67,7 @@ describe('parked sends', () => {
     parkings.add(send(2), true)
     parkings.add(send(1), true)
     await settled()
-    expect(asked).toEqual(['T'])
+    expect(asked).toEqual([['T', 0]])
     expect(gone.map(([order]) => order)).toEqual([1, 2])
   })
 
@@ -91,6 +92,16 @@ describe('parked sends', () => {
     parkings.add(send(2, 200), false)
     await pass(clock, 100)
     expect(gone).toEqual([[2, 200]])
+  })
+
+  test('that wait for the route have it asked for first, also where others pause', async () => {
+    const { clock, parkings, gone, asked } = setup()
+    parkings.add(send(1, 2_000), false)
+    parkings.add(send(2), true)
+    await pass(clock, 0)
+    await settled()
+    expect(asked).toEqual([['T', 0]])
+    expect(gone).toEqual([[2, 0]])
   })
 
   test('of several topics go on by one timer, however long it took to park them', async () => {

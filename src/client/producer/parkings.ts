@@ -84,6 +84,8 @@ export class Parkings {
       const { needsRoute } = parking
       parking.needsRoute = false
       const failure = needsRoute ? await refresh(topic) : await this.#pause(parking)
+      // A newcomer has ended the pause. By the old route it would use up an attempt.
+      if (!needsRoute && parking.needsRoute) continue
       const nowMs = clock.monotonicMs()
       const sends = parking.sends.filter((send) => pausedUntilMs(send) <= nowMs).sort((a, b) => a.order - b.order)
       parking.sends = parking.sends.filter((send) => pausedUntilMs(send) > nowMs)
