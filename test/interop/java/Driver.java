@@ -460,14 +460,25 @@ public final class Driver {
         return found;
     }
 
-    /** To the beginning, to the end, or to a time. */
+    /**
+     * To the beginning, to the end, or to a time. The queues are paused for it, as the client loses a seek otherwise, once in some
+     * hundred and with RocketMQ's own broker too (DefaultLitePullConsumerImpl):
+     * 1. the queue's pull task finds that it is neither cancelled nor paused;
+     * 2. seek cancels it, empties the cache and leaves its offset for a new task;
+     * 3. the old one takes that offset and ends, and the new one goes on where the old one was.
+     */
     private static Object seek(DefaultLitePullConsumer consumer, Arguments a) throws Exception {
-        for (MessageQueue queue : consumer.fetchMessageQueues(a.text("topic"))) {
+        java.util.Collection<MessageQueue> queues = consumer.fetchMessageQueues(a.text("topic"));
+        consumer.pause(queues);
+        // For a task that is behind step 1: the client tells nobody where its tasks are.
+        Thread.sleep(300);
+        for (MessageQueue queue : queues) {
             if (a.has("timestamp")) {
                 consumer.seek(queue, consumer.offsetForTimestamp(queue, Long.parseLong(a.text("timestamp"))));
             } else if (a.has("end")) consumer.seekToEnd(queue);
             else consumer.seekToBegin(queue);
         }
+        consumer.resume(queues);
         return null;
     }
 
