@@ -32,7 +32,7 @@ export const messageOptions = {
     default: 200,
     min: 10,
     max: 60_000,
-    doc: 'How long a send may wait before the log takes it; a quarter of that while the log is behind. Who would wait longer is answered "system busy" (brokerFastFailureEnable).',
+    doc: 'How long a send may wait before the log takes it; a quarter of that while the log is behind. Who would wait longer is answered "system busy" (brokerFastFailureEnable). At 66 or less, few sends do not wait for more to share an entry with.',
   }),
   decideWithinMs: integer({
     default: 2500,
