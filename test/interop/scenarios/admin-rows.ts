@@ -36,6 +36,9 @@ export interface Row {
 
 /** What is compared, in this order: commands that change something are looked at by those behind them. */
 export const table: readonly Row[] = [
+  // First, while only the scenario's clients have been there. Commands further down start producers and consumers of their own,
+  // and whether a broker still lists one of those depends on whether it lived to send a heartbeat.
+  { command: 'producer -b LEADER', mayAdd: true },
   { command: 'updateTopic -c CLUSTER -t MADE -r 3 -w 3' },
   { command: 'updateTopicPerm -c CLUSTER -t MADE -p 4' },
   { command: 'updateTopicList -c CLUSTER -f FOLDER/topics.json' },
@@ -76,7 +79,6 @@ export const table: readonly Row[] = [
   { command: 'checkMsgSendRT -t TOPIC -a 2 -s 10', masks: /\d+$/g },
   { command: 'consumerConnection -g GROUP' },
   { command: 'producerConnection -g PRODUCERS -t TOPIC' },
-  { command: 'producer -b LEADER', mayAdd: true },
   { command: 'resetOffsetByTime -g IDLE -t TOPIC -s -1' },
   { command: 'resetOffsetByTime -g IDLE -t TOPIC -b LEADER -q 0 -s -1 -o 1' },
   { command: 'skipAccumulatedMessage -g IDLE -t TOPIC' },

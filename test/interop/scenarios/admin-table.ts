@@ -84,7 +84,8 @@ async function printedBy(target: Target, names: readonly string[]): Promise<stri
     )
     const leader = await leaderAddress(target.namesrv)
     await areCommitted(leader, topic, group)
-    await isConnected(leader, producers)
+    // Traces are sent by a client of their own, with heartbeats of its own (AsyncTraceDispatcher).
+    for (const name of [producers, `_INNER_TRACE_PRODUCER-${producers}-PRODUCE-1`]) await isConnected(leader, name)
     const [broker = ''] = target.brokers
     const [messageId, storedId] = [sent[1]?.msgId ?? '', sent[1]?.offsetMsgId ?? '']
     const named = { topic, group, idle, made, producers, messageId, storedId }
