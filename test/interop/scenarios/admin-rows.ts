@@ -59,7 +59,8 @@ export const table: readonly Row[] = [
   { command: 'getConsumerConfig -g MADE' },
   { command: 'setConsumeMode -c CLUSTER -t TOPIC -g MADE -m POP -q 8' },
   { command: 'deleteSubGroup -c CLUSTER -g MADE -r true' },
-  { command: 'consumerProgress -g GROUP' },
+  // Of one topic: that of retries gets its line some 40 s after the consumer's start, with its first offset.
+  { command: 'consumerProgress -g GROUP -t TOPIC' },
   { command: 'consumerStatus -g GROUP' },
   { command: 'cleanExpiredCQ -b LEADER' },
   { command: 'cleanUnusedTopic -b LEADER' },
@@ -97,6 +98,7 @@ export const table: readonly Row[] = [
   { command: 'wipeWritePerm -b BROKER', masks: /\d+$/g },
   { command: 'addWritePerm -b BROKER', masks: /\d+$/g },
   // The last two are of the last minute, while there is no full hour: what that holds depends on how long all this took.
-  { command: 'statsAll -a -t TOPIC', masks: /\d+(?= DECIMAL)|\d+ \d+$/g },
+  // So does whether `-a` would take the topic for active, and print it.
+  { command: 'statsAll -t TOPIC', masks: /\d+(?= DECIMAL)|\d+ \d+$/g },
   { command: 'queryMsgTraceById -i MESSAGE' },
 ]
