@@ -57,6 +57,20 @@ const pull: PullMessageRequestHeader = {
 const body = Buffer.alloc(128, 'x')
 const head = { code: 310, language: 0, version: 479, opaque: 77, flag: 0 }
 
+/**
+ * A broker's writer has met strings of every kind that V8 has: joined, sliced and decoded ones, of one byte a character and of two.
+ * Code that has met constants alone is faster than it ever is there.
+ */
+function meetAllKindsOfText(form: SerializeType): void {
+  const writer = new FrameWriter()
+  for (let i = 0; i < ROUNDS / 100; i++) {
+    const decoded = Buffer.from(`${i % 2 === 0 ? 'a' : '€'} text that came by the wire`).toString()
+    const header = { decoded, sliced: decoded.slice(1, 20), joined: `${decoded.slice(0, 14)}${i}`, short: `${i}` }
+    writer.write({ ...head, form }, header, undefined, undefined)
+    writer.take()
+  }
+}
+
 /** Both forms of a header: reading, writing, splitting. */
 export function benchRemoting({ samples }: { readonly samples: number }): readonly MicroFigure[] {
   return Object.entries(SerializeType).flatMap(([form, value]) => {
@@ -68,6 +82,7 @@ export function benchRemoting({ samples }: { readonly samples: number }): readon
       send: encodeFrame({ ...head, form: value }, { header: SendMessageRequestHeader.short.encode(send), body }),
       pull: encodeFrame({ ...head, form: value }, { header: PullMessageRequestHeader.encode(pull) }),
     }
+    meetAllKindsOfText(value)
     const writer = new FrameWriter()
     return [
       figure('read a send, command only', () => decodeCommand(frames.send.subarray(4))),

@@ -149,31 +149,27 @@ const DASH_KEY_WORD = 0x5f4b4559
 /** Finds TAGS, KEYS and UNIQ_KEY in `bytes[start, end)` in one pass, for every record that is dispatched. */
 export function locateIndexed(bytes: Buffer, start: number, end: number, places: IndexedPlaces): void {
   places.tags = places.keys = places.uniqueKey = -1
-  let name = start
-  let nameEnd = -1
-  for (let i = start; i <= end; i++) {
-    const byte = i < end ? bytes[i] : VALUE_END
-    if (byte === NAME_END) {
-      if (nameEnd < 0) nameEnd = i
-    } else if (byte === VALUE_END) {
-      const length = nameEnd - name
-      if (nameEnd < i - 1 && (length === 4 || length === 8)) {
-        const word = readInt32(bytes, name)
-        if (length === 4 && word === TAGS_WORD) {
-          places.tags = nameEnd + 1
-          places.tagsEnd = i
-        } else if (length === 4 && word === KEYS_WORD) {
-          places.keys = nameEnd + 1
-          places.keysEnd = i
-        } else if (length === 8 && word === UNIQ_WORD && readInt32(bytes, name + 4) === DASH_KEY_WORD) {
-          places.uniqueKey = nameEnd + 1
-          places.uniqueKeyEnd = i
-        }
-      }
-      name = i + 1
-      nameEnd = -1
+  for (let name = start; name < end; ) {
+    let valueEnd = name
+    while (valueEnd < end && bytes[valueEnd] !== VALUE_END) valueEnd++
+    // None of these names has a separator in it: the one behind it is the pair's first.
+    const word = valueEnd - name > 5 ? readInt32(bytes, name) : 0
+    if (word === TAGS_WORD && bytes[name + 4] === NAME_END) {
+      places.tags = name + 5
+      places.tagsEnd = valueEnd
+    } else if (word === KEYS_WORD && bytes[name + 4] === NAME_END) {
+      places.keys = name + 5
+      places.keysEnd = valueEnd
+    } else if (word === UNIQ_WORD && valueEnd - name > 9 && isRestOfUniqueKey(bytes, name + 4)) {
+      places.uniqueKey = name + 9
+      places.uniqueKeyEnd = valueEnd
     }
+    name = valueEnd + 1
   }
+}
+
+function isRestOfUniqueKey(bytes: Buffer, at: number): boolean {
+  return readInt32(bytes, at) === DASH_KEY_WORD && bytes[at + 4] === NAME_END
 }
 
 /** The value of one property, or undefined; decodes nothing else. */

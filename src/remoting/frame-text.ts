@@ -7,12 +7,26 @@ const BACKSLASH = 0x5c
 const SPACE = 0x20
 const LAST_ASCII = 0x7e
 
-/** `text` as UTF-8 at `at`; returns where it ends, as all of these do. */
+/**
+ * Not `text.charCodeAt(at)`: V8 has more kinds of strings (joined, sliced, of two bytes, …) than it remembers for one place in the
+ * code. Once it has met five there it looks the method up anew for every character, and a header takes twice as long to write.
+ */
+function unitAt(text: string, at: number): number {
+  return String.prototype.charCodeAt.call(text, at)
+}
+
+/** Returns where they end, as all of these do. */
+export function writeBytes(block: Buffer, at: number, bytes: Uint8Array): number {
+  block.set(bytes, at)
+  return at + bytes.length
+}
+
+/** `text` as UTF-8. */
 export function writeText(block: Buffer, at: number, text: string): number {
   const length = text.length
   if (length > SHORT_TEXT) return at + block.write(text, at)
   for (let i = 0; i < length; i++) {
-    const unit = text.charCodeAt(i)
+    const unit = unitAt(text, i)
     if (unit > 0x7f) return at + block.write(text, at)
     block[at + i] = unit
   }
@@ -69,7 +83,7 @@ export function writeQuoted(block: Buffer, at: number, value: string | number | 
 function writePlain(block: Buffer, at: number, text: string): number {
   const length = text.length
   for (let i = 0; i < length; i++) {
-    const unit = text.charCodeAt(i)
+    const unit = unitAt(text, i)
     if (unit < SPACE || unit > LAST_ASCII || unit === QUOTE || unit === BACKSLASH) return -1
     block[at + i] = unit
   }

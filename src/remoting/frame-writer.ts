@@ -2,9 +2,10 @@
  * Writes commands one behind the other into few large pieces, so that all that a turn has to say to a peer leaves in
  * one write. Small bodies are copied behind their header; large ones stay where they are and become pieces of their own.
  */
+import { assert } from '../lib/assert.ts'
 import { languageName, SerializeType } from './codes.ts'
 import type { HeaderRecord } from './fields.ts'
-import { writeInt32, writeQuoted, writeText, writeValue } from './frame-text.ts'
+import { writeBytes, writeInt32, writeQuoted, writeText, writeValue } from './frame-text.ts'
 
 export interface FrameHead {
   readonly form: SerializeType
@@ -30,7 +31,16 @@ const LENGTH_AND_WORD_BYTES = 8
 const BINARY_FIXED_BYTES = 21
 /** Bounds what stands in a header in JSON form beside its fields and remark. */
 const JSON_FIXED_BYTES = 256
-const JSON_TYPE = ',"serializeTypeCurrentRPC":"JSON"'
+/** What stands before each value of such a header, in fastjson's order. */
+const before = {
+  code: Buffer.from('{"code":'),
+  fields: Buffer.from(',"extFields":{'),
+  flag: Buffer.from('},"flag":'),
+  language: Buffer.from(',"language":'),
+  opaque: Buffer.from(',"opaque":'),
+  remark: Buffer.from(',"remark":'),
+  version: Buffer.from(',"serializeTypeCurrentRPC":"JSON","version":'),
+} as const
 const COMMA = 0x2c
 const COLON = 0x3a
 const CLOSE = 0x7d
@@ -86,6 +96,13 @@ export class FrameWriter {
     this.#bytes = 0
     if (written > this.#blockBytes && this.#blockBytes < BLOCK_BYTES_MAX) this.#blockBytes *= 2
     return pieces
+  }
+
+  /** Nobody looks at what was taken any more: the next frames take its place (decision 21). */
+  rewind(): void {
+    assert(this.bytes === 0, 'what is written over was taken')
+    this.#start = 0
+    this.#at = 0
   }
 
   /** Forgets the block kept for later frames; for a connection that has nothing to say. */
@@ -145,8 +162,8 @@ export class FrameWriter {
     }
     this.#begin(bound)
     const block = this.#block
-    let at = writeText(block, this.#frameAt + LENGTH_AND_WORD_BYTES, '{"code":')
-    at = writeText(block, writeValue(block, at, head.code), ',"extFields":{')
+    let at = writeBytes(block, this.#frameAt + LENGTH_AND_WORD_BYTES, before.code)
+    at = writeBytes(block, writeValue(block, at, head.code), before.fields)
     let isFirst = true
     for (const name in header) {
       const value = header[name]
@@ -157,12 +174,11 @@ export class FrameWriter {
       block[at] = COLON
       at = writeQuoted(block, at + 1, value)
     }
-    at = writeValue(block, writeText(block, at, '},"flag":'), head.flag)
-    at = writeQuoted(block, writeText(block, at, ',"language":'), languageName(head.language))
-    at = writeValue(block, writeText(block, at, ',"opaque":'), head.opaque)
-    if (remark !== undefined) at = writeQuoted(block, writeText(block, at, ',"remark":'), remark)
-    at = writeText(block, at, JSON_TYPE)
-    at = writeValue(block, writeText(block, at, ',"version":'), head.version)
+    at = writeValue(block, writeBytes(block, at, before.flag), head.flag)
+    at = writeQuoted(block, writeBytes(block, at, before.language), languageName(head.language))
+    at = writeValue(block, writeBytes(block, at, before.opaque), head.opaque)
+    if (remark !== undefined) at = writeQuoted(block, writeBytes(block, at, before.remark), remark)
+    at = writeValue(block, writeBytes(block, at, before.version), head.version)
     block[at] = CLOSE
     this.#at = at + 1
     return this.#frameAt

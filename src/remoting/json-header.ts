@@ -34,14 +34,11 @@ export interface JsonHead {
   fieldsEnd: number
 }
 
-type NumberName = 'code' | 'version' | 'opaque' | 'flag'
-
-const numbers: readonly (readonly [bytes: Uint8Array, name: NumberName])[] = [
-  [Buffer.from('code'), 'code'],
-  [Buffer.from('flag'), 'flag'],
-  [Buffer.from('opaque'), 'opaque'],
-  [Buffer.from('version'), 'version'],
-]
+const CODE = Buffer.from('code')
+const FLAG = Buffer.from('flag')
+const OPAQUE = Buffer.from('opaque')
+const VERSION = Buffer.from('version')
+const NUMBER_NAMES = [CODE, FLAG, OPAQUE, VERSION]
 const EXT_FIELDS = Buffer.from('extFields')
 const LANGUAGE = Buffer.from('language')
 const REMARK = Buffer.from('remark')
@@ -115,9 +112,12 @@ function scanNumber(bytes: Buffer, name: number, nameEnd: number, end: number, h
   if (digits === 0 || digits > INT_DIGITS_MAX || value > INT_MAX || isText(EXT_FIELDS, bytes, name, nameEnd)) return -1
   // JSON knows no leading zeros.
   if (digits > 1 && bytes[digitsAt] === ZERO) return -1
-  for (const [text, field] of numbers) {
-    if (isText(text, bytes, name, nameEnd)) head[field] = isNegative ? -value : value
-  }
+  if (isNegative) value = -value
+  // No table: a property that is set by a name out of one is looked up each time.
+  if (isText(CODE, bytes, name, nameEnd)) head.code = value
+  else if (isText(FLAG, bytes, name, nameEnd)) head.flag = value
+  else if (isText(OPAQUE, bytes, name, nameEnd)) head.opaque = value
+  else if (isText(VERSION, bytes, name, nameEnd)) head.version = value
   return at
 }
 
@@ -246,7 +246,7 @@ function languageOf(bytes: Buffer, start: number, end: number): number {
 }
 
 function isNumberName(bytes: Buffer, start: number, end: number): boolean {
-  return numbers.some(([text]) => isText(text, bytes, start, end))
+  return NUMBER_NAMES.some((text) => isText(text, bytes, start, end))
 }
 
 export function isText(text: Uint8Array, bytes: Buffer, start: number, end: number): boolean {

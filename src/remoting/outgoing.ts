@@ -86,6 +86,8 @@ export class Outgoing {
       const loans = this.#loans
       this.#loans = []
       writeAll(this.#socket, pieces, loans)
+      // Mostly the system takes it at once, and had taken all before it.
+      if (this.#socket.writableLength === 0) this.#writer.rewind()
     }
     this.#flushed()
   }

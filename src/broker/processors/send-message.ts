@@ -64,7 +64,7 @@ export function sendMessage(need: SendMessageNeeds): Route<unknown>[] {
           queueId,
           queueOffset: first.queueOffset,
           transactionId: uniqueKey,
-          ...(recallHandle === undefined ? undefined : { recallHandle }),
+          recallHandle,
           MSG_REGION,
           TRACE_ON,
         },
