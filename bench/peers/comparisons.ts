@@ -118,15 +118,18 @@ const least = (value: number): Bar => ({ kind: 'least', value, of: 'median' })
 const most = (value: number): Bar => ({ kind: 'most', value, of: 'median' })
 const orCeiling = { ceiling: CEILING, share: 0.8 }
 
+/** The client compiles its asynchronous sends anew: a fifth of both cores for 4 s, and a fourteenth for the next 4. */
+const ASYNC_WARM_SECONDS = 12
+
 /**
  * Seconds of load behind `whileNew` before anything is held against a bar. On two cores the compilers of three JVMs take half of
- * all processor time at first: DLedger has a tenth of its rate after 10 s, and all of it after 60 to 90. RaftMQ and the client have
- * theirs after 20.
+ * all processor time at first: DLedger has a tenth of its rate after 10 s, and all of it after 60 to 90. Those of RaftMQ and the
+ * client take a twentieth after 30 s, and a fiftieth after 60.
  */
 const WARM_SECONDS = {
-  rocketmq: { [sync64.name]: 80 },
-  raftmq: { [sync64.name]: 20 },
-  ceiling: { [sync64.name]: 15 },
+  rocketmq: { [sync64.name]: 80, [async1000.name]: ASYNC_WARM_SECONDS },
+  raftmq: { [sync64.name]: 50, [async1000.name]: ASYNC_WARM_SECONDS },
+  ceiling: { [sync64.name]: 15, [async1000.name]: ASYNC_WARM_SECONDS },
 } as const
 
 /** The same stock Java client against RaftMQ and a RocketMQ; `timesFaster` is for both loads at saturation. */
