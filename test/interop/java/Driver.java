@@ -350,6 +350,8 @@ public final class Driver {
         DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(
             a.text("group"), signer(a), new AllocateMessageQueueAveragely());
         consumer.setNamesrvAddr(a.text("namesrv"));
+        // A message is told of by its listener, and counts as consumed once that has returned: a close waits for it.
+        consumer.setAwaitTerminationMillisWhenShutdown(2_000);
         if (a.has("instance")) consumer.setInstanceName(a.text("instance"));
         if (a.has("clientIp")) consumer.setClientIP(a.text("clientIp"));
         if (a.has("model")) consumer.setMessageModel(modelOf(a.text("model")));

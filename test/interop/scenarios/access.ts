@@ -149,6 +149,7 @@ async function whatRightsAreFor(context: Context): Promise<void> {
     await until('what failed once and was popped again', () => times().length >= 2, times, 60_000)
     const asking = { id: 'p', topic: 'orders', body: 'question', withinMs: 20_000 }
     assert.deepEqual(await driver.call('request', asking), { body: 'question!' })
+    await until('the question, twice', () => times().length >= 4, times)
     await pause(11_000)
     assert.deepEqual(
       times().toSorted((a, b) => a - b),

@@ -22,8 +22,13 @@ import { closeAll, startAll, type Target } from '../support/target.ts'
 const first: readonly Step[] = [...creations, ...sends, ...halves]
 const then: readonly Step[] = [...reads, ...consumers, ...ends, ...assignments, ...replies, ...attributes]
 const script: readonly Step[] = [...first, ...then, ...clients]
-/** Off in a stock broker unless asked for, and on in a cluster of `raftmq up`. */
-const properties = ['enablePropertyFilter=true', 'recallMessageEnable=true']
+const properties = [
+  // Off in a stock broker unless asked for, and on in a cluster of `raftmq up`.
+  'enablePropertyFilter=true',
+  'recallMessageEnable=true',
+  // Each check stores the halves that are open once more, and a query would find as many as there was time for.
+  'transactionCheckInterval=3600000',
+]
 
 export const differential: readonly Scenario[] = [
   {

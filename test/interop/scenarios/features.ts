@@ -14,7 +14,8 @@ const stems = (received: readonly Received[]): Set<string> =>
 
 async function producing(context: Context, stem: string, given: Readonly<Record<string, string>> = {}) {
   const driver = await context.driver({ release })
-  await driver.call('producer', { id: 'p', group: context.name(`p-${stem}`), ...given })
+  // The time of a first send includes that of loading classes, and up to ten JVMs do that at once.
+  await driver.call('producer', { id: 'p', group: context.name(`p-${stem}`), timeoutMs: 20_000, ...given })
   return { driver, topic: context.name(stem), group: context.name(`c-${stem}`) }
 }
 

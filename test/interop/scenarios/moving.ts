@@ -23,13 +23,20 @@ interface Imported {
   readonly detail: string
 }
 
-/** False, too, while the file is not there. */
-function saysIn(stock: StockTarget, file: string, text: string): boolean {
+/**
+ * Copies the broker's files into `folder`; true if they are whole, and have `group` at 3 in four queues. To write one, the broker
+ * first moves the old one away (RocketMQ ConfigManager.persist).
+ */
+function copiesFiles(stock: StockTarget, folder: string, group: string): boolean {
+  let texts: string[]
   try {
-    return stock.configuration(file).includes(text)
+    texts = files.map((file) => stock.configuration(file).toString())
   } catch {
     return false
   }
+  files.forEach((file, at) => writeFileSync(join(folder, file), texts[at] ?? ''))
+  const consumed = new RegExp(`@${group}":\\{(?:"?\\d"?:3,?){4}\\}`)
+  return texts.every((text) => text.trimEnd().endsWith('}')) && consumed.test(texts.join().replaceAll(/\s/g, ''))
 }
 
 export const moving: readonly Scenario[] = [
@@ -67,11 +74,9 @@ export const moving: readonly Scenario[] = [
         // It writes them every half second, but not in its first ten.
         await until(
           'the files of the stock broker',
-          () => saysIn(stock, 'consumerOffset.json', names.group),
+          () => copiesFiles(stock, folder, names.group),
           () => stock.said().slice(-1_000),
         )
-        await pause(1_000)
-        for (const file of files) writeFileSync(join(folder, file), stock.configuration(file))
       } finally {
         await driver.close()
         await stock.close()
