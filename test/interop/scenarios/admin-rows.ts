@@ -45,7 +45,8 @@ export const table: readonly Row[] = [
   { command: 'updateSubGroupList -c CLUSTER -f FOLDER/groups.json' },
   { command: 'topicList', mayAdd: true, lacks: /_ROCKSDB_/ },
   { command: 'topicList -c', mayAdd: true, lacks: /_ROCKSDB_/ },
-  { command: 'clusterList', mayAdd: true },
+  // How many seconds ago the broker last looked at its timers.
+  { command: 'clusterList', mayAdd: true, masks: /\d+(?=-\d+\()/g },
   { command: 'clusterList -m', mayAdd: true, masks: /\d+ \d+$/g },
   { command: 'topicRoute -t TOPIC -l' },
   { command: 'topicStatus -t TOPIC' },

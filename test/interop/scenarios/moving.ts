@@ -23,20 +23,27 @@ interface Imported {
   readonly detail: string
 }
 
+/** Of `consumerOffset.json`: by `topic@group`, then by queue. */
+interface OffsetsFile {
+  readonly offsetTable?: Readonly<Record<string, Readonly<Record<string, number>>>>
+}
+
 /**
- * Copies the broker's files into `folder`; true if they are whole, and have `group` at 3 in four queues. To write one, the broker
- * first moves the old one away (RocketMQ ConfigManager.persist).
+ * Copies the broker's files into `folder`; the offsets that they have of `topic@group`. None where a file is not there, or not
+ * whole: to write one, the broker first moves the old one away (RocketMQ ConfigManager.persist).
  */
-function copiesFiles(stock: StockTarget, folder: string, group: string): boolean {
-  let texts: string[]
+function copyFiles(stock: StockTarget, folder: string, topicAtGroup: string): number[] {
   try {
-    texts = files.map((file) => stock.configuration(file).toString())
+    return files.flatMap((file) => {
+      const text = stock.configuration(file).toString()
+      writeFileSync(join(folder, file), text)
+      // fastjson writes names that are numbers without quotes.
+      const { offsetTable } = parseJson<OffsetsFile>(text.replaceAll(/(?<=[{,]\s*)\d+(?=:)/g, '"$&"'))
+      return Object.values(offsetTable?.[topicAtGroup] ?? {})
+    })
   } catch {
-    return false
+    return []
   }
-  files.forEach((file, at) => writeFileSync(join(folder, file), texts[at] ?? ''))
-  const consumed = new RegExp(`@${group}":\\{(?:"?\\d"?:3,?){4}\\}`)
-  return texts.every((text) => text.trimEnd().endsWith('}')) && consumed.test(texts.join().replaceAll(/\s/g, ''))
 }
 
 export const moving: readonly Scenario[] = [
@@ -74,7 +81,7 @@ export const moving: readonly Scenario[] = [
         // It writes them every half second, but not in its first ten.
         await until(
           'the files of the stock broker',
-          () => copiesFiles(stock, folder, names.group),
+          () => copyFiles(stock, folder, `${names.copied}@${names.group}`).join() === '3,3,3,3',
           () => stock.said().slice(-1_000),
         )
       } finally {
