@@ -175,6 +175,10 @@ describe('everything', () => {
     )
   })
 
+  test('imports only types of node:http: for its WebSocket newer Node.js would load an HTTP client into every node', () => {
+    expect(sources.flatMap(importsOf).filter(({ to, isType }) => to === 'node:http' && !isType)).toEqual([])
+  })
+
   test('tidies up after tests of every file, not after those that came first', () => {
     expect(loadedHooks(typescript)).toEqual([])
   })

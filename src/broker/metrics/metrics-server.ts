@@ -2,7 +2,8 @@
  * Answers Prometheus: `GET /metrics` (RocketMQ's PrometheusHttpServer answers there, too); and whoever restarts nodes one after
  * the other: `GET /ready`. Whether that is by TLS is decided by the sockets that it is given.
  */
-import { createServer, type IncomingMessage, type Server } from 'node:http'
+import type { IncomingMessage, Server } from 'node:http'
+import { getBuiltinModule } from 'node:process'
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
@@ -51,6 +52,8 @@ export class MetricsServer {
   constructor(need: MetricsServerNeeds) {
     this.#need = need
     // Its own timeouts count from when it listens.
+    // An import reads all that the module exports. For its WebSocket Node.js 26 then loads undici: 6 MB of every node.
+    const { createServer } = getBuiltinModule('node:http')
     this.#server = createServer({ keepAliveTimeout: 0 }, (request, response) => {
       const { socket } = request
       this.#connections.get(socket)?.cancel()
