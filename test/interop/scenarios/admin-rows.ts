@@ -45,7 +45,7 @@ export const table: readonly Row[] = [
   { command: 'updateSubGroupList -c CLUSTER -f FOLDER/groups.json' },
   { command: 'topicList', mayAdd: true, lacks: /_ROCKSDB_/ },
   { command: 'topicList -c', mayAdd: true, lacks: /_ROCKSDB_/ },
-  // How many seconds ago the broker last looked at its timers.
+  // Masked: how many seconds its timers are behind, which at a stock broker is 1 now and then.
   { command: 'clusterList', mayAdd: true, masks: /\d+(?=-\d+\()/g },
   { command: 'clusterList -m', mayAdd: true, masks: /\d+ \d+$/g },
   { command: 'topicRoute -t TOPIC -l' },
