@@ -45,8 +45,8 @@ export const table: readonly Row[] = [
   { command: 'updateSubGroupList -c CLUSTER -f FOLDER/groups.json' },
   { command: 'topicList', mayAdd: true, lacks: /_ROCKSDB_/ },
   { command: 'topicList -c', mayAdd: true, lacks: /_ROCKSDB_/ },
-  // Masked: how many seconds its timers are behind, which at a stock broker is 1 now and then.
-  { command: 'clusterList', mayAdd: true, masks: /\d+(?=-\d+\()/g },
+  // A stock broker's timers are a second behind now and then.
+  { command: 'clusterList', mayAdd: true, masks: /\b[01](?=-\d+\()/g },
   { command: 'clusterList -m', mayAdd: true, masks: /\d+ \d+$/g },
   { command: 'topicRoute -t TOPIC -l' },
   { command: 'topicStatus -t TOPIC' },
