@@ -1,9 +1,20 @@
 // What the scripts share: install and build what is missing, run a program, count. Plain Node, no shell.
 import { spawn } from 'node:child_process'
 import { createHash } from 'node:crypto'
-import { chmodSync, existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  chmodSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { joinModules } from './join-modules.mjs'
 
 export const root = join(dirname(fileURLToPath(import.meta.url)), '..')
 
@@ -118,7 +129,13 @@ function isInstalled() {
 
 /** Builds `dist/` from `src/`, unless it was built from exactly these sources. */
 export async function build() {
-  await compile({ out: 'dist', config: 'tsconfig.build.json', sources: ['src'], entry: 'cli/main.js' })
+  await compile({
+    out: 'dist',
+    config: 'tsconfig.build.json',
+    sources: ['src', 'scripts/join-modules.mjs'],
+    entry: 'cli/main.js',
+    finish: joinModules,
+  })
   chmodSync(join(root, 'dist/cli/main.js'), 0o755)
 }
 
@@ -132,7 +149,7 @@ export async function buildDev() {
   })
 }
 
-async function compile({ out, config, sources, entry }) {
+async function compile({ out, config, sources, entry, finish }) {
   const stampFile = join(root, 'node_modules/.cache/raftmq', `${out}.stamp`)
   const stamp = fingerprint([...sources, 'tsconfig.json', config, 'package-lock.json'])
   const target = join(root, out)
@@ -143,6 +160,7 @@ async function compile({ out, config, sources, entry }) {
   try {
     const code = await runNode(tool('typescript', 'tsc'), ['-p', config, '--outDir', aside])
     if (code !== 0) throw new Error('the build failed')
+    await finish?.(aside)
     replace(target, aside)
   } finally {
     rmSync(aside, { recursive: true, force: true })
@@ -177,7 +195,7 @@ function fingerprint(paths) {
 
 function filesUnder(path) {
   if (!existsSync(join(root, path))) return []
-  if (!path.endsWith('.json')) {
+  if (statSync(join(root, path)).isDirectory()) {
     return readdirSync(join(root, path), { recursive: true, withFileTypes: true })
       .filter((entry) => entry.isFile() && entry.name.endsWith('.ts'))
       .map((entry) => join(entry.parentPath ?? entry.path, entry.name).slice(root.length + 1))

@@ -48,7 +48,8 @@ async function run(
 ): Promise<void> {
   const { options, warnings } = configuration
   const node = options.nodeId === '' ? `slave ${options.brokerId}` : options.nodeId
-  const log = logAbout({ broker: options.brokerName, node }, pinoLog({ verbose, isTerminal: process.stderr.isTTY }))
+  const lines = await pinoLog({ verbose, isTerminal: process.stderr.isTTY })
+  const log = logAbout({ broker: options.brokerName, node }, lines)
   const signal = stopSignal({ ignoreInterrupt: process.send !== undefined })
   const supervisor = supervisorChannel((reason) => signal.request(reason))
   for (const warning of warnings) log.warn({}, warning)

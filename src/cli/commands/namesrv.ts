@@ -40,7 +40,7 @@ async function run({ configFile, printConfigItem = false }: NamesrvFlags, verbos
     )
     return
   }
-  const log = pinoLog({ verbose, isTerminal: process.stderr.isTTY })
+  const log = await pinoLog({ verbose, isTerminal: process.stderr.isTTY })
   const signal = stopSignal()
   for (const warning of warnings) log.warn({}, warning)
   const namesrv = await startNamesrv(options, log)

@@ -1,0 +1,61 @@
+/** What the build makes of the modules (decision 24), and what a start waits for. */
+import { spawnSync } from 'node:child_process'
+import { readdirSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import { beforeAll, expect, onTestFinished, test } from 'vitest'
+import { freePorts } from '../interop/support/ports.ts'
+import { buildPackage, main, PackageProcesses } from '../support/package-processes.ts'
+import { temporaryFolder } from '../support/temporary-folder.ts'
+
+beforeAll(buildPackage, 120_000)
+
+test('every joined file loads by itself: one that imported the command would wait for it while it waits for that', () => {
+  const folder = join(dirname(main), '../joined')
+  const urls = readdirSync(folder).map((name) => pathToFileURL(join(folder, name)).href)
+  const program = `for (const url of ${JSON.stringify(urls)}) await import(url); console.log('loaded')`
+  const ran = spawnSync(process.execPath, ['--input-type=module'], { input: program, encoding: 'utf8' })
+  expect([ran.status, ran.stdout, ran.stderr]).toEqual([0, 'loaded\n', ''])
+})
+
+/** `raftmq broker` of `file`; at its end the program prints what V8 was given to compile. */
+const watchedBroker = (file: string, isTerminal: boolean): string => `
+  import { writeSync } from 'node:fs'
+  import { Session } from 'node:inspector'
+  process.on('exit', () => {
+    const session = new Session()
+    session.connect()
+    session.on('Debugger.scriptParsed', ({ params }) => writeSync(1, params.url + '\\n'))
+    session.post('Debugger.enable')
+  })
+  process.stderr.isTTY = ${isTerminal}
+  process.argv.push('broker', '-c', ${JSON.stringify(file)})
+  await import(${JSON.stringify(pathToFileURL(main).href)})`
+
+async function startAndStop(isTerminal: boolean): Promise<{ readonly loaded: string[]; readonly log: string }> {
+  const [dir, processes] = [temporaryFolder(), new PackageProcesses()]
+  onTestFinished(() => processes.end())
+  const [file, program] = [join(dir, 'broker.conf'), join(dir, 'watched.mjs')]
+  const place = `brokerIP1=127.0.0.1\nbindAddress=127.0.0.1\nlistenPort=${await freePorts(2)}\n`
+  writeFileSync(file, `${place}storePathRootDir=${join(dir, 'store')}\n`)
+  writeFileSync(program, watchedBroker(file, isTerminal))
+  const broker = processes.program(program, dir, [])
+  await broker.said('started')
+  broker.child.kill('SIGTERM')
+  expect(await broker.exit).toBe(0)
+  return { loaded: broker.output().split('\n'), log: broker.errors() }
+}
+
+test('a node starts from few files of its own, and without what makes lines pretty', async () => {
+  const { loaded, log } = await startAndStop(false)
+  const own = loaded.filter((url) => url.includes('/dist/') && !url.includes('/node_modules/'))
+  expect(own.length).toBeGreaterThan(1)
+  expect(own.length).toBeLessThan(80)
+  expect(loaded.filter((url) => url.includes('pino-pretty'))).toEqual([])
+  expect(log).toContain('"msg":"started"')
+})
+
+test('on a terminal the lines of a node are pretty', async () => {
+  const { log } = await startAndStop(true)
+  expect(log).toMatch(/^\[\d\d:\d\d:\d\d\.\d{3}\] .*INFO.*started/m)
+})
