@@ -8,7 +8,7 @@ const ENTRIES = ['index', 'client/index', 'raft/index', 'cli/main', 'cli/experim
 
 /**
  * Replaces the modules that the compiler wrote into `folder`. Their code stays as it is, and in its order: nothing is
- * dropped or shortened, packages stay imports, and the types stay where they are.
+ * shortened, packages stay imports, and the types stay where they are.
  */
 export async function joinModules(folder) {
   // Not at the top: the scripts are loaded before anything is installed.
