@@ -3,91 +3,107 @@
  * nothing of a broker.
  *
  *     follower FLUSH FILE              writes what it is sent to FILE and says so
- *     leader FLUSH FILE PORT PORT      answers a request once two of the three have it; PORT: of a follower
+ *     leader FLUSH FILE PORT PORT      answers a request of RocketMQ's once two of the three have it; PORT: of a follower
  *     clients PORT COUNT WARM_MS MS    one request in flight each; prints what it measured
  *
  * FLUSH is sync or async: whether a write counts once it is on disk. Servers print their port.
  */
 import { once } from 'node:events'
-import { fdatasync, openSync, writeSync } from 'node:fs'
+import { constants, openSync, writeFileSync, writeSync, writev } from 'node:fs'
 import { connect, createServer, type Socket } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { HOST } from '../../src/cli/cluster-plan.ts'
+import { onRequests } from './successes.ts'
 
-/** A message of 128 B with its header, and what a broker answers. */
+/** A frame as long as that of a message of 128 B with its header. */
 const REQUEST = Buffer.alloc(300, 1)
-const ANSWER = Buffer.alloc(120, 1)
+REQUEST.writeUInt32BE(REQUEST.length - 4)
+const FILE_BYTES = 32 * 1024 * 1024
+const HELD_BYTES = 8
 
 const [role = '', ...args] = process.argv.slice(2)
 if (role === 'clients') await clients(args.map(Number))
 else if (role === 'follower') await serve(follower(args))
 else await serve(await leader(args))
 
-/** Writes in the order in which it is asked; what comes while a sync is under way goes with the next one. */
-function diskOf([flush = '', file = '']: readonly string[]): (bytes: Buffer, done: () => void) => void {
-  const descriptor = openSync(file, 'w')
-  let waiting: (() => void)[] = []
+/**
+ * Writes in the order in which it is asked, round and round in a file that does not grow; what comes while a durable write is under
+ * way goes with the next one. `holds` is told how many bytes it has taken since it began.
+ */
+function diskOf([flush = '', file = '']: readonly string[], holds: (bytes: number) => void): (bytes: Buffer) => void {
+  writeFileSync(file, Buffer.alloc(FILE_BYTES, 1), { flush: true })
+  const descriptor = openSync(file, constants.O_WRONLY | (flush === 'sync' ? constants.O_DSYNC : 0))
+  let taken = 0
+  let waiting: Buffer[] = []
   let isBusy = false
-  const sync = (): void => {
+  const writeDurably = (): void => {
     if (isBusy || waiting.length === 0) return
     isBusy = true
-    const covered = waiting
-    waiting = []
-    fdatasync(descriptor, (error) => {
+    writev(descriptor, waiting, taken % FILE_BYTES, (error, written) => {
       if (error !== null) throw error
       isBusy = false
-      for (const done of covered) done()
-      sync()
+      taken += written
+      writeDurably()
+      holds(taken)
     })
+    waiting = []
   }
-  return (bytes, done) => {
-    writeSync(descriptor, bytes)
-    if (flush === 'async') return done()
-    waiting.push(done)
-    sync()
+  return (bytes) => {
+    if (flush === 'sync') {
+      waiting.push(bytes)
+      return writeDurably()
+    }
+    taken += writeSync(descriptor, bytes, 0, bytes.length, taken % FILE_BYTES)
+    holds(taken)
   }
 }
 
-/** Answers a byte for each request that it holds. */
+/** Answers how many bytes it holds, as a double. */
 function follower(given: readonly string[]): (socket: Socket) => void {
-  const write = diskOf(given)
+  let toLeader: Socket | undefined
+  const write = diskOf(given, (bytes) => {
+    const answer = Buffer.allocUnsafe(HELD_BYTES)
+    answer.writeDoubleBE(bytes)
+    toLeader?.write(answer)
+  })
   return (socket) => {
-    let came = 0
-    socket.on('data', (bytes: Buffer) => {
-      const before = Math.floor(came / REQUEST.length)
-      came += bytes.length
-      const whole = Math.floor(came / REQUEST.length) - before
-      write(bytes, () => whole > 0 && socket.write(Buffer.alloc(whole)))
-    })
+    toLeader = socket.on('data', write)
   }
 }
 
 async function leader([flush = '', file = '', ...ports]: readonly string[]): Promise<(socket: Socket) => void> {
-  const write = diskOf([flush, file])
-  const peers = await Promise.all(ports.map((port) => open(Number(port))))
-  /** How many requests each of the three holds. */
+  /** How many bytes each of the three holds. */
   const held = [0, 0, 0]
-  const undecided: Socket[] = []
-  let answered = 0
+  /** `end`: how many bytes had come with its requests. */
+  const undecided: { socket: Socket; answers: Buffer; end: number }[] = []
+  let came = 0
   let coming: Buffer[] = []
-  const holds = (member: number, count: number): void => {
-    held[member] = (held[member] ?? 0) + count
+  const holds = (member: number, bytes: number): void => {
+    held[member] = bytes
     const byTwo = held.toSorted((a, b) => a - b)[1] ?? 0
-    for (const socket of undecided.splice(0, byTwo - answered)) socket.write(ANSWER)
-    answered = byTwo
+    const decided = undecided.splice(0, undecided.findLastIndex(({ end }) => end <= byTwo) + 1)
+    for (const { socket } of decided) socket.cork()
+    for (const { socket, answers } of decided) socket.write(answers)
+    for (const { socket } of decided) socket.uncork()
   }
+  const write = diskOf([flush, file], (bytes) => holds(0, bytes))
+  const peers = await Promise.all(ports.map((port) => open(Number(port))))
   /** What a turn brought leaves together. */
   const leave = (): void => {
-    const [bytes, count] = [Buffer.concat(coming), coming.length]
+    const bytes = Buffer.concat(coming)
     coming = []
     for (const peer of peers) peer.write(bytes)
-    write(bytes, () => holds(0, count))
+    write(bytes)
   }
-  peers.forEach((peer, at) => peer.on('data', (bytes: Buffer) => holds(at + 1, bytes.length)))
+  // Writes so small are read whole, if several at once.
+  peers.forEach((peer, at) =>
+    peer.on('data', (bytes: Buffer) => holds(at + 1, bytes.readDoubleBE(bytes.length - HELD_BYTES))),
+  )
   return (socket) => {
-    socket.on('data', (bytes: Buffer) => {
-      undecided.push(socket)
-      if (coming.push(bytes) === 1) setImmediate(leave)
+    onRequests(socket, (requests, answers) => {
+      came += requests.length
+      undecided.push({ socket, answers, end: came })
+      if (coming.push(requests) === 1) setImmediate(leave)
     })
   }
 }

@@ -1,8 +1,8 @@
 /** Who is compared with whom, under what, and what is to be reached. */
 import type { Bar } from '../scenario.ts'
+import { bareGroup, nullBroker } from './ceilings.ts'
 import type { Contender } from './contender.ts'
 import { natsJetStream } from './nats.ts'
-import { nullBroker } from './null-broker.ts'
 import { raftmqUnderJava, raftmqUnderOwnClient } from './raftmq.ts'
 import { rocketmq } from './rocketmq.ts'
 import type { Workload } from '../load/workload.ts'
@@ -218,6 +218,25 @@ function underOwnClients(need: {
   }
 }
 
+/** How far RaftMQ is from what any broker in Node could reach with callers that wait for their answer. */
+function besideBareGroup(): Comparison {
+  const key = 'bare group'
+  const entrant = { workloads: [sync64, one], warmSeconds: { [sync64.name]: 60 } }
+  const pair = { kind: 'ratio', of: RAFTMQ, to: key } as const
+  return {
+    name: 'bare',
+    title: `stock Java client: RaftMQ and ${bareGroup.title}`,
+    entrants: [
+      { key: RAFTMQ, contender: raftmqUnderJava('sync'), ...entrant },
+      { key, contender: bareGroup, ...entrant },
+    ],
+    relations: [
+      { ...pair, workload: sync64, figure: 'rate' },
+      { ...pair, workload: one, figure: 'p50' },
+    ],
+  }
+}
+
 const atSaturation = { timesFaster: 1.5, workloads: [sync64, async1000] }
 
 export const comparisons: readonly Comparison[] = [
@@ -226,6 +245,7 @@ export const comparisons: readonly Comparison[] = [
   underJava({ name: 'controller', key: 'controller mode', contender: rocketmq('controller'), ...atSaturation }),
   underJava({ name: 'single', key: 'single broker', contender: rocketmq('single') }),
   underJava({ name: 'consume', key: 'single broker', contender: rocketmq('single'), workloads: [readAll] }),
+  besideBareGroup(),
   underOwnClients({
     name: 'nats',
     flush: 'async',

@@ -1,16 +1,12 @@
 /**
  * Scenario `bare`: what Node itself takes for a send that three processes hold: clients, a leader and two followers that pass
- * bytes on and write them down, without anything of a broker. No broker on Node is faster on the same machine.
+ * bytes on and write them down, without anything of a broker.
  */
-import type { ChildProcess } from 'node:child_process'
-import { once } from 'node:events'
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { createInterface } from 'node:readline'
-import { fileURLToPath } from 'node:url'
+import { startBareGroup, startProgram } from '../bare-group.ts'
 import type { Bench, Measured, Metric, Scenario } from '../scenario.ts'
 
-const program = fileURLToPath(new URL('../load/bare-node.js', import.meta.url))
 const RUNS = 3
 const WARM_MS = 3_000
 const RUN_MS = 8_000
@@ -55,20 +51,11 @@ async function runOnce(
 ): Promise<{ perSecond: number; p50Ms: number }> {
   const dir = join(bench.dir, `${flush}-${clients}-${run}`)
   mkdirSync(dir, { recursive: true })
-  const start = (...args: readonly string[]): ChildProcess =>
-    bench.children.start(process.execPath, [program, ...args], { stdio: ['ignore', 'pipe', 'inherit'] })
-  const followers = ['f1', 'f2'].map((name) => start('follower', flush, join(dir, name)))
-  const ports = await Promise.all(followers.map(firstLine))
-  const leader = start('leader', flush, join(dir, 'leader'), ...ports)
+  const { leader, followers } = await startBareGroup(bench.children, dir, flush)
   const [warmMs, runMs] = bench.isQuick ? [300, 700] : [WARM_MS, RUN_MS]
-  const load = start('clients', await firstLine(leader), ...[clients, warmMs, runMs].map(String))
-  const { perSecond, p50Ms }: Record<string, number> = JSON.parse(await firstLine(load))
-  await Promise.all([leader, ...followers].map((child) => bench.children.stop(child)))
+  const args = ['clients', leader.said, ...[clients, warmMs, runMs].map(String)]
+  const load = await startProgram(bench.children, 'bare-node', args)
+  const { perSecond, p50Ms }: Record<string, number> = JSON.parse(load.said)
+  await Promise.all([leader, ...followers].map(({ child }) => bench.children.stop(child)))
   return { perSecond: perSecond ?? Number.NaN, p50Ms: p50Ms ?? Number.NaN }
-}
-
-async function firstLine(child: ChildProcess): Promise<string> {
-  if (child.stdout === null) throw new Error('the program has no output')
-  const [line] = await once(createInterface({ input: child.stdout }), 'line')
-  return String(line)
 }
