@@ -4,6 +4,8 @@ import type { Socket } from 'node:net'
 const SUCCESS = successFrame()
 /** Of a frame whose header has the binary form. */
 const OPAQUE_AT = 13
+const OPAQUE_NAME = Buffer.from('"opaque":')
+const ZERO = 0x30
 
 /** Calls `take` with the whole frames that a read has brought, and with their answers. */
 export function onRequests(socket: Socket, take: (requests: Buffer, answers: Buffer) => void): void {
@@ -26,10 +28,15 @@ export function onRequests(socket: Socket, take: (requests: Buffer, answers: Buf
   })
 }
 
+/** Looked for from the header's end, where it stands: `JSON.parse` would make objects of all of it. */
 function opaqueOfJson(data: Buffer, at: number): number {
-  const length = data.readUInt32BE(at + 4) & 0xffffff
-  const header: unknown = JSON.parse(data.toString('utf8', at + 8, at + 8 + length))
-  return typeof header === 'object' && header !== null && 'opaque' in header ? Number(header.opaque) : 0
+  const headerEnd = at + 8 + (data.readUInt32BE(at + 4) & 0xffffff)
+  let opaque = 0
+  for (let place = data.lastIndexOf(OPAQUE_NAME, headerEnd) + OPAQUE_NAME.length; ; place++) {
+    const digit = (data[place] ?? 0) - ZERO
+    if (digit < 0 || digit > 9) return opaque
+    opaque = opaque * 10 + digit
+  }
 }
 
 function successFrame(): Buffer {

@@ -218,7 +218,7 @@ function underOwnClients(need: {
   }
 }
 
-/** How far RaftMQ is from what any broker in Node could reach with callers that wait for their answer. */
+/** What being a broker costs callers that wait for their answer, beside what three copies on disk cost them anyway. */
 function besideBareGroup(): Comparison {
   const key = 'bare group'
   const entrant = { workloads: [sync64, one], warmSeconds: { [sync64.name]: 60 } }
