@@ -1,5 +1,5 @@
 /**
- * The least that processes of Node can do for a send that three of them hold, as a program: bytes, sockets and a file, and
+ * What processes of Node have to do for a send that three of them hold, as a program: bytes, sockets and a file, and
  * nothing of a broker.
  *
  *     follower FLUSH FILE              writes what it is sent to FILE and says so
