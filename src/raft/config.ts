@@ -14,8 +14,12 @@ export interface RaftConfig {
   readonly tickMs: number
   /** A gap between two looks above this means that this node itself stood still: then no timeout ends before it has read. */
   readonly stallMs: number
-  /** How long a follower may wait for a commit that no append carries. */
+  /** How long a follower may wait for a commit that no append carries; twice that where entries wait for a spare one. */
   readonly commitDelayMs: number
+  /** How long entries may wait for a voter that commits do without (`Shipper`), rounded up to `commitDelayMs`. 0: none wait. */
+  readonly spareDelayMs: number
+  /** So many bytes of them do not wait. */
+  readonly maxSpareBytes: number
   /** Bytes of one append, about; one entry always goes, however large. */
   readonly maxAppendBytes: number
   /** Term runs of one append: bounds its head where leaders changed often. */
@@ -45,6 +49,8 @@ export const defaultRaftConfig: RaftConfig = {
   tickMs: 20,
   stallMs: 200,
   commitDelayMs: 1,
+  spareDelayMs: 20,
+  maxSpareBytes: 256 * 1024,
   maxAppendBytes: MiB,
   maxAppendRuns: 256,
   maxAppendMemberships: 8,
@@ -80,6 +86,7 @@ const rules: readonly Rule[] = [
 export function raftConfig(options: Partial<RaftConfig> = {}): RaftConfig {
   const config = { ...defaultRaftConfig, ...options }
   for (const [name, value] of Object.entries(config)) {
+    if (name === 'spareDelayMs' && value === 0) continue
     if (!Number.isFinite(value) || value <= 0) throw bad(`${name} must be a number above 0, not ${value}`)
   }
   const broken = rules.find(([holds]) => !holds(config))

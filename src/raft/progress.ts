@@ -18,6 +18,8 @@ export class Progress {
   readonly id: NodeId
   /** Highest entry known to be the follower's and stable there. Invariant: match < next. */
   match: Index = 0
+  /** When `match` rose last, monotonic. */
+  matchedMs = 0
   /** Of `match`, what is known to be on its medium. Invariant: durable <= match. */
   durable: Index = 0
   /** The next entry to send. Entries between match and next are on the way. */
@@ -88,7 +90,8 @@ export class Progress {
   }
 
   /** The follower holds everything up to `match`, up to `durable` on its medium. */
-  acked(match: Index, durable: Index): void {
+  acked(match: Index, durable: Index, nowMs: number): void {
+    if (match > this.match) this.matchedMs = nowMs
     this.#inflights.freeTo(match)
     this.durable = Math.max(this.durable, Math.min(durable, match))
     this.match = Math.max(this.match, match)

@@ -147,7 +147,7 @@ export class Replication {
 
   #acked(progress: Progress, match: Index, durable: Index): void {
     if (match > this.#node.log.lastIndex) return
-    progress.acked(match, durable)
+    progress.acked(match, durable, this.#node.nowMs)
     if (progress.state === 'probe' && match >= progress.next - 1) progress.becomeReplicate()
     const isReached = match >= this.#node.log.start.index
     // Half a state must not be left behind: who takes one takes no entries.

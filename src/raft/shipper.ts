@@ -1,6 +1,16 @@
 /**
  * What a leader's driver sends to each peer beside the core's own messages: entries, read from the store as each
- * window takes them, resets, and after a while a commit that no entries carried.
+ * window takes them, and resets.
+ *
+ * An append costs both ends, and the follower's disk, as much as dozens of messages in it do. So each begins a *pause*, unless
+ * there is one, and what no commit waits for leaves at its end: entries for spare voters (docs/decisions/0025), and a commit that
+ * no entries carried. Every `commitDelayMs` it is looked whether the pause can go on.
+ *
+ *   entries      1   2   3   4   5   6   7   8   9
+ *   follower b   1   2   3   4   5   6   7   8   9   (hesitates with 8)
+ *   follower c   1                   2-6                 7-9
+ *   looks        |---------|---------|---------|---------|
+ *               spareDelayMs is over ^                   ^ nothing was committed since the last look
  */
 import { Loan } from '../lib/blocks.ts'
 import type { Clock, Timer } from '../lib/clock.ts'
@@ -9,15 +19,17 @@ import { errorMessage } from '../lib/errors.ts'
 import type { RaftConfig } from './config.ts'
 import type { RaftCore } from './core.ts'
 import type { Leader } from './leader.ts'
+import type { Progress } from './progress.ts'
 import type { Wanted } from './replication.ts'
 import type { Message, ResetReply } from './message.ts'
 import type { EntryBytes, LogStore } from './ports.ts'
 import { ResetSender } from './reset-sender.ts'
-import type { NodeId } from './types.ts'
+import { isSpare } from './spare.ts'
+import type { Index, NodeId } from './types.ts'
 
 export interface ShipperNeeds {
   readonly core: RaftCore
-  readonly store: Pick<LogStore<unknown>, 'read' | 'openReset' | 'state'>
+  readonly store: Pick<LogStore<unknown>, 'read' | 'byteLength' | 'openReset' | 'state'>
   readonly config: RaftConfig
   readonly clock: Clock
   readonly log: Log
@@ -33,7 +45,9 @@ export class Shipper {
   #unreadable: NodeId[] = []
   /** Why something could not be read for a peer last: it is tried again and again, for days perhaps, and said once. */
   readonly #told = new Map<NodeId, string>()
-  #commitTimer: Timer | undefined
+  #pause: Timer | undefined
+  /** The log's last entry when the pause began: who has not been sent that is catching up, and does not wait. */
+  #pausedAt: Index = 0
   #resets = 0
   #stopped = false
 
@@ -43,11 +57,12 @@ export class Shipper {
 
   /** Sends every peer of `leader` what it may be sent now. */
   ship(leader: Leader): void {
+    const isPausing = this.#pause !== undefined
     for (const [peer, progress] of leader.progress) {
       if (progress.state === 'reset') this.#reset(leader, peer, progress.session)
-      else this.#pump(leader, peer)
+      else if (!isPausing || !this.#canWait(leader, progress)) this.#pump(leader, peer)
     }
-    if (leader.hasUntoldCommit && this.#commitTimer === undefined) this.#tellCommitLater()
+    if (leader.hasUntoldCommit) this.#beginPause()
   }
 
   replied(message: ResetReply): void {
@@ -72,16 +87,47 @@ export class Shipper {
 
   stop(): void {
     this.#stopped = true
-    this.#commitTimer?.cancel()
+    this.#pause?.cancel()
     for (const sender of this.#senders.values()) sender.close()
   }
 
-  #tellCommitLater(): void {
+  /** Whether there are entries for the follower, and they can wait until the pause ends. */
+  #canWait(leader: Leader, progress: Progress): boolean {
+    const { core, store, config } = this.#need
+    const { id, log, membership } = core.node
+    // What is committed without a flush is the safer for each copy that there is soon.
+    if (config.spareDelayMs === 0 || !leader.isFlushing) return false
+    if (progress.id === id || progress.id === leader.transferTarget) return false
+    if (progress.state !== 'replicate' || progress.next <= this.#pausedAt || progress.next > log.lastIndex) return false
+    const isFew = store.byteLength(progress.next, log.lastIndex) < config.maxSpareBytes
+    return isFew && isSpare(progress, leader.progress, membership)
+  }
+
+  #beginPause(): void {
+    if (this.#pause !== undefined) return
+    const { core, clock, config } = this.#need
+    this.#pausedAt = core.node.log.lastIndex
+    this.#lookLater(clock.monotonicMs() + config.spareDelayMs)
+  }
+
+  #lookLater(endMs: number): void {
     const { core, clock, config, later } = this.#need
-    this.#commitTimer = clock.after(config.commitDelayMs, () => {
-      this.#commitTimer = undefined
-      later(() => core.leading?.tellCommit())
-    })
+    const { commit } = core.node
+    this.#pause = clock.after(config.commitDelayMs, () => later(() => this.#look(commit, endMs)))
+  }
+
+  /** A pause goes on, until `endMs`, while entries wait and the others have committed more than `commit` without them. */
+  #look(commit: Index, endMs: number): void {
+    this.#pause = undefined
+    const { core, clock } = this.#need
+    const leader = core.leading
+    if (leader === undefined) return
+    const goesOn = core.node.commit > commit && clock.monotonicMs() < endMs
+    const waits = (progress: Progress): boolean => this.#canWait(leader, progress)
+    if (goesOn && [...leader.progress.values()].some(waits)) return this.#lookLater(endMs)
+    // Entries first: they carry the commit.
+    for (const peer of leader.progress.keys()) this.#pump(leader, peer)
+    leader.tellCommit()
   }
 
   /** One read a peer at a time, so that appends leave in order. */
@@ -126,6 +172,7 @@ export class Shipper {
     const message = leader.append(peer, want, entries.last, bytes)
     if (message === undefined) return false
     send(message, entries.bytes, loan)
+    this.#beginPause()
     return true
   }
 

@@ -166,7 +166,7 @@ describe('a follower’s window', () => {
         flights.push({ last, bytes: step.send * 3 })
       } else {
         const match = Math.min(step.ack, progress.next - 1)
-        progress.acked(match, match)
+        progress.acked(match, match, 0)
         inflights.freeTo(match)
         flights = flights.filter((flight) => flight.last > match)
       }

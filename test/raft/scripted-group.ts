@@ -270,7 +270,13 @@ export class ScriptedGroup {
     })
     const replica = new this.#Replica<number>({
       id,
-      config: raftConfig({ electionTimeoutMinMs: MIN_MS, electionTimeoutMaxMs: MAX_MS, maxAppendRuns: 1 }),
+      // A script says itself who gets an entry when.
+      config: raftConfig({
+        electionTimeoutMinMs: MIN_MS,
+        electionTimeoutMaxMs: MAX_MS,
+        maxAppendRuns: 1,
+        spareDelayMs: 0,
+      }),
       peers: this.#membership,
       store: disk,
       stableStore: disk,

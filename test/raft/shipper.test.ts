@@ -21,6 +21,7 @@ test('a state that a leader cannot open for a follower, as on a disk that stays 
     clock: new ManualClock(),
     log: { ...silentLog, warn: (_fields, text) => warnings.push(text) },
     store: {
+      byteLength: () => 0,
       read: () => undefined,
       openReset() {
         opened++
@@ -56,6 +57,7 @@ test('entries that a leader cannot read for a follower are tried again and again
     clock: new ManualClock(),
     log,
     store: {
+      byteLength: () => 0,
       read() {
         reads++
         return found

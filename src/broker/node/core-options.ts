@@ -23,6 +23,7 @@ export function raftConfigOf(options: BrokerOptions): RaftConfig {
     ...times,
     ...watchTimes(times),
     commitDelayMs: COMMIT_DELAY_MS,
+    spareDelayMs: options.raftSpareDelayMs,
     maxAppendBytes: options.raftMaxAppendBytes,
     maxInflightMessages: options.raftMaxInflightMessages,
     maxInflightBytes: options.raftMaxInflightBytes,

@@ -145,6 +145,12 @@ const group = {
     max: 16 * MiB,
     doc: 'Bytes of one message to a follower, about; one entry always goes.',
   }),
+  raftSpareDelayMs: integer({
+    default: raft.spareDelayMs,
+    min: 0,
+    max: 100,
+    doc: 'Sync flush: about how long a busy leader gathers entries for a voter that the quickest majority does without. 0: all get each at once.',
+  }),
   raftMaxInflightMessages: integer({
     default: raft.maxInflightMessages,
     min: 1,
