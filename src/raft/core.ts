@@ -85,7 +85,7 @@ export class RaftCore {
   begin(): void {
     this.#formation.tick()
     const { voters, outgoing } = this.#node.membership
-    if (voters.length === 1 && outgoing.length === 0 && this.#node.mayCampaign) this.#campaign('candidate', false)
+    if (voters.length === 1 && outgoing.length === 0 && this.#node.mayCampaign) this.#campaign('candidate')
   }
 
   /** Monotonic milliseconds. Whatever is due by then happens. */
@@ -100,7 +100,7 @@ export class RaftCore {
       if (!node.mayCampaign) this.#becomeFollower(null)
       // Who did not answer in its time is not there (`Candidate.standing`).
       else if (this.#role instanceof Candidate && this.#role.standing === 'won') this.#count(this.#role)
-      else this.#campaign('preCandidate', false)
+      else this.#campaign('preCandidate')
     }
   }
 
@@ -250,7 +250,7 @@ export class RaftCore {
     if (message.type === 'formAsk') this.#formation.asked(message)
     else if (message.type === 'form') this.#formation.formed(message)
     else if (message.type === 'formAnswer') {
-      if (this.#formation.answered(message) && this.role === 'follower') this.#campaign('preCandidate', false)
+      if (this.#formation.answered(message) && this.role === 'follower') this.#campaign('preCandidate')
     } else return false
     return true
   }
@@ -285,6 +285,8 @@ export class RaftCore {
     const term = granted ? message.term : Math.max(node.term, message.term - 1)
     const more: Pick<PreVoteReply, 'hasMore'> = isUpToDate || !node.canGive ? {} : { hasMore: true }
     node.send({ type: 'preVoteReply', from: node.id, to: message.from, term, granted, ...node.doubt, ...more })
+    if (!isUpToDate && this.#role instanceof Follower && this.#role.standsInFor(message.from))
+      this.#campaign('preCandidate')
   }
 
   /** One vote a term, first come first served, and never for a log that lacks what this one has (Raft §5.2, §5.4.1). */
@@ -319,13 +321,13 @@ export class RaftCore {
     const standing = candidate.standing
     if (standing === 'pending') return
     if (standing === 'lost') return this.#becomeFollower(null)
-    if (candidate.role === 'preCandidate') return this.#campaign('candidate', false)
+    if (candidate.role === 'preCandidate') return this.#campaign('candidate')
     const leader = new Leader(this.#node, candidate.doubts)
     this.#role = leader
     leader.begin()
   }
 
-  #campaign(role: 'preCandidate' | 'candidate', transfer: boolean): void {
+  #campaign(role: 'preCandidate' | 'candidate', transfer = false): void {
     const candidate = new Candidate(this.#node, role, this.#role instanceof Candidate ? this.#role : undefined)
     this.#role = candidate
     candidate.campaign(transfer)

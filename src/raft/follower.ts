@@ -2,6 +2,7 @@
 import { assert } from '../lib/assert.ts'
 import type { Append, Commit, Filled, Heartbeat, Message, ResetChunk, TimeoutNow } from './message.ts'
 import type { NodeState } from './node-state.ts'
+import { hasQuorum } from './quorum.ts'
 import type { Index, NodeId } from './types.ts'
 
 export type FromLeader = Append | Heartbeat | Commit | ResetChunk | Filled | TimeoutNow
@@ -58,7 +59,18 @@ export class Follower {
   /** The leader's process ended: nothing is owed to it any more. */
   leaderLost(): void {
     this.#leader = null
+    this.#leaderContactMs = -Infinity
     this.hasten(this.#node.config.heartbeatMs)
+  }
+
+  /**
+   * `peer` asked whether it could win, and lacks what this node has, as a spare voter mostly does. Returns true when this node is
+   * to ask in its place, now: it misses the leader, too, and the two are a quorum. Of more, several would ask at once and split the vote.
+   */
+  standsInFor(peer: NodeId): boolean {
+    const { id, nowMs, config, membership, mayCampaign } = this.#node
+    if (!mayCampaign || nowMs - this.#leaderContactMs < config.electionTimeoutMinMs) return false
+    return hasQuorum(membership, (voter) => voter === id || voter === peer)
   }
 
   /** A message of this term's leader. Returns true when it asks this node to campaign at once. */

@@ -4,7 +4,7 @@ import { silentLog } from '../../src/lib/log.ts'
 import { raftConfig, type RaftConfig } from '../../src/raft/config.ts'
 import { Shipper } from '../../src/raft/shipper.ts'
 import { ManualClock } from '../support/manual-clock.ts'
-import { OneCore } from './one-core.ts'
+import { OneCore, only } from './one-core.ts'
 
 interface Group {
   /** How long each follower takes to answer an append. */
@@ -45,7 +45,7 @@ function led({ answerMs, learners = [], config }: Group) {
     clock,
     log: silentLog,
     store: {
-      read: (_first, last) => ({ last, bytes: [] }),
+      read: (first, last) => ({ first, last, bytes: [] }),
       byteLength: (first, last) => (last - first + 1) * ENTRY_BYTES,
       openReset: () => Promise.reject(new Error('not asked for')),
       state: () => ({ start: { index: 0, term: 0 }, runs: [], memberships: [] }),
@@ -176,4 +176,23 @@ test('with a spareDelayMs of 0 every voter gets each entry at once', () => {
   const group = led({ answerMs: { b: 1, c: 1.5 }, config: { spareDelayMs: 0 } })
   group.load(100)
   expect(group.sentTo('c')).toHaveLength(50)
+})
+
+/** A follower of `b` that holds entry 2, and the question of `c`, which does not. */
+function askedBySpare(voters: readonly string[], meanwhile: (node: OneCore) => void): string[] {
+  const node = new OneCore({ log: [1], voters })
+  node.append('b', { term: 1, after: [1, 1], terms: [1] })
+  meanwhile(node)
+  const said = node.hear<'preVote'>('c', { type: 'preVote', term: 2, lastIndex: 1, lastTerm: 1 })
+  return only(said, 'preVote').map(({ to }) => to)
+}
+
+test('where a spare voter misses the leader first, the one that has more asks for the election at once', () => {
+  expect(askedBySpare(['a', 'b', 'c'], (node) => node.core.peerLost('b'))).toEqual(['b', 'c'])
+  expect(askedBySpare(['a', 'b', 'c'], (node) => node.wait(500))).toEqual(['b', 'c'])
+})
+
+test('it does not while it hears its leader, nor of five, where two would at once', () => {
+  expect(askedBySpare(['a', 'b', 'c'], (node) => node.wait(499))).toEqual([])
+  expect(askedBySpare(['a', 'b', 'c', 'd', 'e'], (node) => node.core.peerLost('b'))).toEqual([])
 })
