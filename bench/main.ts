@@ -14,6 +14,7 @@ import { formatResults, parseResults, type Result } from './results.ts'
 import type { Scenario } from './scenario.ts'
 import { scenarios } from './scenarios/index.ts'
 import { textTable } from './tables.ts'
+import { stolenFromNow } from './stolen-time.ts'
 
 const names = scenarios.map(({ name }) => name)
 
@@ -90,6 +91,7 @@ async function measure(
     isQuick,
     environment: environmentOf(root, own),
   }
+  const stolen = stolenFromNow()
   try {
     const measured = await scenario.run({
       dir: own,
@@ -99,7 +101,7 @@ async function measure(
       soakMinutes,
     })
     if ('skipped' in measured) return { ...head, metrics: [], notes: [], skipped: measured.skipped }
-    return { ...head, ...measured }
+    return { ...head, stolenPercent: stolen(), ...measured }
   } catch (error) {
     return { ...head, metrics: [], notes: [], failed: errorMessage(error) }
   } finally {

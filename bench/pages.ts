@@ -7,8 +7,9 @@ import { markdownTable, spreadText } from '../src/report/text.ts'
 import { barText, isReached, METRIC_HEAD, metricRow, textTable } from './tables.ts'
 
 /** A result for a terminal. */
-export function resultText({ scenario, environment, isQuick, metrics, notes, skipped, failed }: Result): string {
-  const head = `${scenario}${isQuick ? ' (quick: not to be published)' : ''}: ${environmentText(environment)}`
+export function resultText(result: Result): string {
+  const { scenario, isQuick, metrics, notes, skipped, failed } = result
+  const head = `${scenario}${isQuick ? ' (quick: not to be published)' : ''}: ${environmentText(result)}`
   if (skipped !== undefined) return `${head}\nSKIPPED: ${skipped}`
   if (failed !== undefined) return `${head}\nFAILED: ${failed}`
   return [head, textTable([METRIC_HEAD, ...metrics.map(metricRow)]), ...notes].join('\n')
@@ -62,11 +63,12 @@ function reachedText(results: readonly Result[]): string {
   return `${reached}. Missed: ${list.join('; ')}.`
 }
 
-function resultSection({ scenario, title, takenAt, command, environment, metrics, notes }: Result): string {
+function resultSection(result: Result): string {
+  const { scenario, title, takenAt, command, environment, metrics, notes } = result
   const lines = [
     `### ${scenario}`,
     `${title[0]?.toUpperCase()}${title.slice(1)}.`,
-    `\`${command}\`, ${takenAt.slice(0, 10)}, load average ${environment.loadBefore} before it; ${environmentText(environment)}`,
+    `\`${command}\`, ${takenAt.slice(0, 10)}, load average ${environment.loadBefore} before it; ${environmentText(result)}`,
     ...metricsText(metrics),
     ...(notes.length === 0 ? [] : [notes.map((note) => `- ${note}`).join('\n')]),
   ]
@@ -100,8 +102,9 @@ function machinesText(results: readonly Result[]): string {
   return [...scenarios].map(([text, names]) => `- ${names.join(', ')}: ${text}.`).join('\n')
 }
 
-export function environmentText(environment: Environment): string {
-  return `${withoutSpread(environment)}; 4 KiB written and fdatasync ${environment.fsyncMs} ms.`
+export function environmentText({ environment, stolenPercent }: Result): string {
+  const stolen = stolenPercent === undefined ? '' : `; ${stolenPercent} % of the processor time stolen by the host`
+  return `${withoutSpread(environment)}; 4 KiB written and fdatasync ${environment.fsyncMs} ms${stolen}.`
 }
 
 function withoutSpread({ commit, ...facts }: Environment): string {

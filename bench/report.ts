@@ -41,7 +41,7 @@ function section(result: Result): string {
   return `<section id="${escape(scenario)}">
 <h2>${escape(scenario)}</h2>
 <p>${escape(title[0]?.toUpperCase() ?? '')}${escape(title.slice(1))}.</p>
-<p class="where"><code>${escape(command)}</code>, ${takenAt.slice(0, 16).replace('T', ' ')} UTC, load average ${environment.loadBefore} before it; ${escape(environmentText(environment))}</p>
+<p class="where"><code>${escape(command)}</code>, ${takenAt.slice(0, 16).replace('T', ' ')} UTC, load average ${environment.loadBefore} before it; ${escape(environmentText(result))}</p>
 ${isQuick ? '<p class="trouble">A quick run, to see that it works: these figures say little.</p>' : ''}
 <div class="plots">${plots.map(drawFigure).join('')}</div>
 <div class="wide"><table><thead><tr>${METRIC_HEAD.map((head) => `<th>${escape(head)}</th>`).join('')}</tr></thead>

@@ -12,6 +12,8 @@ export interface Result {
   readonly command: string
   readonly isQuick: boolean
   readonly environment: Environment
+  /** Of the processors' time while it was measured (`stolenFromNow`), where that is known. */
+  readonly stolenPercent?: number | undefined
   readonly metrics: readonly Metric[]
   readonly notes: readonly string[]
   readonly plots?: readonly Plot[]

@@ -46,10 +46,11 @@ async function turnOf(entrant: Entrant, round: number, needs: CompareNeeds): Pro
     const chosen = needs.isQuick ? workloads.map(quickWorkload) : workloads
     const result = await takeTurn(contender, chosen, { dir, children: needs.children })
     for (const { name, title } of workloads) {
-      const figures = result.workloads.get(name)?.figures
-      if (figures === undefined) continue
+      const measured = result.workloads.get(name)
+      if (measured === undefined) continue
+      const { figures, stolenPercent = 0 } = measured
       const { messages, seconds, p50, p99, failed } = figures
-      const trouble = failed === 0 ? '' : `, ${failed} FAILED`
+      const trouble = `${stolenPercent < 1 ? '' : `, ${stolenPercent} % stolen`}${failed === 0 ? '' : `, ${failed} FAILED`}`
       needs.say(`${key}, ${title}: ${text(Math.round(messages / seconds))}/s, p50 ${p50} ms, p99 ${p99} ms${trouble}`)
     }
     return result

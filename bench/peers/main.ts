@@ -13,6 +13,7 @@ import { textTable } from '../tables.ts'
 import { compare } from './compare.ts'
 import { type Comparison, comparisons, resultNameOf } from './comparisons.ts'
 import { type Options, readOptions, USAGE } from './options.ts'
+import { stolenFromNow } from '../stolen-time.ts'
 
 async function main(args: readonly string[]): Promise<number> {
   const options = readOptions(
@@ -59,6 +60,7 @@ async function measure(
     isQuick: options.quick,
     environment,
   }
+  const stolen = stolenFromNow()
   try {
     const measured = await compare(comparison, {
       dir: own,
@@ -68,7 +70,7 @@ async function measure(
       fsyncMs: environment.fsyncMs,
       say: (line) => console.error(`  ${line}`),
     })
-    return { ...head, ...measured }
+    return { ...head, stolenPercent: stolen(), ...measured }
   } catch (error) {
     return { ...head, metrics: [], notes: [], skipped: `absent: ${errorMessage(error)}` }
   }

@@ -119,12 +119,14 @@ function figuresOf({ key, workloads }: Entrant, turns: Turns): readonly Metric[]
       const of = (name: FigureName): readonly (number | undefined)[] => series(turns, key, workload, name)
       const cpu = (role: RegExp): readonly number[] =>
         all.flatMap((turn) => meanOfRole(turn.workloads.get(workload.name)?.cpu ?? [], role))
+      const stolen = all.map((turn) => turn.workloads.get(workload.name)?.stolenPercent)
       return [
         ...(workload.ratePerSecond === undefined ? metric(`${workload.title}, rate`, '/s', of('rate')) : []),
         ...(workload.consume === undefined ? metric(`${workload.title}, p50`, 'ms', of('p50')) : []),
         ...(workload.consume === undefined ? metric(`${workload.title}, p99`, 'ms', of('p99')) : []),
         ...metric(`${workload.title}, processor time of the leader for a message`, 'µs', cpu(/^leader$/)),
         ...metric(`${workload.title}, processor time of each other node for a message`, 'µs', cpu(/^(?!leader$)/)),
+        ...metric(`${workload.title}, processor time stolen by the host`, '%', stolen),
       ]
     }),
     ...metric('memory of the largest node after the load (RSS)', 'MB', memory('rssMegabytes')),

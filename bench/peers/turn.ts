@@ -4,11 +4,14 @@ import { CpuPerMessage, type CpuOfRole } from '../load/cpu-per-message.ts'
 import { runLoad } from '../load/load-process.ts'
 import type { LoadFigures, Workload } from '../load/workload.ts'
 import { memoryOf, type Memory } from '../process-usage.ts'
+import { stolenFromNow } from '../stolen-time.ts'
 import type { Contender, Running, Turn } from './contender.ts'
 
 export interface WorkloadResult {
   readonly figures: LoadFigures
   readonly cpu: readonly CpuOfRole[]
+  /** Turns cancel a drift, not a host that is busy in one of them and not in the next. */
+  readonly stolenPercent: number | undefined
 }
 
 export interface TurnResult {
@@ -38,14 +41,18 @@ async function load(
 ): Promise<ReadonlyMap<string, WorkloadResult>> {
   const cpu = new CpuPerMessage(await running.nodes())
   const results = new Map<string, WorkloadResult>()
+  let stolen = stolenFromNow()
   await runLoad({
     spawn: (command, args, options) => turn.children.start(command, args, options),
     program: await contender.load(),
     address: running.address,
     topic: TOPIC,
     workloads,
-    onBegin: () => cpu.begin(),
-    onEnd: (name, figures) => results.set(name, { figures, cpu: cpu.end(figures.messages) }),
+    onBegin() {
+      cpu.begin()
+      stolen = stolenFromNow()
+    },
+    onEnd: (name, figures) => results.set(name, { figures, cpu: cpu.end(figures.messages), stolenPercent: stolen() }),
   })
   return results
 }

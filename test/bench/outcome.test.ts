@@ -38,7 +38,7 @@ function turnsOf(
           { role: 'follower', micros: 5 },
         ]
         return {
-          workloads: new Map(workloads.map(({ name }) => [name, { figures, cpu }])),
+          workloads: new Map(workloads.map(({ name }) => [name, { figures, cpu, stolenPercent: 12.5 }])),
           memory: [
             { rssMegabytes: 90, unmappedMegabytes: 50 },
             { rssMegabytes: 120, unmappedMegabytes: 40 },
@@ -89,6 +89,7 @@ describe('a comparison', () => {
     expect(valuesOf(/^RaftMQ: the same without mapped files/)).toEqual([50])
     expect(valuesOf(/^RaftMQ: 64 sync threads.*of the leader/)).toEqual([8])
     expect(valuesOf(/^RaftMQ: 64 sync threads.*of each other node/)).toEqual([4])
+    expect(valuesOf(/^RaftMQ: 64 sync threads.*stolen by the host/)).toEqual([12.5])
   })
 
   test('of latencies with what syncing costs adds two durable writes of this disk to the bar', () => {

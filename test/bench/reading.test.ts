@@ -3,12 +3,20 @@ import { numberAt } from '../../bench/command-line.ts'
 import { readOptions } from '../../bench/options.ts'
 import { cpuTicks, memory, rssMegabytes } from '../../bench/process-usage.ts'
 import { readReport } from '../../bench/scenarios/failover.ts'
+import { stolenFromNow } from '../../bench/stolen-time.ts'
 import { topicNames } from '../../bench/load/topic-names.ts'
 import { progressOf } from '../../bench/scenarios/send.ts'
 
 describe('what benchmarks read', () => {
   test('the processor time of a process whose name holds blanks and parentheses', () => {
     expect(cpuTicks('42 (a (b) c) S 1 42 42 0 -1 4194304 900 0 0 0 120 34 0 0 20 0 11 0 5 6 7')).toBe(154)
+  })
+
+  test('the share of time that a host stole between two looks, in which guests do not count twice', () => {
+    const looks = ['cpu  100 0 50 800 10 0 10 30 7 0\ncpu0 1 2 3 4 5 6 7 8', 'cpu  190 0 70 815 10 0 10 105 97 0\n']
+    expect(stolenFromNow(() => looks.shift())()).toBe(37.5)
+    expect(stolenFromNow(() => 'cpu  1 2 3 4 5 6 7 8')()).toBeUndefined()
+    expect(stolenFromNow(() => undefined)()).toBeUndefined()
   })
 
   test('the memory of a process, in MB', () => {

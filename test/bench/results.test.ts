@@ -80,6 +80,12 @@ describe('results', () => {
     expect(resultsSection([resultOf('send', ...many.slice(0, 5))])).not.toContain('<details>')
   })
 
+  test('say what the host stole meanwhile, where that is known', () => {
+    const result = resultOf('send', cost('x', 1))
+    expect(resultsSection([{ ...result, stolenPercent: 0 }])).toContain('0.6 ms; 0 % of the processor time stolen')
+    expect(resultsSection([result])).not.toContain('stolen')
+  })
+
   test('in the pages are those of the file', () => {
     const page = readFileSync(at('bench/README.md'), 'utf8')
     const front = readFileSync(at('README.md'), 'utf8')
