@@ -8,10 +8,11 @@
 import type { Timer } from '../../lib/clock.ts'
 import type { Fitness } from '../../raft/types.ts'
 import { Resignation, type ResignationNeeds } from './resignation.ts'
+import type { SlowDisk } from './slow-disk.ts'
 
 export interface SlowDiskLeaverNeeds extends ResignationNeeds {
   readonly state: {
-    readonly slowDisk: { isSlow(nowMs: number): boolean; isTooSlow(nowMs: number): boolean }
+    readonly slowDisk: Pick<SlowDisk, 'isSlow' | 'isTooSlow' | 'stoodStill'>
     readonly reserve: { readonly isGiven: boolean }
   }
   readonly leadership: { readonly isReady: boolean }
@@ -19,16 +20,20 @@ export interface SlowDiskLeaverNeeds extends ResignationNeeds {
 }
 
 const PERIOD_MS = 200
+/** Looks so far apart: the process stood still between them. */
+const STILL_MS = 5 * PERIOD_MS
 
 export class SlowDiskLeaver {
   readonly #need: SlowDiskLeaverNeeds
   readonly #timer: Timer
   readonly #resignation: Resignation
   #isBad = false
+  #lookedMs: number
 
   constructor(need: SlowDiskLeaverNeeds) {
     this.#need = need
     this.#resignation = new Resignation(need)
+    this.#lookedMs = need.clock.monotonicMs()
     this.#timer = need.clock.every(PERIOD_MS, () => void this.look())
   }
 
@@ -36,6 +41,8 @@ export class SlowDiskLeaver {
   async look(): Promise<void> {
     const { state, leadership, replica, clock } = this.#need
     const nowMs = clock.monotonicMs()
+    if (nowMs - this.#lookedMs > STILL_MS) state.slowDisk.stoodStill(this.#lookedMs, nowMs)
+    this.#lookedMs = nowMs
     const isFull = state.reserve.isGiven
     const isBad = state.slowDisk.isSlow(nowMs) || isFull
     if (isBad !== this.#isBad) replica.setFitness({ diskSlow: isBad })

@@ -53,6 +53,16 @@ export class SlowDisk {
     this.#look(nowMs)
   }
 
+  /** The process stood still for most of the time from `fromMs` to `toMs`: how long syncs took then says nothing of the disk. */
+  stoodStill(fromMs: number, toMs: number): void {
+    if (this.#beganMs !== undefined) this.#beganMs = toMs
+    this.#samples = this.#samples.slice(this.#from).filter(({ endMs }) => endMs <= fromMs)
+    this.#from = 0
+    const slow = this.#samples.filter(({ tookMs }) => tookMs > this.#options.limitMs)
+    this.#slow = slow.length
+    this.#lastSlowMs = slow.at(-1)?.endMs ?? 0
+  }
+
   /** Slow now, for however short a time: nothing to hand leadership to. */
   isSlow(nowMs: number): boolean {
     this.#look(nowMs)

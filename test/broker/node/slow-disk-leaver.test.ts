@@ -1,6 +1,7 @@
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { successor } from '../../../src/broker/group/resignation.ts'
 import { SlowDiskLeaver } from '../../../src/broker/group/slow-disk-leaver.ts'
+import { SlowDisk } from '../../../src/broker/group/slow-disk.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import type { FollowerStatus, ReplicaStatus } from '../../../src/raft/status.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
@@ -43,7 +44,7 @@ test('a node says when its disk becomes slow and when it no longer is, whoever l
   let isSlow = false
   const said: boolean[] = []
   const leaver = new SlowDiskLeaver({
-    state: { slowDisk: { isSlow: () => isSlow, isTooSlow: () => false }, reserve: { isGiven: false } },
+    state: { slowDisk: { isSlow: () => isSlow, isTooSlow: () => false, stoodStill() {} }, reserve: { isGiven: false } },
     leadership: { isReady: false },
     replica: {
       status: () => base,
@@ -65,7 +66,7 @@ test('a node says when its disk becomes slow and when it no longer is, whoever l
 
 test('a leader with a slow disk leaves, once at a time; a follower does nothing', async () => {
   const clock = new ManualClock()
-  const slowDisk = { isSlow: () => true, isTooSlow: () => true }
+  const slowDisk = { isSlow: () => true, isTooSlow: () => true, stoodStill() {} }
   const leadership = { isReady: false }
   const asked: string[] = []
   // Only what the leaver looks at.
@@ -102,7 +103,7 @@ test('a leader that refuses sends for want of room leaves to a member that has s
   const reserve = { isGiven: false }
   const [said, asked]: [boolean[], string[]] = [[], []]
   const leaver = new SlowDiskLeaver({
-    state: { slowDisk: { isSlow: () => false, isTooSlow: () => false }, reserve },
+    state: { slowDisk: { isSlow: () => false, isTooSlow: () => false, stoodStill() {} }, reserve },
     leadership: { isReady: true },
     replica: {
       status: () => ({ ...base, progress: { n1: follower({ isDiskGood: false }), n2: follower({}) } }),
@@ -127,7 +128,7 @@ test('a disk that is too slow is in the log of a leader that nobody can take the
   const clock = new ManualClock()
   const log = new RecordedLog()
   const leaver = new SlowDiskLeaver({
-    state: { slowDisk: { isSlow: () => true, isTooSlow: () => true }, reserve: { isGiven: false } },
+    state: { slowDisk: { isSlow: () => true, isTooSlow: () => true, stoodStill() {} }, reserve: { isGiven: false } },
     leadership: { isReady: true },
     replica: {
       status: () => base,
@@ -142,6 +143,51 @@ test('a disk that is too slow is in the log of a leader that nobody can take the
   clock.advance(20_000)
   expect(log.texts).toHaveLength(2)
   leaver.close()
+})
+
+/** A leader alone, whose disk has begun a sync. */
+function syncing() {
+  const clock = new ManualClock()
+  const log = new RecordedLog()
+  const slowDisk = new SlowDisk({ limitMs: 500, forMs: 2_000 })
+  const said: boolean[] = []
+  const leaver = new SlowDiskLeaver({
+    state: { slowDisk, reserve: { isGiven: false } },
+    leadership: { isReady: true },
+    replica: {
+      status: () => base,
+      setFitness: ({ diskSlow }) => said.push(diskSlow),
+      transferLeadership: () => Promise.reject(new Error('there is nobody')),
+    },
+    clock,
+    log,
+  })
+  onTestFinished(() => leaver.close())
+  slowDisk.began(clock.monotonicMs())
+  return { clock, log, slowDisk, said }
+}
+
+test.each([
+  ['before', 100],
+  ['after', 300],
+])(
+  'a process that stood still does not blame its disk, where the end of a sync is read %s the next look',
+  (_, atMs) => {
+    const { clock, log, slowDisk, said } = syncing()
+    clock.after(atMs, () => slowDisk.ended(clock.monotonicMs()))
+    clock.stall(2_500)
+    clock.advance(3_000)
+    expect([said, log.texts]).toEqual([[], []])
+  },
+)
+
+test('a sync that does not come back after the process stood still is too slow in its own time', () => {
+  const { clock, log } = syncing()
+  clock.stall(2_500)
+  clock.advance(1_800)
+  expect(log.texts).toEqual([])
+  clock.advance(200)
+  expect(log.texts).toEqual([expect.stringContaining('too slow')])
 })
 
 const base = leaderStatus({ id: 'n0', members: group })
