@@ -233,8 +233,9 @@ export class PeerLink {
 
   #refused(frame: PeerFrame): void {
     const { reason, isRemoved } = readRefusal(frame.meta)
-    // One line for each new reason, however often it is dialled again.
-    if (reason !== this.#lastRefusal) this.#need.log.warn({ peer: this.#need.peer, reason }, 'a peer refuses this node')
+    // One line for each new reason, however often it is dialled again. A node that is removed says that itself, once.
+    const isNews = reason !== this.#lastRefusal && !isRemoved
+    if (isNews) this.#need.log.warn({ peer: this.#need.peer, reason }, 'a peer refuses this node')
     this.#lastRefusal = reason
     this.#redialMs = this.#need.options.redialMaxMs
     if (isRemoved) this.#need.removed()

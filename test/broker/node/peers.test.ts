@@ -12,6 +12,7 @@ import {
 import { refusalOf, helloOf, readHello } from '../../../src/broker/peers/peer-handshake.ts'
 import type { Envelope } from '../../../src/raft/ports.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
+import { RecordedLog } from '../../support/recorded-log.ts'
 import { MemoryPeerNetwork } from './memory-peer-network.ts'
 
 const addresses = new Map([
@@ -304,7 +305,8 @@ describe('peers', () => {
     const clock = new ManualClock()
     const network = new MemoryPeerNetwork()
     const a = node('n0', network, clock, { clusterId: 'c', known: new Map([['n0', { host: 'a', port: 1 }]]) })
-    const b = node('n1', network, clock)
+    const log = new RecordedLog()
+    const b = node('n1', network, clock, { log })
     const told: string[] = []
     b.onRemoved(() => told.push('removed'))
     b.handle('slow', () => new Promise((resolve) => clock.after(2000, () => resolve({ meta: 'done' }))))
@@ -316,11 +318,10 @@ describe('peers', () => {
     a.setMembers({ addresses, removed: new Set() })
     for (let round = 0; round < 10; round++) await settle(clock)
     expect([a.isReachable('n1'), b.isReachable('n0')]).toEqual([true, true])
-    const asked = a.ask('n1', { method: 'slow', timeoutMs: 3000 })
+    const [asked, warned] = [a.ask('n1', { method: 'slow', timeoutMs: 3000 }), log.warnings.length]
     a.setMembers({ addresses: new Map([['n0', { host: 'a', port: 1 }]]), removed: new Set(['n1']) })
     await settle(clock)
-    expect(told).toEqual(['removed', 'removed'])
-    expect(a.ids).toEqual([])
+    expect([told, a.ids, log.warnings.slice(warned)]).toEqual([['removed', 'removed'], [], []])
     // What was in flight is answered.
     clock.advance(2000)
     expect((await asked).meta).toBe('done')
