@@ -45,7 +45,7 @@ export const slaveOptions = {
   slaveReadEnable: boolean({
     default: false,
     isLive: true,
-    doc: 'Whether consumers may be told to pull from another node than the leader or master. Their group says from which: `brokerId`, and `whichBrokerWhenConsumeSlowly` while they are far behind. A slave answers pulls in any case.',
+    doc: 'Whether stock consumers may be told to pull from another node than the leader or master; ours stay with that. Their group says from which: `brokerId`, and `whichBrokerWhenConsumeSlowly` while they are far behind. A slave answers pulls in any case.',
   }),
   accessMessageInMemoryMaxRatio: integer({
     default: 40,
