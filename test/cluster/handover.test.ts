@@ -1,8 +1,10 @@
-import { expect, test } from 'vitest'
-import { Producer } from '../../src/client/index.ts'
+import { expect, onTestFinished, test } from 'vitest'
+import { channels } from '../../src/client/core/diagnostics.ts'
+import { Admin, Producer } from '../../src/client/index.ts'
 import { startCluster } from '../../src/index.ts'
 import { RaftmqCode, RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 import { opened } from '../support/open.ts'
+import { until } from '../support/until.ts'
 import { withRemoting } from './admin-calls.ts'
 import { leaderOf, nextLeader } from './cluster-state.ts'
 
@@ -32,5 +34,30 @@ test('an offset that came right before leadership was handed over is known to th
     const next = await nextLeader(started, old)
     const answer = await client.invoke(next.address, { code: RequestCode.QUERY_CONSUMER_OFFSET, header: queue }, 5_000)
     expect(answer.fields.get('offset')).toBe('2')
+  })
+})
+
+test('a producer whose sends are forwarded asks who leads, and does not wait for its next round of routes', {
+  timeout: 60_000,
+}, async () => {
+  const started = opened(await startCluster())
+  const old = leaderOf(started)
+  // One that is made by the first send has a borrowed route, which is asked for again after a second.
+  await opened(new Admin({ namesrv: started.namesrv })).createTopic({ topic: 'demo', queues: 4 })
+  const producer = opened(new Producer({ namesrv: started.namesrv, group: 'p', routeRefreshMs: 600_000 }))
+  await producer.start()
+  await producer.send({ topic: 'demo', body: 'before' })
+  const to = started.nodes.find(({ id }) => id !== old.id)?.id ?? ''
+  await withRemoting((client) =>
+    client.invoke(old.address, { code: RaftmqCode.TRANSFER_LEADERSHIP, header: { to } }, 5_000),
+  )
+  const next = await nextLeader(started, old)
+  let isKnown = false
+  const hear = (event: unknown): void => void (isKnown ||= JSON.stringify(event).includes(`"${next.address}"`))
+  channels.route.subscribe(hear)
+  onTestFinished(() => channels.route.unsubscribe(hear))
+  await until('the producer knows the next leader', async () => {
+    await producer.send({ topic: 'demo', body: 'after' })
+    return isKnown
   })
 })

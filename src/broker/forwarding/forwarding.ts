@@ -109,7 +109,8 @@ export class Forwarding {
       const reply = readForwardAnswer(answer)
       // 'notLeader': certainly not done there.
       if (reply === 'notLeader') return this.#again(journey, place)
-      this.#end(journey, reply)
+      // Stock clients pass the field over; our producer learns by it that its route is old.
+      this.#end(journey, mayRepeat(call.code) ? reply : { ...reply, header: { forwarded: true, ...reply.header } })
     })
   }
 

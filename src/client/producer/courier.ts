@@ -34,6 +34,8 @@ export interface CourierNeeds {
   readonly unanswered: (send: Send, error: Error | undefined) => void
   /** The broker does not know requests of many parts, and has done nothing. */
   readonly sendAgain: (send: Send) => void
+  /** The node at `address` does not lead, and had its leader answer. */
+  readonly forwardedBy: (address: string) => void
 }
 
 type Chosen = Send & { readonly queue: MessageQueue }
@@ -174,10 +176,11 @@ export class Courier {
   }
 
   #invoke(address: string, request: Request, timeoutMs: number, done: OnResponse): void {
-    const { core, silence } = this.#need
+    const { core, silence, forwardedBy } = this.#need
     silence.asked(address)
     core.remoting.invokeCallback(address, request, timeoutMs, (error, answer) => {
       silence.ended(address, answer !== undefined && sendStatus(answer.code) !== undefined)
+      if (answer?.fields.get('forwarded') !== undefined) forwardedBy(address)
       done(error, answer)
       if (error !== undefined && errorCode(error) === 'REMOTING_TIMEOUT') core.askSilent(address)
     })

@@ -28,6 +28,8 @@ export interface RouteFailure {
 
 /** How long the borrowed route of a topic that does not exist yet is used before the real one is asked for again. */
 const BORROWED_ROUTE_MS = 1_000
+/** How often it is asked who leads while answers say that it is another: name servers may hear of that later. */
+const FORWARDED_AGAIN_MS = 200
 
 export class Destinations {
   readonly #core: ClientCore
@@ -36,6 +38,7 @@ export class Destinations {
   readonly #isSilent: (address: string) => boolean
   readonly #topics = new Map<string, Topic>()
   readonly #borrowed = new Map<string, { readonly route: TopicRoute; readonly untilMs: number }>()
+  #forwardedMs = Number.NEGATIVE_INFINITY
 
   constructor(core: ClientCore, options: ResolvedProducerOptions, isSilent: (address: string) => boolean) {
     this.#core = core
@@ -104,6 +107,14 @@ export class Destinations {
       for (const name of brokers) asked.add(name)
       this.#core.routes.refresh(topic).catch(() => undefined)
     }
+  }
+
+  /** A node sent on what it was sent. That costs the group twice as much, and stands still when the node does. */
+  forwardedBy(address: string): void {
+    const nowMs = this.#options.clock.monotonicMs()
+    if (nowMs - this.#forwardedMs < FORWARDED_AGAIN_MS || !this.#core.routes.isLeader(address)) return
+    this.#forwardedMs = nowMs
+    this.refreshLeaders()
   }
 
   async #ask(topic: string): Promise<TopicRoute | undefined> {

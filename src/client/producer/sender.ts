@@ -85,6 +85,7 @@ export class Sender {
       answered: (send, answer) => this.#answered(send, answer),
       unanswered: (send, error) => this.#unanswered(send, error),
       sendAgain: (send) => this.#attempt(send),
+      forwardedBy: (address) => this.#destinations.forwardedBy(address),
     })
     this.#parkings = new Parkings({
       clock: options.clock,

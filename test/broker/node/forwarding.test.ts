@@ -172,6 +172,17 @@ test.each([
   expect(requests).toHaveLength(sentOn)
 })
 
+test.each([
+  [RequestCode.SEND_MESSAGE_V2, { forwarded: true, queueId: 3 }],
+  [RequestCode.GET_MAX_OFFSET, { queueId: 3 }],
+])('the answer to request %i says that it was forwarded where that stores: %o', (code, header) => {
+  const { clock, forwarding } = follower(() => ({ code: 0, header: { queueId: 3 } }))
+  const headers: unknown[] = []
+  forwarding.forward(callOf({ code, respond: (reply) => headers.push(reply.header) }))
+  clock.turn()
+  expect(headers).toEqual([header])
+})
+
 test('a request that its leader refuses goes to the next one as soon as that is known, or to the same a little later', () => {
   const { clock, forwarding, locator, asked } = follower((peer) => ({ code: peer === 'n2' ? 0 : 14 }))
   const replies: Reply[] = []
