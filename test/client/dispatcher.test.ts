@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { setImmediate as turn } from 'node:timers/promises'
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { PushConsumer } from '../../src/client/consumer/push-consumer.ts'
 import { opened } from '../support/open.ts'
 import { RecordedLog } from '../support/recorded-log.ts'
@@ -26,6 +26,7 @@ test('what an async handler enters into an AsyncLocalStorage is not there when t
   const fake = await clusterWithTopic()
   for (let n = 0; n < 5; n++) fake.put('T', 0, `${n}`)
   const tenant = new AsyncLocalStorage<string>()
+  onTestFinished(() => tenant.disable())
   const consumer = opened(new PushConsumer({ namesrv: fake.namesrv, group: 'G', from: 'first', concurrency: 1 }))
   const found: unknown[] = []
   await consumer.subscribe('T').run(async ({ body }) => {

@@ -117,6 +117,7 @@ test('a connection keeps nothing of the web request that needed it first', async
   const client = new RemotingClient({ clock: systemClock, log: silentLog })
   onTestFinished(() => client.close())
   const user = new AsyncLocalStorage<string>()
+  onTestFinished(() => user.disable())
   const found = (): Promise<unknown> =>
     new Promise((resolve) => client.invokeCallback(address, { code: 2 }, 5_000, () => resolve(user.getStore())))
   await user.run('first', found)
