@@ -109,7 +109,7 @@ export class Destinations {
     }
   }
 
-  /** A node sent on what it was sent. That costs the group twice as much, and stands still when the node does. */
+  /** A node sent on what it was sent. That way is longer, and stands still when the node does. */
   forwardedBy(address: string): void {
     const nowMs = this.#options.clock.monotonicMs()
     if (nowMs - this.#forwardedMs < FORWARDED_AGAIN_MS || !this.#core.routes.isLeader(address)) return
