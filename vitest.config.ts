@@ -25,6 +25,7 @@ export default defineConfig({
     pool: 'forks',
     // Files share a process, one after the other: loading the sources anew for each took half of the time.
     isolate: false,
+    setupFiles: ['test/at-rest.setup.ts'],
     sequence: { sequencer: LongFirst },
     // On two processors Vitest would run one file after the other, and those wait much.
     maxWorkers: Math.max(2, availableParallelism() - 1),

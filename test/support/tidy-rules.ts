@@ -191,11 +191,12 @@ export function sleeps(file: SourceFile): number {
 
 /**
  * Hooks that a test's support registers as it is loaded: test files share a process and its modules, and none but the first
- * file would have them. `onTestFinished`, called for what a test makes, is for every file.
+ * file would have them. `onTestFinished`, called for what a test makes, is for every file. So is a setup file,
+ * which Vitest loads anew for each.
  */
 export function loadedHooks(files: readonly SourceFile[]): readonly string[] {
   return files
-    .filter(({ path }) => path.startsWith('test/') && !path.endsWith('.test.ts'))
+    .filter(({ path }) => path.startsWith('test/') && !/\.(?:test|setup)\.ts$/.test(path))
     .flatMap((file) =>
       linesWith(codeOf(file), /^(?:before|after)(?:Each|All)\(/g).map(({ line }) => `${file.path}:${line}`),
     )

@@ -66,6 +66,7 @@ export async function openNode(disk: FaultyFileSystem, open: OpenOptions = {}): 
       path: FOLDER,
       owner: { nodeId: open.nodeId ?? 'n0', group: 'broker-a' },
     }),
+    disk,
   )
   const diskFull: boolean[] = []
   const failures: Error[] = []
@@ -92,14 +93,14 @@ export async function openNode(disk: FaultyFileSystem, open: OpenOptions = {}): 
   }
 }
 
-/** Lets the clock run until `work` is done: for what waits a little now and then. */
-export async function pumped<T>(clock: ManualClock, work: Promise<T>): Promise<T> {
+/** Lets the clock run until `work` is done, or hangs on a `disk` that went down: for what waits a little now and then. */
+export async function pumped<T>(clock: ManualClock, work: Promise<T>, disk?: FaultyFileSystem): Promise<T> {
   const state = { isDone: false }
   const settle = (): void => {
     state.isDone = true
   }
   work.then(settle, settle)
-  while (!state.isDone) {
+  while (!state.isDone && disk?.isDown !== true) {
     await new Promise((resolve) => setImmediate(resolve))
     if (!state.isDone) clock.advance(5)
   }
