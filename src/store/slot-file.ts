@@ -27,6 +27,7 @@ const MAGIC = 0x524d5153
 const HEADER_BYTES = 24
 const SLOT_BYTES = 4096
 export const SLOT_VALUE_BYTES_MAX = SLOT_BYTES - HEADER_BYTES
+const BLANK = Buffer.alloc(SLOT_BYTES)
 
 type Slot = { readonly sequence: number; readonly value: Buffer } | 'blank' | 'bad'
 
@@ -146,7 +147,7 @@ function newestOf(slots: readonly Slot[]): { sequence: number; value: Buffer; at
 }
 
 function readSlot(slot: Buffer): Slot {
-  if (slot.every((byte) => byte === 0)) return 'blank'
+  if (slot.equals(BLANK)) return 'blank'
   const length = slot.readUInt32BE(8)
   if (slot.readUInt32BE(0) !== MAGIC || length > SLOT_VALUE_BYTES_MAX) return 'bad'
   if (crc32(slot.subarray(8, HEADER_BYTES + length)) !== slot.readUInt32BE(4)) return 'bad'
