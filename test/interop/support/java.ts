@@ -7,6 +7,9 @@ const opens = ['java.base/java.nio', 'java.base/sun.nio.ch', 'java.base/java.lan
   (name) => ['--add-opens', `${name}=ALL-UNNAMED`],
 )
 
+/** For a JVM that ends before its second compiler or threads for its garbage would pay. */
+export const SHORT_LIVED = ['-XX:+UseSerialGC', '-XX:TieredStopAtLevel=1', '-Xshare:auto']
+
 export interface JavaOptions {
   readonly classPath: string
   readonly main: string
@@ -28,9 +31,7 @@ export function startJava(options: JavaOptions): ChildProcess {
       `-Xms${Math.min(heap, 64)}m`,
       `-Xmx${heap}m`,
       '-XX:MaxDirectMemorySize=256m',
-      '-XX:+UseSerialGC',
-      '-XX:TieredStopAtLevel=1',
-      '-Xshare:auto',
+      ...SHORT_LIVED,
       ...opens,
       `-Duser.home=${home}`,
       '-Dfile.encoding=UTF-8',

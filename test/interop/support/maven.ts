@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto'
 import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs'
 import { basename, delimiter, join } from 'node:path'
 import { promisify } from 'node:util'
+import { SHORT_LIVED } from './java.ts'
 import { cacheFolder, javaSources } from './places.ts'
 import { shaped } from './json.ts'
 
@@ -43,7 +44,8 @@ export async function classPath(release: Release): Promise<string> {
   }
   const goal = ['-q', '-B', '-f', pom, 'dependency:build-classpath', `-Dmdep.outputFile=${file}`]
   try {
-    await run('mvn', goal, { shell: windows, maxBuffer: 16 << 20 })
+    const env = { MAVEN_OPTS: SHORT_LIVED.join(' '), ...process.env }
+    await run('mvn', goal, { env, shell: windows, maxBuffer: 16 << 20 })
   } catch (error) {
     const said = shaped<{ stdout?: string; stderr?: string }>(error)
     throw new Error(`Maven could not resolve ${release}:\n${said.stdout ?? ''}${said.stderr ?? ''}`, { cause: error })
@@ -65,7 +67,8 @@ export async function programClassPath(release: Release, source: string): Promis
   const classes = join(folder, 'classes')
   if (!existsSync(classes)) {
     const made = mkdtempSync(join(folder, 'made-'))
-    await run('javac', ['-nowarn', '-encoding', 'UTF-8', '-d', made, '-cp', jars, source])
+    const jvm = SHORT_LIVED.map((option) => `-J${option}`)
+    await run('javac', [...jvm, '-nowarn', '-encoding', 'UTF-8', '-d', made, '-cp', jars, source])
     try {
       renameSync(made, classes)
     } catch (error) {

@@ -134,6 +134,10 @@ async function startStockBroker(namesrv: string, options: StockOptions): Promise
     'autoCreateTopicEnable=true',
     'diskMaxUsedSpaceRatio=99',
     'flushDiskType=ASYNC_FLUSH',
+    // TransactionMetricsFlushService spins until its first interval is over, 10 s.
+    'transactionMetricFlushInterval=500',
+    // Each flush goes through all of the timer wheel, byte by byte: once a second, that is up to a quarter of a processor.
+    'timerFlushIntervalMs=10000',
     ...(options.properties ?? []),
   ]
   let server = await startServer(brokerMain, properties, serializer)
