@@ -13,9 +13,11 @@ export interface Plot {
   readonly ending: '.ts' | '.js'
 }
 
+const isRun = (path: string): boolean => !path.endsWith('.map')
+
 export function plant(mutant: Mutant, { tree, parts, folder, ending }: Plot): void {
   rmSync(folder, { recursive: true, force: true })
-  for (const part of parts) cpSync(join(tree, part), join(folder, part), { recursive: true })
+  for (const part of parts) cpSync(join(tree, part), join(folder, part), { recursive: true, filter: isRun })
   for (const edit of editsOf(mutant)) {
     const file = join(folder, 'src', `${edit.file}${ending}`)
     writeFileSync(file, edited(mutant.name, edit, readFileSync(file, 'utf8')))
