@@ -9,45 +9,70 @@ const MINUTES_IN_ALL = 43
 const FAILURES_SHOWN = 20
 const script = (name, ...args) => [join(root, 'scripts', `${name}.mjs`), args]
 
-/** A step that says no counts is one test. One that takes longer than its minutes hangs; machines differ by a factor of three. */
-const steps = [
-  { name: 'install', minutes: 5, command: () => [npm(), ['ci', '--no-audit', '--no-fund', '--loglevel=error']] },
+// A step that says no counts is one test. One that takes longer than its minutes hangs; machines differ by a factor of three.
+const install = {
+  name: 'install',
+  minutes: 5,
+  command: () => [npm(), ['ci', '--no-audit', '--no-fund', '--loglevel=error']],
+}
+
+/** They wait much, for elections, delays and retries, and what they find depends on how soon they get a processor. */
+const inRealTime = [
   { name: 'Toxiproxy', minutes: 4, command: () => script('toxiproxy') },
   { name: 'check', minutes: 3, command: () => script('check') },
   { name: 'test', minutes: 16, command: () => script('test') },
+  { name: 'interop', minutes: 20, command: () => script('test-interop', '--quick') },
+  { name: 'chaos', minutes: 8, command: () => script('chaos', '--smoke') },
+]
+
+/** They never wait, and find the same however slowly they run: they take the processor time that the others leave. */
+const inSimulatedTime = [
   { name: 'simulation of the core', minutes: 6, command: () => script('sim', '--seeds', '10000') },
   { name: 'simulation of nodes', minutes: 15, command: () => script('sim', '--scope', 'node', '--seeds', '500') },
   { name: 'mutants', minutes: 9, command: () => script('sim-mutants') },
-  { name: 'interop', minutes: 20, command: () => script('test-interop', '--quick') },
-  { name: 'chaos', minutes: 8, command: () => script('chaos', '--smoke') },
 ]
 
 const USAGE = '.ci/run: a fresh install, then every step; one last line adds them up'
 
 await main(async () => {
-  const total = { passed: 0, failed: 0, skipped: 0 }
-  const lines = []
-  const failures = []
-  for (const { name, command, minutes } of steps) {
-    console.log(`\n== ${name}`)
-    const started = performance.now()
-    const output = []
-    const [file, args] = command()
-    const timeoutMs = Math.max(1, Math.min(minutes * MINUTE_MS, MINUTES_IN_ALL * MINUTE_MS - performance.now()))
-    const code = await runNode(file, args, { capture: output, timeoutMs })
-    const text = stripVTControlCharacters(Buffer.concat(output).toString())
-    const counts = counted(code, text)
-    failures.push(...failuresIn(text).map((line) => `${name}: ${line}`))
-    const isLate = performance.now() - started >= timeoutMs
-    if (isLate) failures.push(`${name}: ended, as its time was up`)
-    for (const key of Object.keys(total)) total[key] += counts[key]
-    lines.push(`${name}: ${summary(counts)} in ${Math.round((performance.now() - started) / 1000)} s`)
-    if (name === 'install' && code !== 0) break
+  const results = [await run(install)]
+  if (results[0].counts.failed === 0) {
+    const real = inTurn(inRealTime)
+    const simulated = await inTurn(inSimulatedTime, real)
+    results.push(...(await real), ...simulated)
+    for (const { name, text } of simulated) console.log(`\n== ${name}\n${text.trimEnd()}`)
   }
-  console.log(`\n${[...lines, ...failures].join('\n')}`)
-  console.log(summary(total))
-  return total.failed === 0 ? 0 : 1
+  const lines = results.map(({ name, counts, seconds }) => `${name}: ${summary(counts)} in ${seconds} s`)
+  console.log(`\n${[...lines, ...results.flatMap(({ failures }) => failures)].join('\n')}`)
+  const sum = (key) => results.reduce((all, { counts }) => all + counts[key], 0)
+  console.log(summary({ passed: sum('passed'), failed: sum('failed'), skipped: sum('skipped') }))
+  return sum('failed') === 0 ? 0 : 1
 }, USAGE)
+
+async function inTurn(steps, others) {
+  const results = []
+  for (const step of steps) results.push(await run(step, others))
+  return results
+}
+
+/** `others`: the end of the steps that this one gives way to. Its minutes count from then, and it prints nothing among theirs. */
+async function run({ name, command, minutes }, others) {
+  const givesWay = others !== undefined
+  if (!givesWay) console.log(`\n== ${name}`)
+  const startedMs = performance.now()
+  const time = new AbortController()
+  const endIn = (ms) => setTimeout(() => time.abort(), Math.max(1, ms)).unref()
+  endIn(MINUTES_IN_ALL * MINUTE_MS - startedMs)
+  void Promise.resolve(others).then(() => endIn(minutes * MINUTE_MS))
+  const output = []
+  const [file, args] = command()
+  const code = await runNode(file, args, { capture: output, timeUp: time.signal, quiet: givesWay, givesWay })
+  const text = stripVTControlCharacters(Buffer.concat(output).toString())
+  const late = time.signal.aborted ? ['ended, as its time was up'] : []
+  const failures = [...failuresIn(text), ...late].map((line) => `${name}: ${line}`)
+  const seconds = Math.round((performance.now() - startedMs) / 1000)
+  return { name, text, counts: counted(code, text), failures, seconds }
+}
 
 /** An exit code other than 0 is a failure, whatever the step counted. */
 function counted(code, output) {

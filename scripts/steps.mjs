@@ -12,6 +12,7 @@ import {
   statSync,
   writeFileSync,
 } from 'node:fs'
+import { constants, setPriority } from 'node:os'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { joinModules } from './join-modules.mjs'
@@ -21,10 +22,11 @@ export const root = join(dirname(fileURLToPath(import.meta.url)), '..')
 /**
  * Runs a Node program; resolves with its exit code. `capture` gets what it prints, which is shown as well unless `quiet`;
  * `rewriteErrors` is what is shown for a piece of what it says on standard error.
- * With `timeoutMs` it is killed when its time is over, with everything it started.
+ * When `timeUp` aborts it is killed, with everything it started. One that has that and `givesWay` gets only the processor time that
+ * nobody else wants.
  */
-export function runNode(script, args = [], { env = {}, capture, quiet = false, timeoutMs, rewriteErrors } = {}) {
-  const isGroup = timeoutMs !== undefined && process.platform !== 'win32'
+export function runNode(script, args = [], { env = {}, capture, quiet = false, timeUp, givesWay, rewriteErrors } = {}) {
+  const isGroup = timeUp !== undefined && process.platform !== 'win32'
   const child = spawn(process.execPath, [script, ...args], {
     cwd: root,
     env: { ...process.env, ...env },
@@ -32,6 +34,7 @@ export function runNode(script, args = [], { env = {}, capture, quiet = false, t
       capture !== undefined ? ['ignore', 'pipe', 'pipe'] : ['inherit', 'inherit', rewriteErrors ? 'pipe' : 'inherit'],
     detached: isGroup,
   })
+  if (isGroup && givesWay) giveWay(child.pid)
   if (capture !== undefined) {
     for (const [stream, show] of [
       [child.stdout, process.stdout],
@@ -50,15 +53,28 @@ export function runNode(script, args = [], { env = {}, capture, quiet = false, t
   // Ctrl-C reaches the child from the terminal unless it has a group of its own; how this ends is the child's to decide.
   const interrupt = (signal) => isGroup && pass(signal)
   process.on('SIGTERM', pass).on('SIGINT', interrupt)
-  const timer = timeoutMs === undefined ? undefined : setTimeout(() => pass('SIGKILL'), timeoutMs)
+  const end = () => pass('SIGKILL')
+  timeUp?.addEventListener('abort', end)
   return new Promise((resolve, reject) => {
     child.on('error', reject)
     child.on('close', (code, signal) => {
-      clearTimeout(timer)
+      timeUp?.removeEventListener('abort', end)
       process.off('SIGTERM', pass).off('SIGINT', interrupt)
       resolve(signal === null ? (code ?? 1) : 128)
     })
   })
+}
+
+/** Of a process that has a session of its own and has started nothing yet: what it starts inherits this. */
+function giveWay(pid) {
+  const { PRIORITY_LOW } = constants.priority
+  setPriority(pid, PRIORITY_LOW)
+  try {
+    // Linux may share time among sessions first, and by the priorities of processes only within each (sched(7), autogroup).
+    writeFileSync(`/proc/${pid}/autogroup`, String(PRIORITY_LOW))
+  } catch {
+    // This system does not.
+  }
 }
 
 function killGroup(pid, signal) {

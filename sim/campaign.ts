@@ -1,5 +1,6 @@
 /** Many seeds, in worker processes: each has a processor of its own, and one that breaks takes no other with it. */
 import { fork, type ChildProcess } from 'node:child_process'
+import { readFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import type { ChunkReport, World } from './chunk.ts'
 
@@ -18,6 +19,7 @@ export interface CampaignNeeds {
 /** A seed takes a second or so and tens of megabytes: one that takes more than these has lost its way. */
 const CHUNK_MS_MAX = 300_000
 const WORKER_HEAP_MB = 1024
+const LOOK_EVERY_MS = 1_000
 
 /** Resolves when all seeds were run, or enough. A worker that ends by itself counts as a failure of its chunk. */
 export async function runCampaign(need: CampaignNeeds): Promise<void> {
@@ -41,27 +43,51 @@ export async function runCampaign(need: CampaignNeeds): Promise<void> {
   await Promise.all(Array.from({ length: jobs }, work))
 }
 
-/** Workers take all processors: V8's own threads would only take turns with them, and a young heap of 16 MB is full of what still lives. */
-const V8_OPTIONS = [`--max-old-space-size=${WORKER_HEAP_MB}`, '--max-semi-space-size=32', '--single-threaded']
+const V8_OPTIONS = [
+  `--max-old-space-size=${WORKER_HEAP_MB}`,
+  // A young heap of 16 MB is full of what still lives.
+  '--max-semi-space-size=32',
+  // Workers take all processors: V8's own threads would only take turns with them.
+  '--single-threaded',
+  // A third of a worker's first half minute is the compiler's, and one that hunts a mutant lives no longer.
+  '--max-inlined-bytecode-size-cumulative=100',
+  '--min-semi-space-size=32',
+  '--no-allocation-site-pretenuring',
+]
 
 const start = (program: string): ChildProcess => fork(program, { execArgv: V8_OPTIONS })
 
 /** Undefined when the worker ended instead. */
 function ask(worker: ChildProcess, chunk: object): Promise<ChunkReport | undefined> {
   return new Promise((resolve) => {
-    const timer = setTimeout(() => worker.kill('SIGKILL'), CHUNK_MS_MAX)
+    const beganMs = ownTimeMs(worker)
+    const timer = setInterval(() => {
+      if (ownTimeMs(worker) - beganMs >= CHUNK_MS_MAX) worker.kill('SIGKILL')
+    }, LOOK_EVERY_MS)
     const onEnd = (): void => {
-      clearTimeout(timer)
+      clearInterval(timer)
       resolve(undefined)
     }
     worker.once('exit', onEnd)
     worker.once('message', (report: ChunkReport) => {
       worker.off('exit', onEnd)
-      clearTimeout(timer)
+      clearInterval(timer)
       resolve(report)
     })
     worker.send(chunk)
   })
+}
+
+/**
+ * A clock that stands while the worker waits for a processor, where the system tells that (Linux: the second number of
+ * `schedstat`, in nanoseconds). One that gives way to other work has not lost its own.
+ */
+function ownTimeMs({ pid }: ChildProcess): number {
+  try {
+    return performance.now() - Number(readFileSync(`/proc/${pid}/schedstat`, 'latin1').split(' ')[1]) / 1e6
+  } catch {
+    return performance.now()
+  }
 }
 
 function brokenChunk(seed: number, seeds: number): ChunkReport {
