@@ -40,6 +40,19 @@ test.skipIf(process.platform === 'win32')('what npm start runs ends with the she
   await once(shell.stdout, 'close')
 })
 
+test.skipIf(process.platform === 'win32')('what a step starts ends with it when its time is up', () => {
+  // It holds the step's output open, for longer than it is waited for.
+  const worker = 'console.log("up"); setTimeout(() => undefined, 30_000)'
+  const step = `child_process.spawn(process.execPath, ['-e', '${worker}'], { stdio: 'inherit' })`
+  const program = `import { runNode } from '${scripts}steps.mjs'
+    const time = new AbortController()
+    const capture = { push: () => time.abort() }
+    console.log('ended with ' + (await runNode('-e', [${JSON.stringify(step)}], { capture, timeUp: time.signal })))`
+  const options = { encoding: 'utf8', timeout: 15_000, killSignal: 'SIGKILL' } as const
+  const { stdout } = spawnSync(process.execPath, ['--input-type=module', '-e', program], options)
+  expect(stdout).toBe('up\nended with 128\n')
+})
+
 test('the interop scenarios run where no verb is said, and all of them where none is named', () => {
   expect(readOptions([], ['a'])).toMatchObject({ verb: 'run', target: 'raftmq', only: [], lanes: 3, repeat: 1 })
   expect(readOptions(['run', '--only', 'a'], ['a'])).toMatchObject({ verb: 'run', only: ['a'] })

@@ -100,7 +100,8 @@ export async function pumped<T>(clock: ManualClock, work: Promise<T>, disk?: Fau
     state.isDone = true
   }
   work.then(settle, settle)
-  while (!state.isDone && disk?.isDown !== true) {
+  while (!state.isDone) {
+    if (disk?.isDown === true) break
     await new Promise((resolve) => setImmediate(resolve))
     if (!state.isDone) clock.advance(5)
   }
