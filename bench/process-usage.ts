@@ -1,11 +1,35 @@
 /** Processor time and memory of another process, where the system says it in files (Linux); undefined elsewhere. */
 import { execFileSync } from 'node:child_process'
-import { readFileSync } from 'node:fs'
+import { readdirSync, readFileSync } from 'node:fs'
 
 /** Processor time of the process so far, its threads and the system's work for it included, in microseconds. */
 export function cpuMicrosOf(pid: number): number | undefined {
   const stat = readProc(pid, 'stat')
   return stat === undefined ? undefined : cpuTicks(stat) * (1_000_000 / ticksPerSecond())
+}
+
+export interface Thread {
+  readonly id: number
+  readonly name: string
+  /** Its processor time so far. */
+  readonly ticks: number
+}
+
+/** None of a process that is gone. */
+export function threadsOf(pid: number): readonly Thread[] {
+  return threadIdsOf(pid).flatMap((id) => {
+    const stat = readProc(pid, `task/${id}/stat`)
+    if (stat === undefined) return []
+    return { id, name: stat.slice(stat.indexOf('(') + 1, stat.lastIndexOf(')')), ticks: cpuTicks(stat) }
+  })
+}
+
+function threadIdsOf(pid: number): readonly number[] {
+  try {
+    return readdirSync(`/proc/${pid}/task`).map(Number)
+  } catch {
+    return []
+  }
 }
 
 /** Memory of the process that is in RAM, in MB. */

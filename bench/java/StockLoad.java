@@ -20,6 +20,7 @@ import org.apache.rocketmq.common.message.Message;
 /**
  * A load with the stock Java client. Arguments: NAMESRV TOPIC WORKLOAD…, each workload as {@code bench/load/workload.ts}
  * writes it. Prints a line of JSON when a workload's measured time begins, and one with its figures when it ends.
+ * Sends go on warming up beyond their time, which a line says, until a line comes in or the input ends.
  */
 public final class StockLoad {
     private static final long READY_WITHIN_MS = 120_000;
@@ -71,6 +72,8 @@ public final class StockLoad {
         else threads.add(new Thread(load::pipelined));
         for (Thread thread : threads) thread.start();
         Thread.sleep(workload.warmMs);
+        say("{\"warmed\":\"%s\"}", workload.name);
+        System.in.read();
         Meter meter = new Meter();
         load.meter = meter;
         say("{\"begin\":\"%s\"}", workload.name);

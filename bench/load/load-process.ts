@@ -2,6 +2,7 @@
 import type { ChildProcess, SpawnOptions } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
+import { errorMessage } from '../../src/lib/errors.ts'
 import { type LoadFigures, readLoadLine, type Workload, workloadArgument } from './workload.ts'
 
 /** A load program with all but its last arguments: address, topic and workloads come behind. */
@@ -25,6 +26,8 @@ export interface LoadRun {
   readonly address: string
   readonly topic: string
   readonly workloads: readonly Workload[]
+  /** A program that asks is kept warming up until this resolves, and is ended if it rejects. It bounds its own time. */
+  readonly untilWarm?: (name: string, pid: number) => Promise<void>
   /** The measured time of a workload begins. */
   readonly onBegin?: (name: string, pid: number) => void
   readonly onEnd?: (name: string, figures: LoadFigures, pid: number) => void
@@ -40,18 +43,32 @@ const LAST_WORDS = 4_096
 export async function runLoad(run: LoadRun): Promise<ReadonlyMap<string, LoadFigures>> {
   const { program, address, topic, workloads } = run
   const args = [...program.args, address, topic, ...workloads.map(workloadArgument)]
-  const child = run.spawn(program.command, args, { stdio: ['ignore', 'pipe', 'pipe'] })
+  const child = run.spawn(program.command, args, { stdio: ['pipe', 'pipe', 'pipe'] })
   const results = new Map<string, LoadFigures>()
   const longestMs = Math.max(0, ...workloads.map(({ seconds, warmSeconds }) => (seconds + warmSeconds) * 1_000))
-  const watch = (): NodeJS.Timeout => setTimeout(() => child.kill('SIGKILL'), SILENT_MS + longestMs)
+  const watch = (): NodeJS.Timeout => setTimeout(() => child.kill('SIGKILL'), SILENT_MS + longestMs).unref()
   let timer = watch()
   let said = ''
   child.stderr?.on('data', (chunk: Buffer) => (said = (said + chunk.toString()).slice(-LAST_WORDS)))
+  // Why a program reads no more is told by its end.
+  child.stdin?.on('error', () => undefined)
+  const beginWhenWarm = async (name: string): Promise<void> => {
+    clearTimeout(timer)
+    try {
+      await run.untilWarm?.(name, child.pid ?? 0)
+      timer = watch()
+      child.stdin?.write('\n')
+    } catch (error) {
+      said += errorMessage(error)
+      child.kill('SIGKILL')
+    }
+  }
   if (child.stdout === null) throw new Error('the load program has no output')
   createInterface({ input: child.stdout }).on('line', (text) => {
     clearTimeout(timer)
     timer = watch()
     const line = readLoadLine(text)
+    if (line?.event === 'warmed') void beginWhenWarm(line.name)
     if (line?.event === 'begin') run.onBegin?.(line.name, child.pid ?? 0)
     if (line?.event !== 'end') return
     results.set(line.name, line.figures)

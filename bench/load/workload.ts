@@ -76,6 +76,8 @@ export interface LoadFigures {
 }
 
 export type LoadLine =
+  /** Of a program that goes on warming up until it reads a line. */
+  | { readonly event: 'warmed'; readonly name: string }
   | { readonly event: 'begin'; readonly name: string }
   | { readonly event: 'end'; readonly name: string; readonly figures: LoadFigures }
 
@@ -87,7 +89,8 @@ export function readLoadLine(line: string): LoadLine | undefined {
   const value: unknown = JSON.parse(line)
   if (typeof value !== 'object' || value === null) return undefined
   const fields = new Map<string, unknown>(Object.entries(value))
-  const [begin, end] = [fields.get('begin'), fields.get('end')]
+  const [warmed, begin, end] = [fields.get('warmed'), fields.get('begin'), fields.get('end')]
+  if (typeof warmed === 'string') return { event: 'warmed', name: warmed }
   if (typeof begin === 'string') return { event: 'begin', name: begin }
   if (typeof end !== 'string') return undefined
   const number = (name: string): number => {

@@ -5,7 +5,7 @@ import type { Children } from '../children.ts'
 import { quickWorkload } from '../load/workload.ts'
 import type { Measured } from '../scenario.ts'
 import { figure as text } from '../../src/report/text.ts'
-import { type Comparison, type Entrant, turnWorkloads } from './comparisons.ts'
+import { type Comparison, type Entrant, turnWorkloads, wantsWarmJvms } from './comparisons.ts'
 import { judgedSoFar, outcomeOf, roundLines } from './outcome.ts'
 import { needsRound } from '../rounds.ts'
 import { takeTurn, type TurnResult } from './turn.ts'
@@ -43,14 +43,20 @@ async function turnOf(entrant: Entrant, round: number, needs: CompareNeeds): Pro
   const dir = join(needs.dir, `${key.replaceAll(' ', '-')}-${round}`)
   mkdirSync(dir, { recursive: true })
   try {
-    const chosen = needs.isQuick ? workloads.map(quickWorkload) : workloads
+    const chosen = needs.isQuick
+      ? { workloads: workloads.map(quickWorkload), waitsForCompilers: () => false }
+      : { workloads, waitsForCompilers: wantsWarmJvms }
     const result = await takeTurn(contender, chosen, { dir, children: needs.children })
     for (const { name, title } of workloads) {
       const measured = result.workloads.get(name)
       if (measured === undefined) continue
-      const { figures, stolenPercent = 0 } = measured
+      const { figures, stolenPercent = 0, compilingPercent = 0 } = measured
       const { messages, seconds, p50, p99, failed } = figures
-      const trouble = `${stolenPercent < 1 ? '' : `, ${stolenPercent} % stolen`}${failed === 0 ? '' : `, ${failed} FAILED`}`
+      const trouble = [
+        stolenPercent < 1 ? '' : `, ${stolenPercent} % stolen`,
+        compilingPercent < 1 ? '' : `, ${compilingPercent} % compiling`,
+        failed === 0 ? '' : `, ${failed} FAILED`,
+      ].join('')
       needs.say(`${key}, ${title}: ${text(Math.round(messages / seconds))}/s, p50 ${p50} ms, p99 ${p99} ms${trouble}`)
     }
     return result

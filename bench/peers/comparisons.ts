@@ -51,6 +51,8 @@ const closed = { bodyBytes: 128, warmSeconds: 4, seconds: 8 } as const
 const sync64: Workload = { ...closed, name: 'sync64', title: '64 sync threads, 128 B', clients: 64, inFlight: 1 }
 /** The first thing that servers meet. What it says of a Java server is how long that takes to compile itself. */
 const whileNew: Workload = { ...sync64, name: 'new', title: 'new servers, 64 sync threads, 128 B' }
+/** By the name of a workload of sends: whether it is measured only once the JVMs have compiled it. */
+export const wantsWarmJvms = (name: string): boolean => name !== whileNew.name
 const async1000: Workload = {
   ...closed,
   name: 'async1000',
@@ -124,7 +126,7 @@ const ASYNC_WARM_SECONDS = 12
 /**
  * Seconds of load behind `whileNew` before anything is held against a bar. On two cores the compilers of three JVMs take half of
  * all processor time at first: DLedger has a tenth of its rate after 10 s, and all of it after 60 to 90. Those of RaftMQ and the
- * client take a twentieth after 30 s, and a fiftieth after 60.
+ * client take a twentieth after 30 s, and a fiftieth after 60. A slower machine takes longer, and gets it (`compilers.ts`).
  */
 const WARM_SECONDS = {
   rocketmq: { [sync64.name]: 80, [async1000.name]: ASYNC_WARM_SECONDS },

@@ -120,6 +120,7 @@ function figuresOf({ key, workloads }: Entrant, turns: Turns): readonly Metric[]
       const cpu = (role: RegExp): readonly number[] =>
         all.flatMap((turn) => meanOfRole(turn.workloads.get(workload.name)?.cpu ?? [], role))
       const stolen = all.map((turn) => turn.workloads.get(workload.name)?.stolenPercent)
+      const compiling = all.map((turn) => turn.workloads.get(workload.name)?.compilingPercent)
       return [
         ...(workload.ratePerSecond === undefined ? metric(`${workload.title}, rate`, '/s', of('rate')) : []),
         ...(workload.consume === undefined ? metric(`${workload.title}, p50`, 'ms', of('p50')) : []),
@@ -127,6 +128,7 @@ function figuresOf({ key, workloads }: Entrant, turns: Turns): readonly Metric[]
         ...metric(`${workload.title}, processor time of the leader for a message`, 'µs', cpu(/^leader$/)),
         ...metric(`${workload.title}, processor time of each other node for a message`, 'µs', cpu(/^(?!leader$)/)),
         ...metric(`${workload.title}, processor time stolen by the host`, '%', stolen),
+        ...metric(`${workload.title}, share of the JVMs’ compilers in nodes and load`, '%', compiling),
       ]
     }),
     ...metric('memory of the largest node after the load (RSS)', 'MB', memory('rssMegabytes')),

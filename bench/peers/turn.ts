@@ -1,10 +1,12 @@
 /** One turn of one contender: it is started, takes all its workloads from one load program, and is stopped. */
+import { systemClock } from '../../src/lib/clock.ts'
 import { errorMessage } from '../../src/lib/errors.ts'
 import { CpuPerMessage, type CpuOfRole } from '../load/cpu-per-message.ts'
 import { runLoad } from '../load/load-process.ts'
 import type { LoadFigures, Workload } from '../load/workload.ts'
-import { memoryOf, type Memory } from '../process-usage.ts'
+import { memoryOf, type Memory, threadsOf } from '../process-usage.ts'
 import { stolenFromNow } from '../stolen-time.ts'
+import { compilingFromNow, untilCompiled } from './compilers.ts'
 import type { Contender, Running, Turn } from './contender.ts'
 
 export interface WorkloadResult {
@@ -12,6 +14,8 @@ export interface WorkloadResult {
   readonly cpu: readonly CpuOfRole[]
   /** Turns cancel a drift, not a host that is busy in one of them and not in the next. */
   readonly stolenPercent: number | undefined
+  /** What compilers of JVMs had of the processor time of nodes and load. */
+  readonly compilingPercent: number | undefined
 }
 
 export interface TurnResult {
@@ -22,10 +26,16 @@ export interface TurnResult {
 
 const TOPIC = 'PeersBench'
 
-export async function takeTurn(contender: Contender, workloads: readonly Workload[], turn: Turn): Promise<TurnResult> {
+interface Loads {
+  readonly workloads: readonly Workload[]
+  /** By the name of one: whether it warms up beyond its time while JVMs compile. */
+  readonly waitsForCompilers: (name: string) => boolean
+}
+
+export async function takeTurn(contender: Contender, loads: Loads, turn: Turn): Promise<TurnResult> {
   const running = await contender.start(turn)
   try {
-    const measured = await load(contender, { workloads, turn, running })
+    const measured = await load(contender, { ...loads, turn, running })
     const nodes = await running.nodes()
     return { workloads: measured, memory: nodes.flatMap(({ pid }) => memoryOf(pid) ?? []) }
   } catch (error) {
@@ -37,22 +47,35 @@ export async function takeTurn(contender: Contender, workloads: readonly Workloa
 
 async function load(
   contender: Contender,
-  { workloads, turn, running }: { workloads: readonly Workload[]; turn: Turn; running: Running },
+  { workloads, waitsForCompilers, turn, running }: Loads & { turn: Turn; running: Running },
 ): Promise<ReadonlyMap<string, WorkloadResult>> {
-  const cpu = new CpuPerMessage(await running.nodes())
+  const nodes = await running.nodes()
+  const cpu = new CpuPerMessage(nodes)
+  const threadsWith = (loadPid: number) => () => [loadPid, ...nodes.map(({ pid }) => pid)].flatMap(threadsOf)
   const results = new Map<string, WorkloadResult>()
   let stolen = stolenFromNow()
+  let compiling: (() => number | undefined) | undefined
   await runLoad({
     spawn: (command, args, options) => turn.children.start(command, args, options),
     program: await contender.load(),
     address: running.address,
     topic: TOPIC,
     workloads,
-    onBegin() {
+    async untilWarm(name, pid) {
+      if (waitsForCompilers(name)) await untilCompiled(threadsWith(pid), systemClock)
+    },
+    onBegin(_name, pid) {
       cpu.begin()
       stolen = stolenFromNow()
+      compiling = compilingFromNow(threadsWith(pid))
     },
-    onEnd: (name, figures) => results.set(name, { figures, cpu: cpu.end(figures.messages), stolenPercent: stolen() }),
+    onEnd: (name, figures) =>
+      results.set(name, {
+        figures,
+        cpu: cpu.end(figures.messages),
+        stolenPercent: stolen(),
+        compilingPercent: compiling?.(),
+      }),
   })
   return results
 }

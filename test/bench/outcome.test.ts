@@ -38,7 +38,9 @@ function turnsOf(
           { role: 'follower', micros: 5 },
         ]
         return {
-          workloads: new Map(workloads.map(({ name }) => [name, { figures, cpu, stolenPercent: 12.5 }])),
+          workloads: new Map(
+            workloads.map(({ name }) => [name, { figures, cpu, stolenPercent: 12.5, compilingPercent: 3 }]),
+          ),
           memory: [
             { rssMegabytes: 90, unmappedMegabytes: 50 },
             { rssMegabytes: 120, unmappedMegabytes: 40 },
@@ -90,6 +92,7 @@ describe('a comparison', () => {
     expect(valuesOf(/^RaftMQ: 64 sync threads.*of the leader/)).toEqual([8])
     expect(valuesOf(/^RaftMQ: 64 sync threads.*of each other node/)).toEqual([4])
     expect(valuesOf(/^RaftMQ: 64 sync threads.*stolen by the host/)).toEqual([12.5])
+    expect(valuesOf(/^RaftMQ: 64 sync threads.*compilers/)).toEqual([3])
   })
 
   test('of latencies with what syncing costs adds two durable writes of this disk to the bar', () => {

@@ -1,0 +1,79 @@
+import { spawn } from 'node:child_process'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { describe, expect, test } from 'vitest'
+import { type LoadRun, runLoad } from '../../bench/load/load-process.ts'
+import { comparisons, wantsWarmJvms } from '../../bench/peers/comparisons.ts'
+import { compilingFromNow, untilCompiled } from '../../bench/peers/compilers.ts'
+import { type Thread, threadsOf } from '../../bench/process-usage.ts'
+import { ManualClock } from '../support/manual-clock.ts'
+
+const compiler = (ticks: number, id = 1): Thread => ({ id, name: 'C2 CompilerThre', ticks })
+const sender = (ticks: number, id = 2): Thread => ({ id, name: 'SendMessageThre', ticks })
+
+/** For how many seconds it is waited for threads that have taken so much by each second. */
+async function waitedFor(threads: (second: number) => readonly Thread[]): Promise<number | string> {
+  const clock = new ManualClock()
+  const second = (): number => clock.monotonicMs() / 1_000
+  const waited = untilCompiled(() => threads(second()), clock).then(second, String)
+  while (clock.armed > 0) {
+    clock.advance(1_000)
+    await nextTurn()
+  }
+  return waited
+}
+
+describe('the compilers of JVMs', () => {
+  test('have their share of what was taken since, whichever threads came and went', () => {
+    let threads = [compiler(500), sender(100), sender(9_000, 3)]
+    const compiling = compilingFromNow(() => threads)
+    threads = [compiler(520), sender(175), compiler(5, 4)]
+    expect(compiling()).toBe(25)
+  })
+
+  test.each([20, 300])('are waited for until they take little, if that is after %i s', async (busy) => {
+    expect(await waitedFor((second) => [compiler(10 * Math.min(second, busy)), sender(100 * second)])).toBe(busy + 5)
+  })
+
+  test('that never end give no figure', async () => {
+    expect(await waitedFor((second) => [compiler(second), sender(second)])).toContain('not warm after 600 s')
+  })
+
+  test('are looked for once where the system tells nothing of threads', async () => {
+    expect(await waitedFor(() => [])).toBe(5)
+  })
+
+  test.skipIf(process.platform !== 'linux')('would be found among the threads of a process', () => {
+    expect(threadsOf(process.pid).find(({ id }) => id === process.pid)?.ticks).toBeGreaterThan(0)
+    expect(threadsOf(0)).toEqual([])
+  })
+
+  test('are not passed over by any sends that have a bar', () => {
+    const barred = comparisons.flatMap(({ relations }) => relations).filter(({ bar }) => bar !== undefined)
+    expect(barred.filter(({ workload }) => !wantsWarmJvms(workload.name))).toEqual([])
+  })
+})
+
+describe('a load program that has warmed up for its time', () => {
+  const program = `const say = (line) => console.log(JSON.stringify(line))
+    say({ warmed: 'w' })
+    process.stdin.once('data', () => {
+      say({ end: 'w', messages: 7, failed: 0, seconds: 1, p50: 1, p99: 1, p999: 1, max: 1 })
+      process.stdin.destroy()
+    })`
+  const run: LoadRun = {
+    spawn,
+    program: { command: process.execPath, args: ['-e', program] },
+    address: 'nowhere',
+    topic: 'T',
+    workloads: [{ name: 'w', title: 'w', clients: 1, inFlight: 1, bodyBytes: 1, warmSeconds: 0, seconds: 0 }],
+  }
+
+  test('measures when it is told to', async () => {
+    const figures = await runLoad({ ...run, untilWarm: () => nextTurn() })
+    expect(figures.get('w')?.messages).toBe(7)
+  })
+
+  test('is ended where nothing gets warm, and the reason is told', async () => {
+    await expect(runLoad({ ...run, untilWarm: () => Promise.reject(new Error('cold')) })).rejects.toThrow(/cold$/)
+  })
+})
