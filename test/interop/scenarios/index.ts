@@ -65,7 +65,7 @@ export const alone: readonly Scenario[] = [
   ...requestsOverTwoNodes,
 ]
 
-/** They measure how long clients stand still under load: with nothing else on the machine. */
+/** They measure how long clients stand still under load: with no other scenario beside them. */
 export const measured: readonly Scenario[] = failover
 
 export const all: readonly Scenario[] = [...together, ...alone, ...measured]
