@@ -116,6 +116,8 @@ export class Outbox {
    * there are ten a second, for days.
    */
   #fold(): void {
+    // A place below 0 would be looked up by its name, in the runtime.
+    if (this.#spoken < 2) return
     const before = this.#batches[this.#spoken - 2]
     const last = this.#batches[this.#spoken - 1]
     if (before === undefined || last?.logSequence !== before.logSequence) return

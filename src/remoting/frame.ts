@@ -6,6 +6,8 @@
  * Nothing of a chunk is kept: the next read may take its place. Each frame is put together in memory of its own, which grows with
  * what really came, so that a length that lies costs no memory.
  */
+// The global of this name is a getter, which is called for each use.
+import { Buffer } from 'node:buffer'
 import type { Block, Blocks } from '../lib/blocks.ts'
 import { remotingErrors } from './errors.ts'
 import { readLength } from './fields.ts'

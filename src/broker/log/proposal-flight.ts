@@ -55,9 +55,16 @@ export function draftsOf(items: readonly Item[]): readonly MessagesDraft[] {
 
 export function flightOf(
   { index, term }: EntryId,
-  launched: Pick<Flight, 'items' | 'queueOffsets' | 'placed' | 'bytes' | 'proposedMs'>,
+  {
+    items,
+    queueOffsets,
+    placed,
+    bytes,
+    proposedMs,
+  }: Pick<Flight, 'items' | 'queueOffsets' | 'placed' | 'bytes' | 'proposedMs'>,
 ): Flight {
-  return { index, term, ...launched, isDrained: false, earlyBytes: 0 }
+  // Not spread: each property behind that would be a call into the runtime.
+  return { index, term, items, queueOffsets, placed, bytes, proposedMs, isDrained: false, earlyBytes: 0 }
 }
 
 /** What the senders of records `from` to `to` (not included) of the entry are told. */

@@ -24,7 +24,7 @@ import { checkGroupOfRetries, groupNotThere } from '../tables/subscription-group
 import { isWritable, type TopicConfig, type Topics } from '../tables/topics.ts'
 import type { WaitingMessages } from '../timed/waiting-messages.ts'
 import type { AckWhen } from '../needs.ts'
-import { lastProperty, propertyText, waitsForStore } from './property-text.ts'
+import { lastProperty, propertyBytes, propertyText, waitsForStore } from './property-text.ts'
 
 type Header = SendMessageRequestHeader
 /** What a send brought, and whose it is. */
@@ -78,11 +78,13 @@ const DELAYED = /(?:^|\u0002)(?:DELAY\u0001[1-9]|TIMER_(?:DELAY_SEC|DELAY_MS|DEL
 
 export function sendDrafts(need: SendDraftsNeeds): SendDrafts {
   const { topics, autoCreate, identity, options } = need
-  const suffix = propertyText([
-    [PropertyName.MSG_REGION, identity.regionId],
-    [PropertyName.TRACE_ON, String(identity.traceOn)],
-    [PropertyName.CLUSTER, identity.clusterName],
-  ])
+  const suffix = Buffer.from(
+    propertyText([
+      [PropertyName.MSG_REGION, identity.regionId],
+      [PropertyName.TRACE_ON, String(identity.traceOn)],
+      [PropertyName.CLUSTER, identity.clusterName],
+    ]),
+  )
   return { ready, prepare, of }
 
   function ready(header: Header): TopicConfig | undefined {
@@ -187,7 +189,7 @@ export function sendDrafts(need: SendDraftsNeeds): SendDrafts {
       uniqueKey = need.uniqueId()
       properties += `${PropertyName.UNIQ_KEY}\u0001${uniqueKey}\u0002`
     }
-    const encoded = Buffer.from(properties + suffix)
+    const encoded = propertyBytes(properties, suffix)
     if (encoded.length > PROPERTIES_BYTES_MAX) throw tooLarge()
     let draft: RecordDraft = {
       topic: topic.topicName,
