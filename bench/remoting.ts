@@ -1,6 +1,8 @@
 /** What headers and frames cost, in processor time, so that a busy machine disturbs little. */
+import { present } from '../src/lib/assert.ts'
 import { SerializeType } from '../src/remoting/codes.ts'
 import { decodeCommand } from '../src/remoting/command.ts'
+import type { Fields, HeaderRecord } from '../src/remoting/fields.ts'
 import { encodeFrame, FrameWriter } from '../src/remoting/frame-writer.ts'
 import { FrameSplitter } from '../src/remoting/frame.ts'
 import { PullMessageRequestHeader } from '../src/remoting/headers/pull.ts'
@@ -25,22 +27,31 @@ function measure(samples: number, run: (i: number) => unknown): readonly number[
   return values
 }
 
-const send: SendMessageRequestHeader = {
+/** One after the other of some that are made beforehand: the very same header again costs less than any that a broker meets. */
+function inTurn<T>(make: (i: number) => T): (i: number) => T {
+  const made = Array.from({ length: 64 }, (_, i) => make(i))
+  return (i) => present(made[i % made.length], 'one of those made')
+}
+
+const { short } = SendMessageRequestHeader
+const fieldsOf = (frame: Buffer): Fields => decodeCommand(frame.subarray(4)).fields
+const idOf = inTurn((i) => `AC110001000118B4AAC212345678${1000 + i}`)
+const sendOf = (i: number): SendMessageRequestHeader => ({
   producerGroup: 'benchmark_producer',
   topic: 'BenchmarkTest',
   defaultTopic: 'TBW102',
   defaultTopicQueueNums: 4,
-  queueId: 3,
+  queueId: i % 4,
   sysFlag: 0,
-  bornTimestamp: 1_700_000_000_000,
+  bornTimestamp: 1_700_000_000_000 + i,
   flag: 0,
-  properties: 'UNIQ_KEY\u0001AC110001000118B4AAC2123456780000\u0002WAIT\u0001false\u0002',
+  properties: `UNIQ_KEY\u0001${idOf(i)}\u0002WAIT\u0001false\u0002`,
   reconsumeTimes: 0,
   unitMode: false,
   maxReconsumeTimes: 0,
   batch: false,
   brokerName: 'broker-a',
-}
+})
 const pull: PullMessageRequestHeader = {
   consumerGroup: 'benchmark_consumer',
   topic: 'BenchmarkTest',
@@ -78,41 +89,43 @@ export function benchRemoting({ samples }: { readonly samples: number }): readon
       name: `remoting ${form}: ${name}`,
       nanoseconds: measure(samples, run),
     })
-    const frames = {
-      send: encodeFrame({ ...head, form: value }, { header: SendMessageRequestHeader.short.encode(send), body }),
-      pull: encodeFrame({ ...head, form: value }, { header: PullMessageRequestHeader.encode(pull) }),
-    }
+    const framesOf = (header: (i: number) => HeaderRecord, content?: Buffer): ((i: number) => Buffer) =>
+      inTurn((i) => encodeFrame({ ...head, form: value, opaque: 1000 + i }, { header: header(i), body: content }))
+    const sends = inTurn(sendOf)
+    const sent = framesOf((i) => short.encode(sends(i)), body)
+    const unlike = framesOf((i) => short.encode({ ...sends(i), queueId: 9 + (i % 2) }), body)
+    const pulled = framesOf((i) =>
+      PullMessageRequestHeader.encode({ ...pull, queueId: i % 4, queueOffset: pull.queueOffset + i }),
+    )
     meetAllKindsOfText(value)
     const writer = new FrameWriter()
+    const answer = (i: number, code: number): number => {
+      const header = {
+        msgId: idOf(i),
+        queueId: i % 16,
+        queueOffset: 123_456 + i,
+        transactionId: idOf(i + 1),
+        MSG_REGION: 'DefaultRegion',
+        TRACE_ON: true,
+      }
+      writer.write({ form: value, code, language: 0, version: 479, opaque: i, flag: 1 }, header, undefined, undefined)
+      if ((i & 255) === 0) writer.take()
+      return i
+    }
     return [
-      figure('read a send, command only', () => decodeCommand(frames.send.subarray(4))),
-      figure('read a send, command and V2 header', () =>
-        SendMessageRequestHeader.short.decode(decodeCommand(frames.send.subarray(4)).fields),
-      ),
-      figure('read a pull, command and header', () =>
-        PullMessageRequestHeader.decode(decodeCommand(frames.pull.subarray(4)).fields),
-      ),
+      figure('read a send, command only', (i) => fieldsOf(sent(i))),
+      figure('read a send, command and V2 header', (i) => short.decode(fieldsOf(sent(i)))),
+      figure('read a send of another length than the last', (i) => short.decode(fieldsOf(unlike(i)))),
+      figure('read a pull, command and header', (i) => PullMessageRequestHeader.decode(fieldsOf(pulled(i)))),
       figure('write a send', (i) => {
         const sendHead = { form: value, code: 310, language: 0, version: 479, opaque: i, flag: 0 }
-        writer.write(sendHead, SendMessageRequestHeader.short.encode(send), undefined, body)
+        writer.write(sendHead, short.encode(sends(i)), undefined, body)
         if ((i & 255) === 0) writer.take()
         return i
       }),
-      figure('write the answer to a send', (i) => {
-        const header = {
-          msgId: '7F00000100002A9F00000000000A1B2C',
-          queueId: 3,
-          queueOffset: 123_456 + i,
-          transactionId: undefined,
-          MSG_REGION: 'DefaultRegion',
-          TRACE_ON: true,
-        }
-        const answerHead = { form: value, code: 0, language: 0, version: 479, opaque: i, flag: 1 }
-        writer.write(answerHead, header, undefined, undefined)
-        if ((i & 255) === 0) writer.take()
-        return i
-      }),
-      { name: `remoting ${form}: split, per frame`, nanoseconds: splitFrames(samples, frames.send) },
+      figure('write the answer to a send', (i) => answer(i, 0)),
+      figure('write an answer of another kind than the last', (i) => answer(i, i % 2)),
+      { name: `remoting ${form}: split, per frame`, nanoseconds: splitFrames(samples, sent(0)) },
     ]
   })
 }

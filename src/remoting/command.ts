@@ -12,7 +12,7 @@ import { languageCode, SerializeType } from './codes.ts'
 import { remotingErrors } from './errors.ts'
 import { Fields, noFields, readLength } from './fields.ts'
 import { isTooDeep, JSON_DEPTH_MAX } from './json-dialect.ts'
-import { scanJsonHead } from './json-header.ts'
+import { JsonHeaderReader } from './json-header-reader.ts'
 
 const HEADER_WORD_BYTES = 4
 const BINARY_FIXED_BYTES = 21
@@ -23,6 +23,8 @@ const ONEWAY_FLAG = 2
 export const Flag = { RESPONSE: RESPONSE_FLAG, ONEWAY: ONEWAY_FLAG } as const
 
 const noBody = Buffer.alloc(0)
+/** One for all connections: what it remembers changes nothing that is read. */
+const jsonHeaders = new JsonHeaderReader()
 
 export class RemotingCommand {
   /** How its header was written; a reply is written the same way. */
@@ -106,9 +108,9 @@ function readShort(bytes: Buffer, at: number): number {
 }
 
 function decodeJson(bytes: Buffer, start: number, end: number, body: Buffer): RemotingCommand {
-  const head = scanJsonHead(bytes, start, end)
+  const head = jsonHeaders.read(bytes, start, end)
   if (head === undefined) return parseUnusual(bytes, start, end, body)
-  const { code, language, version, opaque, flag, remark, fieldsStart, fieldsEnd } = head
+  const { code, language, version, opaque, flag, remark, pairs } = head
   return new RemotingCommand({
     form: SerializeType.JSON,
     code,
@@ -117,7 +119,7 @@ function decodeJson(bytes: Buffer, start: number, end: number, body: Buffer): Re
     opaque,
     flag,
     remark,
-    fields: fieldsStart === fieldsEnd ? noFields : Fields.ofJson(bytes, fieldsStart, fieldsEnd),
+    fields: pairs.length === 0 ? noFields : Fields.ofJson(bytes, head),
     body,
   })
 }

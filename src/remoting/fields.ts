@@ -5,56 +5,48 @@
  *   JSON form       `"key":"value","key":"value"`, as `json-header.ts` found it; a record where it looked different
  */
 import { remotingErrors } from './errors.ts'
-import { closingQuote, jsonText } from './json-header.ts'
+import { type JsonHead, type JsonPair, jsonText } from './json-header.ts'
 
 /** Field values by name; `undefined` fields are not sent. */
 export type HeaderRecord = Readonly<Record<string, string | number | boolean | undefined>>
 
 const noBytes = Buffer.alloc(0)
 
-/** How the pairs are written in `bytes`. */
-type FieldsForm = 'none' | 'binary' | 'json'
-
-export class Fields {
-  readonly form: FieldsForm
-  /** The pairs are in `bytes` from `start` to `end`, checked to be whole; nowhere when the form is `none`. */
-  readonly bytes: Buffer
+/** Where the pairs are in a frame, checked to be whole. */
+export interface BinaryPairs {
   readonly start: number
   readonly end: number
+}
+export type JsonPairs = Pick<JsonHead, 'pairs' | 'changed'>
+
+export class Fields {
+  readonly bytes: Buffer
+  /** One of these two says where the pairs are in `bytes`; neither, where they came as a record. */
+  readonly binary: BinaryPairs | undefined
+  readonly json: JsonPairs | undefined
   #record: Readonly<Record<string, string>> | undefined
 
-  private constructor(
-    record: Readonly<Record<string, string>> | undefined,
-    form: FieldsForm,
-    bytes: Buffer,
-    start: number,
-    end: number,
-  ) {
-    this.#record = record
-    this.form = form
+  private constructor(bytes: Buffer, binary?: BinaryPairs, json?: JsonPairs) {
     this.bytes = bytes
-    this.start = start
-    this.end = end
+    this.binary = binary
+    this.json = json
   }
 
   static ofRecord(record: Readonly<Record<string, string>>): Fields {
-    return new Fields(record, 'none', noBytes, 0, 0)
+    const fields = new Fields(noBytes)
+    fields.#record = record
+    return fields
   }
 
   /** The pairs in `bytes` from `start` to `end`. Throws REMOTING_FRAME_MALFORMED unless they are whole. */
   static ofBytes(bytes: Buffer, start: number, end: number): Fields {
     checkPairs(bytes, start, end)
-    return new Fields(undefined, 'binary', bytes, start, end)
+    return new Fields(bytes, { start, end })
   }
 
-  /** The pairs of a flat JSON object, found by `scanJsonHead` between its braces. */
-  static ofJson(bytes: Buffer, start: number, end: number): Fields {
-    return new Fields(undefined, 'json', bytes, start, end)
-  }
-
-  /** The fields as a record, when there is one already; undefined: they are in `bytes` alone. */
-  get record(): Readonly<Record<string, string>> | undefined {
-    return this.#record
+  /** The pairs of a flat JSON object, as `JsonHeaderReader` found them. */
+  static ofJson(bytes: Buffer, json: JsonPairs): Fields {
+    return new Fields(bytes, undefined, json)
   }
 
   get(name: string): string | undefined {
@@ -64,8 +56,8 @@ export class Fields {
 
   /** All fields by name; the record may hold any name, so ask with `Object.hasOwn`. */
   toRecord(): Readonly<Record<string, string>> {
-    this.#record ??=
-      this.form === 'json' ? readTexts(this.bytes, this.start, this.end) : readPairs(this.bytes, this.start, this.end)
+    const { bytes, binary, json } = this
+    this.#record ??= binary === undefined ? readTexts(bytes, json?.pairs ?? []) : readPairs(bytes, binary)
     return this.#record
   }
 
@@ -95,7 +87,7 @@ export function readLength(bytes: Buffer, at: number): number {
 }
 
 /** A value without bytes is null, as in RocketMQ: such a field is not there. */
-function readPairs(bytes: Buffer, start: number, end: number): Record<string, string> {
+function readPairs(bytes: Buffer, { start, end }: BinaryPairs): Record<string, string> {
   const record: Record<string, string> = {}
   let at = start
   while (at < end) {
@@ -109,14 +101,10 @@ function readPairs(bytes: Buffer, start: number, end: number): Record<string, st
   return record
 }
 
-function readTexts(bytes: Buffer, start: number, end: number): Record<string, string> {
+function readTexts(bytes: Buffer, pairs: readonly JsonPair[]): Record<string, string> {
   const record: Record<string, string> = {}
-  for (let at = start; at < end; ) {
-    const nameEnd = closingQuote(bytes, at + 1)
-    const found = closingQuote(bytes, nameEnd + 3)
-    const valueEnd = found < 0 ? ~found : found
-    setOwn(record, bytes.toString('utf8', at + 1, nameEnd), jsonText(bytes, nameEnd + 3, valueEnd))
-    at = valueEnd + 2
+  for (const { nameStart, nameEnd, valueStart, valueEnd } of pairs) {
+    setOwn(record, bytes.toString('utf8', nameStart, nameEnd), jsonText(bytes, valueStart, valueEnd))
   }
   return record
 }

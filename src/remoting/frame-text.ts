@@ -1,5 +1,7 @@
 /** Writes numbers and texts into frames. Short ones byte by byte here: a call into the runtime costs more than they do. */
 
+/** `-1.7976931348623157e+308` */
+export const NUMBER_BYTES_MAX = 25
 /** Strings up to this length are written here; longer ones are worth the call into the runtime. */
 const SHORT_TEXT = 24
 const QUOTE = 0x22

@@ -3,17 +3,13 @@
  * one write. Small bodies are copied behind their header; large ones stay where they are and become pieces of their own.
  */
 import { assert } from '../lib/assert.ts'
-import { languageName, SerializeType } from './codes.ts'
+import { SerializeType } from './codes.ts'
 import type { HeaderRecord } from './fields.ts'
-import { writeBytes, writeInt32, writeQuoted, writeText, writeValue } from './frame-text.ts'
+import { NUMBER_BYTES_MAX, writeInt32, writeText, writeValue } from './frame-text.ts'
+import { type HeaderNumbers, jsonHeaderBound, JsonHeaderWriter } from './json-header-writer.ts'
 
-export interface FrameHead {
+export interface FrameHead extends HeaderNumbers {
   readonly form: SerializeType
-  readonly code: number
-  readonly language: number
-  readonly version: number
-  readonly opaque: number
-  readonly flag: number
 }
 
 export type Body = Buffer | readonly Buffer[]
@@ -29,26 +25,11 @@ const BLOCK_BYTES_MIN = 1024
 const BLOCK_BYTES_MAX = 65_536
 const LENGTH_AND_WORD_BYTES = 8
 const BINARY_FIXED_BYTES = 21
-/** Bounds what stands in a header in JSON form beside its fields and remark. */
-const JSON_FIXED_BYTES = 256
-/** What stands before each value of such a header, in fastjson's order. */
-const before = {
-  code: Buffer.from('{"code":'),
-  fields: Buffer.from(',"extFields":{'),
-  flag: Buffer.from('},"flag":'),
-  language: Buffer.from(',"language":'),
-  opaque: Buffer.from(',"opaque":'),
-  remark: Buffer.from(',"remark":'),
-  version: Buffer.from(',"serializeTypeCurrentRPC":"JSON","version":'),
-} as const
-const COMMA = 0x2c
-const COLON = 0x3a
-const CLOSE = 0x7d
 /** Room for the fields of common headers, so that asking for more is rare. */
 const FIELDS_BYTES_GUESS = 512
-/** `-1.7976931348623157e+308` */
-const NUMBER_BYTES_MAX = 25
 const noHeader: HeaderRecord = {}
+/** One for all connections: what it remembers changes no byte that is written. */
+const jsonHeaders = new JsonHeaderWriter()
 
 export class FrameWriter {
   #block: Buffer = Buffer.alloc(0)
@@ -155,32 +136,8 @@ export class FrameWriter {
   }
 
   #writeJson(head: FrameHead, header: HeaderRecord, remark: string | undefined, extraBytes: number): number {
-    let bound = LENGTH_AND_WORD_BYTES + JSON_FIXED_BYTES + extraBytes + (remark === undefined ? 0 : quotedBound(remark))
-    for (const name in header) {
-      const value = header[name]
-      if (value !== undefined) bound += quotedBound(name) + quotedBound(value) + 2
-    }
-    this.#begin(bound)
-    const block = this.#block
-    let at = writeBytes(block, this.#frameAt + LENGTH_AND_WORD_BYTES, before.code)
-    at = writeBytes(block, writeValue(block, at, head.code), before.fields)
-    let isFirst = true
-    for (const name in header) {
-      const value = header[name]
-      if (value === undefined) continue
-      if (!isFirst) block[at++] = COMMA
-      isFirst = false
-      at = writeQuoted(block, at, name)
-      block[at] = COLON
-      at = writeQuoted(block, at + 1, value)
-    }
-    at = writeValue(block, writeBytes(block, at, before.flag), head.flag)
-    at = writeQuoted(block, writeBytes(block, at, before.language), languageName(head.language))
-    at = writeValue(block, writeBytes(block, at, before.opaque), head.opaque)
-    if (remark !== undefined) at = writeQuoted(block, writeBytes(block, at, before.remark), remark)
-    at = writeValue(block, writeBytes(block, at, before.version), head.version)
-    block[at] = CLOSE
-    this.#at = at + 1
+    this.#begin(LENGTH_AND_WORD_BYTES + jsonHeaderBound(header, remark) + extraBytes)
+    this.#at = jsonHeaders.write(this.#block, this.#frameAt + LENGTH_AND_WORD_BYTES, head, header, remark)
     return this.#frameAt
   }
 
@@ -235,11 +192,6 @@ export function encodeFrame(
   const writer = new FrameWriter()
   writer.write(head, content.header, content.remark, content.body)
   return Buffer.concat(writer.take())
-}
-
-/** `\\u001f`: six bytes for one. */
-function quotedBound(value: string | number | boolean): number {
-  return 2 + (typeof value === 'string' ? value.length * 6 : NUMBER_BYTES_MAX)
 }
 
 function sizeOf(body: Body): number {

@@ -12,8 +12,8 @@ import {
   readBoolean,
   readDigits,
 } from './field-value.ts'
-import { type Fields, type HeaderRecord, readLength } from './fields.ts'
-import { closingQuote, isText, jsonText } from './json-header.ts'
+import { type BinaryPairs, type Fields, type HeaderRecord, type JsonPairs, readLength } from './fields.ts'
+import { isText, type JsonPair, jsonText } from './json-header.ts'
 import { LastText } from './text-cache.ts'
 
 export interface Row {
@@ -69,6 +69,8 @@ export class HeaderCodec {
   /** Of the decoding in progress; decoding never nests. */
   readonly #values: Values
   readonly #texts: (string | undefined)[]
+  /** The header that `#values` are of, where it came in JSON form. */
+  #lastJson: JsonPairs | undefined
 
   constructor(rows: readonly Row[]) {
     for (const { wireName } of rows) assert(!(wireName in Object.prototype), 'a field cannot be called %', wireName)
@@ -88,10 +90,14 @@ export class HeaderCodec {
 
   /** Throws REMOTING_HEADER_INVALID. */
   decode(fields: Fields): HeaderRecord {
-    const { form, record } = fields
-    if (form === 'binary') this.#readBinary(fields)
-    else if (form === 'json') this.#readJson(fields)
-    else if (record !== undefined) this.#readRecord(record)
+    const { bytes, binary, json } = fields
+    const last = this.#lastJson
+    // Until all is read: a field that is refused leaves the values of two headers.
+    this.#lastJson = undefined
+    if (binary !== undefined) this.#readBinary(bytes, binary)
+    else if (json === undefined) this.#readRecord(fields.toRecord())
+    else if (json.pairs === last?.pairs) this.#readChanged(bytes, json, json.changed | last.changed)
+    else this.#readJson(bytes, json)
     return this.#make(this.#values)
   }
 
@@ -112,12 +118,11 @@ export class HeaderCodec {
     }
   }
 
-  #readBinary(fields: Fields): void {
-    const { bytes, end } = fields
+  #readBinary(bytes: Buffer, { start, end }: BinaryPairs): void {
     const values = this.#values
     const finder = this.#finder
     let seen = 0
-    let at = fields.start
+    let at = start
     for (let place = 0; at < end; place++) {
       const nameStart = at + 2
       const nameEnd = nameStart + (((bytes[at] ?? 0) << 8) | (bytes[at + 1] ?? 0))
@@ -131,29 +136,38 @@ export class HeaderCodec {
     this.#fillIn(seen)
   }
 
-  #readJson(fields: Fields): void {
-    const { bytes, end } = fields
-    const values = this.#values
-    const finder = this.#finder
+  #readJson(bytes: Buffer, json: JsonPairs): void {
     let seen = 0
-    let at = fields.start
-    for (let place = 0; at < end; place++) {
-      const nameStart = at + 1
-      const nameEnd = closingQuote(bytes, nameStart)
-      const valueStart = nameEnd + 3
-      const found = closingQuote(bytes, valueStart)
-      const valueEnd = found < 0 ? ~found : found
-      at = valueEnd + 2
-      const slot = finder.find(place, bytes, nameStart, nameEnd)
-      if (slot === undefined) continue
-      const { wireName, kind } = slot.row
-      values[slot.index] =
-        found < 0 || valueStart === valueEnd
-          ? parseField(wireName, kind, jsonText(bytes, valueStart, valueEnd))
-          : readValue(slot, bytes, valueStart, valueEnd)
-      seen |= 1 << slot.index
+    let twice = 0
+    let place = 0
+    for (const pair of json.pairs) {
+      const row = this.#readPair(bytes, pair, place++)
+      twice |= seen & row
+      seen |= row
     }
     this.#fillIn(seen)
+    // Of a name that is there twice the last counts, whichever changes.
+    if (twice === 0) this.#lastJson = json
+  }
+
+  /** Of a header like the last one: only the pairs that have a bit in `changed` can be others than they were. */
+  #readChanged(bytes: Buffer, json: JsonPairs, changed: number): void {
+    for (let place = 0; changed >> place !== 0; place++) {
+      if ((changed & (1 << place)) !== 0)
+        this.#readPair(bytes, present(json.pairs[place], 'a pair that changed'), place)
+    }
+    this.#lastJson = json
+  }
+
+  /** Returns the bit of its row; 0 where the table has none for it. */
+  #readPair(bytes: Buffer, { nameStart, nameEnd, valueStart, valueEnd, isPlain }: JsonPair, place: number): number {
+    const slot = this.#finder.find(place, bytes, nameStart, nameEnd)
+    if (slot === undefined) return 0
+    this.#values[slot.index] =
+      isPlain && valueStart < valueEnd
+        ? readValue(slot, bytes, valueStart, valueEnd)
+        : parseField(slot.row.wireName, slot.row.kind, jsonText(bytes, valueStart, valueEnd))
+    return 1 << slot.index
   }
 
   /** What was not there of the rows: those whose bit is not in `seen`. */

@@ -21,8 +21,20 @@ const SPACE = 0x20
 const LETTER_U = 0x75
 const INT_DIGITS_MAX = 10
 const INT_MAX = 2147483647
+/** No request has as many. */
+const PAIRS_MAX = 64
 
-/** What a header says beside its fields; `fieldsStart` to `fieldsEnd` is what stands between the braces of `extFields`. */
+/** Where a member of `extFields` stands in the frame, without its quotes. */
+export interface JsonPair {
+  readonly nameStart: number
+  readonly nameEnd: number
+  readonly valueStart: number
+  readonly valueEnd: number
+  /** False: there may be escapes in its value. */
+  readonly isPlain: boolean
+}
+
+/** What a header says beside its fields, and where those are. */
 export interface JsonHead {
   code: number
   language: number
@@ -30,8 +42,11 @@ export interface JsonHead {
   opaque: number
   flag: number
   remark: string | undefined
-  fieldsStart: number
-  fieldsEnd: number
+  opaqueStart: number
+  opaqueEnd: number
+  readonly pairs: JsonPair[]
+  /** A bit for each of the pairs whose value is another than in the header that they were found in. */
+  readonly changed: number
 }
 
 const CODE = Buffer.from('code')
@@ -56,8 +71,10 @@ export function scanJsonHead(bytes: Buffer, start: number, end: number): JsonHea
     opaque: 0,
     flag: 0,
     remark: undefined,
-    fieldsStart: 0,
-    fieldsEnd: 0,
+    opaqueStart: 0,
+    opaqueEnd: 0,
+    pairs: [],
+    changed: 0,
   }
   let at = start + 1
   const last = end - 1
@@ -79,12 +96,9 @@ function scanMember(bytes: Buffer, name: number, nameEnd: number, end: number, h
   const at = nameEnd + 2
   const first = bytes[at] ?? 0
   if (first === OPEN) {
-    if (!isText(EXT_FIELDS, bytes, name, nameEnd) || head.fieldsStart > 0) return -1
-    const fieldsEnd = flatEnd(bytes, at + 1, end)
-    if (fieldsEnd < 0) return -1
-    head.fieldsStart = at + 1
-    head.fieldsEnd = fieldsEnd
-    return fieldsEnd + 1
+    if (!isText(EXT_FIELDS, bytes, name, nameEnd) || head.pairs.length > 0) return -1
+    const fieldsEnd = scanPairs(bytes, at + 1, end, head.pairs)
+    return fieldsEnd < 0 ? -1 : fieldsEnd + 1
   }
   if (first === QUOTE) {
     const valueEnd = textEnd(bytes, at + 1, end)
@@ -116,21 +130,28 @@ function scanNumber(bytes: Buffer, name: number, nameEnd: number, end: number, h
   // No table: a property that is set by a name out of one is looked up each time.
   if (isText(CODE, bytes, name, nameEnd)) head.code = value
   else if (isText(FLAG, bytes, name, nameEnd)) head.flag = value
-  else if (isText(OPAQUE, bytes, name, nameEnd)) head.opaque = value
   else if (isText(VERSION, bytes, name, nameEnd)) head.version = value
+  else if (isText(OPAQUE, bytes, name, nameEnd)) {
+    head.opaque = value
+    head.opaqueStart = nameEnd + 2
+    head.opaqueEnd = at
+  }
   return at
 }
 
-/** Where a flat object of texts, whose first member begins at `at`, has its closing brace. */
-function flatEnd(bytes: Buffer, at: number, end: number): number {
+/** Where a flat object of texts, whose first member begins at `at`, has its closing brace. Its members are added to `pairs`. */
+function scanPairs(bytes: Buffer, at: number, end: number, pairs: JsonPair[]): number {
   if (bytes[at] === CLOSE) return at
   let place = at
-  while (place < end) {
+  while (place < end && pairs.length < PAIRS_MAX) {
     if (bytes[place] !== QUOTE) return -1
     const nameEnd = plainEnd(bytes, place + 1, end)
     if (nameEnd < 0 || bytes[nameEnd + 1] !== COLON || bytes[nameEnd + 2] !== QUOTE) return -1
-    const valueEnd = textEnd(bytes, nameEnd + 3, end)
+    const valueStart = nameEnd + 3
+    const plain = plainEnd(bytes, valueStart, end)
+    const valueEnd = plain < 0 ? textEnd(bytes, valueStart, end) : plain
     if (valueEnd < 0) return -1
+    pairs.push({ nameStart: place + 1, nameEnd, valueStart, valueEnd, isPlain: plain >= 0 })
     place = valueEnd + 1
     if (bytes[place] === CLOSE) return place
     if (bytes[place] !== COMMA) return -1
@@ -140,7 +161,7 @@ function flatEnd(bytes: Buffer, at: number, end: number): number {
 }
 
 /** Where the text that begins at `at` has its closing quote; -1 when there is an escape in it, or no end. */
-function plainEnd(bytes: Buffer, at: number, end: number): number {
+export function plainEnd(bytes: Buffer, at: number, end: number): number {
   for (let i = at; i < end; i++) {
     const byte = bytes[i] ?? 0
     if (byte === QUOTE) return i
@@ -150,7 +171,7 @@ function plainEnd(bytes: Buffer, at: number, end: number): number {
 }
 
 /** As `plainEnd`, with escapes. */
-function textEnd(bytes: Buffer, at: number, end: number): number {
+export function textEnd(bytes: Buffer, at: number, end: number): number {
   for (let i = at; i < end; i++) {
     const byte = bytes[i] ?? 0
     if (byte === QUOTE) return i
@@ -161,21 +182,6 @@ function textEnd(bytes: Buffer, at: number, end: number): number {
     i += escape - 1
   }
   return -1
-}
-
-/**
- * The closing quote of a text that `scanJsonHead` went over, which begins at `at`; its complement, a negative number, when
- * there is an escape in the text.
- */
-export function closingQuote(bytes: Buffer, at: number): number {
-  let hasEscapes = false
-  for (let i = at; ; i++) {
-    const byte = bytes[i]
-    if (byte === QUOTE) return hasEscapes ? ~i : i
-    if (byte !== BACKSLASH) continue
-    hasEscapes = true
-    i++
-  }
 }
 
 /** Length of the escape that begins at `at`; 0 when it is none. */

@@ -22,7 +22,7 @@ export interface SendAnswer {
 export function readSendAnswer(answer: RemotingCommand): SendAnswer {
   const { fields, code, remark } = answer
   // A stock broker answers in JSON, whatever it was asked in.
-  if (fields.form !== 'binary') {
+  if (fields.binary === undefined) {
     return {
       code,
       remark,
@@ -32,7 +32,8 @@ export function readSendAnswer(answer: RemotingCommand): SendAnswer {
       recallHandle: fields.get('recallHandle'),
     }
   }
-  const { bytes, start, end } = fields
+  const { bytes } = fields
+  const { start, end } = fields.binary
   let offsetMessageId = ''
   let queueId = Number.NaN
   let queueOffset = Number.NaN
