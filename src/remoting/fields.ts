@@ -44,9 +44,9 @@ export class Fields {
     return new Fields(bytes, { start, end })
   }
 
-  /** The pairs of a flat JSON object, as `JsonHeaderReader` found them. */
-  static ofJson(bytes: Buffer, json: JsonPairs): Fields {
-    return new Fields(bytes, undefined, json)
+  /** The pairs of a flat JSON object, as `JsonHeaderReader` found them. Nothing else of the head: a codec keeps the last. */
+  static ofJson(bytes: Buffer, { pairs, changed }: JsonPairs): Fields {
+    return new Fields(bytes, undefined, { pairs, changed })
   }
 
   get(name: string): string | undefined {

@@ -9,8 +9,6 @@ import { INT_MAX, readDigits } from './field-value.ts'
 import { type JsonHead, type JsonPair, plainEnd, scanJsonHead, textEnd } from './json-header.ts'
 
 const MODEL_BYTES_MAX = 1024
-/** Pairs that differ are bits of a small integer. */
-const MODEL_PAIRS_MAX = 30
 const ZERO = 0x30
 
 export class JsonHeaderReader {
@@ -29,7 +27,7 @@ export class JsonHeaderReader {
 
   #readWhole(bytes: Buffer, start: number, end: number): JsonHead | undefined {
     const head = scanJsonHead(bytes, start, end)
-    if (head === undefined || end > MODEL_BYTES_MAX || head.pairs.length > MODEL_PAIRS_MAX) return head
+    if (head === undefined || end > MODEL_BYTES_MAX) return head
     bytes.copy(this.#bytes, 0, 0, end)
     this.#model = head
     this.#start = start

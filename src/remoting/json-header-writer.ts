@@ -30,8 +30,7 @@ interface ModelField extends Place {
   value: HeaderRecord[string]
 }
 
-interface Model {
-  readonly numbers: HeaderNumbers
+interface Model extends Omit<HeaderNumbers, 'opaque'> {
   readonly fields: readonly ModelField[]
   readonly opaque: Place
   readonly length: number
@@ -68,10 +67,13 @@ export class JsonHeaderWriter {
   readonly #modelBytes = Buffer.alloc(MODEL_BYTES_MAX)
   #model: Model | undefined
 
-  /** Returns where the header ends. `block` has `jsonHeaderBound` bytes or more from `start` on, and any of them may change. */
+  /**
+   * Returns where the header ends. `block` has `jsonHeaderBound` bytes or more from `start` on. Behind the header, up to the block's
+   * end, bytes of the model may be left: nothing there may be in use, or be sent.
+   */
   write(block: Buffer, start: number, numbers: HeaderNumbers, header: HeaderRecord, remark?: string): number {
     const model = this.#model
-    if (model !== undefined && remark === undefined && areAlike(model.numbers, numbers)) {
+    if (model !== undefined && remark === undefined && areAlike(model, numbers)) {
       const end = this.#writeLike(model, block, start, numbers.opaque, header)
       if (end >= 0) return end
     }
@@ -108,7 +110,7 @@ export class JsonHeaderWriter {
   }
 }
 
-function areAlike(a: HeaderNumbers, b: HeaderNumbers): boolean {
+function areAlike(a: Model, b: HeaderNumbers): boolean {
   return a.code === b.code && a.flag === b.flag && a.language === b.language && a.version === b.version
 }
 
@@ -139,7 +141,8 @@ function writeWhole(
   if (remark !== undefined) at = writeQuoted(block, writeBytes(block, at, before.remark), remark)
   at = writeValue(block, writeBytes(block, at, before.version), numbers.version)
   block[at] = CLOSE
-  return { numbers, fields, opaque, length: at + 1 - start }
+  const { code, flag, language, version } = numbers
+  return { code, flag, language, version, fields, opaque, length: at + 1 - start }
 }
 
 /** `\\u001f`: six bytes for one. */

@@ -21,8 +21,8 @@ const SPACE = 0x20
 const LETTER_U = 0x75
 const INT_DIGITS_MAX = 10
 const INT_MAX = 2147483647
-/** No request has as many. */
-const PAIRS_MAX = 64
+/** Those that changed are bits of a small integer. */
+const PAIRS_MAX = 30
 
 /** Where a member of `extFields` stands in the frame, without its quotes. */
 export interface JsonPair {

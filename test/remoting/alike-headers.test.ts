@@ -117,6 +117,15 @@ const command = fc.record({
 })
 
 describe('a JSON header that goes after one like it', () => {
+  test('has its own code, though it is told by the same object', () => {
+    const writer = new JsonHeaderWriter()
+    const block = Buffer.alloc(jsonHeaderBound({}, undefined))
+    const numbers = { code: 0, flag: 1, language: 0, version: 493, opaque: 1 }
+    writer.write(block, 0, numbers, {})
+    numbers.code = 2
+    expect(block.toString('utf8', 0, writer.write(block, 0, numbers, {}))).toContain('"code":2')
+  })
+
   it.prop([fc.array(command, { minLength: 50 })])('is written as by itself, behind what is there', (commands) => {
     const writer = new JsonHeaderWriter()
     for (const [start, { numbers, header, remark }] of commands.entries()) {

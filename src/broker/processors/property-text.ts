@@ -23,7 +23,10 @@ export function waitsForStore(properties: string): boolean {
 }
 
 /** The value of `name`, the last one where it is there more than once. */
-export function lastProperty(properties: string, name: string): string | undefined {
+export function lastProperty(
+  properties: string,
+  name: (typeof PropertyName)[keyof typeof PropertyName],
+): string | undefined {
   // Messages of a batch carry theirs themselves, and there are many.
   if (properties === '') return undefined
   let start = -1
