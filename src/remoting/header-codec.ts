@@ -66,7 +66,7 @@ export class HeaderCodec {
   readonly #make: Make
   readonly #rename: Rename
   readonly #pick: Pick
-  /** Of the decoding in progress; decoding never nests. */
+  /** Of the decoding in progress, which never nests; then kept for a header like `#lastJson`. */
   readonly #values: Values
   readonly #texts: (string | undefined)[]
   /** The header that `#values` are of, where it came in JSON form. */
@@ -141,16 +141,16 @@ export class HeaderCodec {
     let twice = 0
     let place = 0
     for (const pair of json.pairs) {
-      const row = this.#readPair(bytes, pair, place++)
-      twice |= seen & row
-      seen |= row
+      const rowBit = this.#readPair(bytes, pair, place++)
+      twice |= seen & rowBit
+      seen |= rowBit
     }
     this.#fillIn(seen)
     // Of a name that is there twice the last counts, whichever changes.
     if (twice === 0) this.#lastJson = json
   }
 
-  /** Of a header like the last one: only the pairs that have a bit in `changed` can be others than they were. */
+  /** Of a header with the model of the last one. `changed`: where either differs from that model, for a value may have changed back. */
   #readChanged(bytes: Buffer, json: JsonPairs, changed: number): void {
     for (let place = 0; changed >> place !== 0; place++) {
       if ((changed & (1 << place)) !== 0)

@@ -8,6 +8,7 @@
  * What looks different in any way is left to JSON.parse: these functions then say -1 or undefined.
  */
 import { languageCode } from './codes.ts'
+import { INT_MAX } from './field-value.ts'
 
 const QUOTE = 0x22
 const COMMA = 0x2c
@@ -20,8 +21,7 @@ const ZERO = 0x30
 const SPACE = 0x20
 const LETTER_U = 0x75
 const INT_DIGITS_MAX = 10
-const INT_MAX = 2147483647
-/** Those that changed are bits of a small integer. */
+/** Each has a bit in `JsonHead.changed`. A header with more is left to JSON.parse. */
 const PAIRS_MAX = 30
 
 /** Where a member of `extFields` stands in the frame, without its quotes. */

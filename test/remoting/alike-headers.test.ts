@@ -11,7 +11,7 @@ const PAIRS = String.raw`"b":"Orders","e":"12","x":"","i":"KEYS\u0001é\\\"7","k
 const ofJava = (pairs: string, opaque = '1234'): string =>
   `{"code":310,"extFields":{${pairs}},"flag":0,"language":"JAVA","opaque":${opaque},"version":493}`
 const usual = ofJava(PAIRS)
-const manyPairs = Array.from({ length: 33 }, (_, i) => `"${i}":""`).join(',')
+const emptyPairs = (length: number): string => Array.from({ length }, (_, i) => `"${i}":""`).join(',')
 const kinds = {
   'as Java writes it': usual,
   'with its fields last': `{"code":10,"language":"GO","opaque":2147483640,"remark":"so","extFields":{${PAIRS}}}`,
@@ -19,7 +19,8 @@ const kinds = {
   'with two opaques': ofJava(PAIRS, '12,"opaque":34'),
   'without an opaque': `{"extFields":{${PAIRS}},"code":10}`,
   'with a field twice': ofJava(`${PAIRS},"e":"34"`),
-  'with more fields than an integer has bits': ofJava(`${manyPairs},${PAIRS}`),
+  'with as many fields as a model may have': ofJava(`${emptyPairs(25)},${PAIRS}`),
+  'with more fields than an integer has bits': ofJava(`${emptyPairs(33)},${PAIRS}`),
 }
 
 /** What reads one header after the other, and tells all that there is to know of each. */
@@ -65,6 +66,10 @@ describe('a JSON header that comes after one like it', () => {
         expect([read(first), read(second)]).toEqual([alone, readAlone(second)])
       }
     }
+  })
+
+  test('leaves its remark, which may be of any size, out of what a codec keeps', () => {
+    expect(fieldsOf(new JsonHeaderReader(), kinds['with its fields last']).json).not.toHaveProperty('remark')
   })
 
   test('is scanned only where it differs', () => {

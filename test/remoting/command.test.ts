@@ -179,6 +179,12 @@ describe('a command', () => {
     expect(command).toMatchObject({ code: 105, opaque: 7, flag: 0, version: 0, language: LanguageCode.OTHER })
   })
 
+  test.each([30, 31, 70])('in JSON form keeps all of %i fields, be they more than are scanned', (length) => {
+    const fields = Object.fromEntries(Array.from({ length }, (_, i) => [`f${i}`, `${i}`]))
+    const frame = encodeFrame({ ...plain, form: SerializeType.JSON }, { header: fields })
+    expect(decodeCommand(frame, 4).fields.toRecord()).toEqual(fields)
+  })
+
   test('may carry a field of any name', () => {
     for (const form of [SerializeType.JSON, SerializeType.ROCKETMQ]) {
       const names = ['__proto__', 'constructor', 'toString']
