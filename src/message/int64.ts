@@ -47,6 +47,11 @@ export function readInt64(source: Uint8Array, at: number): number {
   return high * TWO_32 + low
 }
 
+/** Whether `readInt64` gives a number. Of one that is not negative the first two bytes say so. */
+export function isSafeInt64(source: Uint8Array, at: number): boolean {
+  return readUInt16(source, at) < 0x20 || !Number.isNaN(readInt64(source, at))
+}
+
 /**
  * The offset at or behind `from`, by less than 256 TiB, that ends in the 48 bits `low`. Files that have many offsets keep no
  * more of each: a log goes on for ever, and never holds as much at once.

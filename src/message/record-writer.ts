@@ -2,8 +2,9 @@
 // The global of this name is a getter, which is called for each use.
 import { Buffer } from 'node:buffer'
 import { assert } from '../lib/assert.ts'
+import { bodyCrc } from './body-crc.ts'
 import { writeInt32, writeInt64 } from './int64.ts'
-import { bodyCrc, PROPERTIES_BYTES_MAX, RECORD_MAGIC_V1, RECORD_MAGIC_V2, recordBodyLength } from './record.ts'
+import { PROPERTIES_BYTES_MAX, RECORD_MAGIC_V1, RECORD_MAGIC_V2, recordBodyLength } from './record.ts'
 import { recordBodyStart, recordPropertiesStart, storeHostLength, storeTimestampAt } from './record.ts'
 import type { Host, RecordDraft, RecordHead, RecordStamp } from './record.ts'
 import { SysFlag } from './sys-flag.ts'

@@ -21,9 +21,9 @@
  *     …             1+n    topic (V2: 2+n)
  *     …             2+n    properties
  */
-import { crc32 } from 'node:zlib'
+import { bodyCrcWithin } from './body-crc.ts'
 import { messageErrors } from './errors.ts'
-import { readInt32, readInt64, readUInt16, readUInt32 } from './int64.ts'
+import { isSafeInt64, readInt32, readInt64, readUInt16, readUInt32 } from './int64.ts'
 import { SysFlag } from './sys-flag.ts'
 
 export const RECORD_MAGIC_V1 = 0xdaa320a7
@@ -75,11 +75,6 @@ export interface StoredMessage extends RecordDraft, RecordStamp {
   readonly bodyCrc: number
 }
 
-/** The checksum that a record carries of its body (RocketMQ UtilAll.crc32). */
-export function bodyCrc(body: Uint8Array): number {
-  return crc32(body) & 0x7fffffff
-}
-
 /**
  * Why `buffer[at, end)` does not begin with a whole record, or undefined when it does. Checks every length and the magic
  * code; the body's checksum only when asked. After it said undefined, the field readers below may be trusted.
@@ -103,10 +98,9 @@ export function recordFault(buffer: Buffer, at: number, end: number, checkCrc = 
   if (propertiesLength > PROPERTIES_BYTES_MAX || topicEnd + 2 + propertiesLength !== recordEnd) {
     return `properties length ${propertiesLength} does not end at the size`
   }
-  if (checkCrc && bodyCrc(buffer.subarray(bodyStart, topicLengthAt)) !== recordBodyCrc(buffer, at))
-    return 'body checksum'
-  if (Number.isNaN(recordQueueOffset(buffer, at))) return 'queueOffset is no safe integer'
-  if (Number.isNaN(recordOffset(buffer, at))) return 'offset is no safe integer'
+  if (checkCrc && bodyCrcWithin(buffer, bodyStart, topicLengthAt) !== recordBodyCrc(buffer, at)) return 'body checksum'
+  if (!isSafeInt64(buffer, at + 20)) return 'queueOffset is no safe integer'
+  if (!isSafeInt64(buffer, at + 28)) return 'offset is no safe integer'
   return undefined
 }
 

@@ -2,6 +2,8 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { setImmediate as turn } from 'node:timers/promises'
 import { expect, onTestFinished, test } from 'vitest'
 import { PushConsumer } from '../../src/client/consumer/push-consumer.ts'
+import { channels } from '../../src/client/core/diagnostics.ts'
+import { systemClock } from '../../src/lib/clock.ts'
 import { opened } from '../support/open.ts'
 import { RecordedLog } from '../support/recorded-log.ts'
 import { clusterWithTopic } from '../support/sending.ts'
@@ -49,4 +51,23 @@ test('a consumer that closes says how many handlers it could not wait for', asyn
   await consumer.close()
   const message = 'handlers did not end within closeTimeoutMs: their messages come again'
   expect(log.warnings).toEqual([{ message, fields: { group: 'G', handlers: 2 } }])
+})
+
+test('of handlers that end at once, one after the other, each is timed by itself', async () => {
+  const fake = await clusterWithTopic()
+  for (let n = 0; n < 3; n++) fake.put('T', 0, `${n}`)
+  let aheadMs = 0
+  const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + aheadMs }
+  const seconds: number[] = []
+  const note = (event: unknown): void => {
+    seconds.push(Math.floor(Number(Reflect.get(Object(event), 'durationMs')) / 1_000))
+  }
+  channels.consumed.subscribe(note)
+  onTestFinished(() => channels.consumed.unsubscribe(note))
+  const consumer = opened(new PushConsumer({ namesrv: fake.namesrv, group: 'G', from: 'first', clock }))
+  await consumer.subscribe('T').run(({ queueOffset }) => {
+    if (queueOffset === 0) aheadMs += 2_000
+  })
+  await until('all messages', () => seconds.length === 3)
+  expect(seconds).toEqual([2, 0, 0])
 })

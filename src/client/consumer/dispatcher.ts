@@ -21,6 +21,8 @@ import type { Failures } from './failures.ts'
 import type { Delivery, Feed } from './feed.ts'
 import { Context } from './message-context.ts'
 import type { ContextTerms, MessageHandler } from './message-context.ts'
+import { Roster } from './roster.ts'
+import { Running } from './running.ts'
 
 export interface DispatcherNeeds {
   readonly options: DispatcherOptions
@@ -42,22 +44,13 @@ const OVERDUE_CHECK_MS = 1_000
 /** Messages one lane handles in one go before other feeds get their turn. */
 const LANE_SHARE = 64
 
-interface Running {
-  readonly delivery: Delivery
-  readonly context: Context
-  readonly startMs: number
-  /** The message was taken away from its handler, which may go on for its own pleasure. */
-  isAbandoned: boolean
-  isDone: boolean
-}
-
 export class Dispatcher {
   readonly #needs: DispatcherNeeds
   readonly #terms: ContextTerms
   readonly #ordered: boolean
   readonly #ready: Feed[] = []
-  readonly #running = new Set<Running>()
-  readonly #idle = new Idle(() => this.#running.size === 0)
+  readonly #running = new Roster<Running>()
+  readonly #idle = new Idle(() => this.#running.isEmpty)
   readonly #overdue: Timer
   #handler: MessageHandler | undefined
   /** Who iterates waits here for a message. */
@@ -113,7 +106,7 @@ export class Dispatcher {
 
   /** Tells the handlers that work on the feed why their messages are not theirs any more. */
   tell(feed: Feed, why: Error): void {
-    for (const { delivery, context } of this.#running) if (delivery.feed === feed) context.abort(why)
+    for (const { delivery, context } of this.#running.all()) if (delivery.feed === feed) context.abort(why)
   }
 
   /** Hands out no more messages; waits for the handlers that run, `patienceMs` at most, then fires their signals. */
@@ -130,10 +123,10 @@ export class Dispatcher {
     await Promise.race([idle, patience])
     timer?.cancel()
     this.#overdue.cancel()
-    const late = [...this.#running].filter(({ isDone }) => !isDone).length
+    const late = this.#running.all().filter(({ isDone }) => !isDone).length
     const why = 'handlers did not end within closeTimeoutMs: their messages come again'
     if (late > 0) this.#needs.log.warn({ handlers: late }, why)
-    for (const running of this.#running) {
+    for (const running of this.#running.all()) {
       running.isAbandoned = true
       running.context.abort(clientErrors.create('CLIENT_CLOSED', 'the consumer closes'))
     }
@@ -183,11 +176,12 @@ export class Dispatcher {
     // What an async handler says by `AsyncLocalStorage.enterWith`, a tenant or a user, is not the next one's. Those that end at once share
     // it: one for each message would cost a tenth of the rate.
     const own = new AsyncResource('RaftmqMessages')
+    let startMs = this.#needs.clock.monotonicMs()
     for (let share = begun; share < LANE_SHARE && !this.#isStopped && feed.mayTake; share++) {
       const delivery = feed.take()
       if (delivery === undefined) break
       if (!this.#ordered) this.#list(feed)
-      const running = this.#begin(delivery)
+      const running = this.#begin(delivery, startMs)
       let result: unknown
       try {
         result = own.runInAsyncScope(handler, undefined, delivery.message, running.context)
@@ -209,15 +203,16 @@ export class Dispatcher {
         return
       }
       if (!this.#succeeded(running)) return
+      // The next one begins when this one ended: the clock is read once for both.
+      startMs = feed.lastConsumeMs
     }
     this.#endLane(feed)
   }
 
-  #begin(delivery: Delivery): Running {
+  #begin(delivery: Delivery, startMs: number): Running {
     const context = new Context(this.#terms, delivery.deliveries, delivery)
-    const startMs = this.#needs.clock.monotonicMs()
     context.overdueMs = Math.min(startMs + this.#needs.options.handlerTimeoutMs, delivery.untilMs)
-    const running: Running = { delivery, context, startMs, isAbandoned: false, isDone: false }
+    const running = new Running(delivery, context, startMs)
     this.#running.add(running)
     if (channels.receive.hasSubscribers) channels.receive.publish(this.#event(delivery))
     return running
@@ -291,14 +286,14 @@ export class Dispatcher {
   #lookForOverdue(): void {
     const { clock, log } = this.#needs
     const nowMs = clock.monotonicMs()
-    for (const running of this.#running) {
+    for (const running of this.#running.all()) {
       if (running.isDone || running.isAbandoned || nowMs < running.context.overdueMs) continue
       if (!this.#ordered) void this.#abandon(running)
       else if (running.context.isAborted) continue
       else {
         const { feed, message } = running.delivery
         log.warn({ queue: feed.queue, queueOffset: message.queueOffset }, 'a handler takes too long: its queue waits')
-        running.context.abort(overdueError(running, nowMs))
+        running.tellOverdue(nowMs)
       }
     }
   }
@@ -309,7 +304,7 @@ export class Dispatcher {
     running.isAbandoned = true
     running.isDone = true
     this.#running.delete(running)
-    context.abort(overdueError(running, this.#needs.clock.monotonicMs()))
+    running.tellOverdue(this.#needs.clock.monotonicMs())
     const about = { queue: delivery.feed.queue, queueOffset: delivery.message.queueOffset }
     this.#needs.log.warn(about, 'a handler takes too long: its message is sent back')
     if ((await this.#needs.failures.of(delivery, context)) === undefined) this.#settle(running)
@@ -334,8 +329,4 @@ export class Dispatcher {
   #event({ feed, message }: Delivery): ReceiveEvent {
     return { group: this.#terms.group, queue: feed.queue, queueOffset: message.queueOffset }
   }
-}
-
-function overdueError({ startMs }: Running, nowMs: number): Error {
-  return clientErrors.create('CLIENT_TIMEOUT', `the handler takes too long: ${Math.round(nowMs - startMs)} ms so far`)
 }

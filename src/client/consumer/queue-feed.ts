@@ -53,6 +53,11 @@ export class QueueFeed implements Feed {
   /** Ends the pull that is held by the broker. */
   #pulling = new AbortController()
   #wakePull: (() => void) | undefined
+  /**
+   * Messages came, and the broker has more. They are offered once the next pull has left: the broker then reads while handlers
+   * run. Before it, handlers that end at once would work through all of them first, and each side would wait for the other.
+   */
+  #isOfferOwed = false
   #address = ''
   /** Whom the route named when the pull was ended for that last. */
   #movedTo: string | undefined = undefined
@@ -111,8 +116,11 @@ export class QueueFeed implements Feed {
   async run(): Promise<void> {
     while (!this.#isDropped) {
       try {
-        if (this.#messages.hasRoom && !this.#needs.isPaused(this.queue)) await this.#pullOnce()
-        else await this.#room()
+        const next = this.#messages.hasRoom && !this.#needs.isPaused(this.queue) ? this.#pullOnce() : this.#room()
+        // Requests leave at the end of the turn, and this comes behind them.
+        if (this.#isOfferOwed) this.#needs.options.clock.endOfTurn(this.#offer)
+        this.#isOfferOwed = false
+        await next
       } catch (error) {
         if (this.#isDropped) return
         await this.#recover(error)
@@ -184,7 +192,7 @@ export class QueueFeed implements Feed {
     source.releaseKept()
     this.#inHand -= 1
     this.#idle.look()
-    if (!this.#isDropped) this.#needs.onMessages(this)
+    this.#offer()
   }
 
   settle({ source, place }: QueueDelivery): void {
@@ -200,7 +208,7 @@ export class QueueFeed implements Feed {
     this.#inHand -= 1
     if (source === this.#messages) this.#givenBack.set(place, (this.#givenBack.get(place) ?? 0) + 1)
     this.#idle.look()
-    if (!this.#isDropped) this.#needs.onMessages(this)
+    this.#offer()
   }
 
   async #pullOnce(): Promise<void> {
@@ -251,7 +259,13 @@ export class QueueFeed implements Feed {
     const last = all.at(-1)
     messages.arrived(wanted, Math.max(nextOffset, last === undefined ? 0 : last.queueOffset + 1))
     this.rates.pulled(wanted.length, { startMs: this.lastPullMs, nowMs: options.clock.monotonicMs() })
-    if (wanted.length > 0) this.#needs.onMessages(this)
+    if (wanted.length === 0) return
+    if (messages.pulledTo < answer.maxOffset) this.#isOfferOwed = true
+    else this.#offer()
+  }
+
+  readonly #offer = (): void => {
+    if (!this.#isDropped) this.#needs.onMessages(this)
   }
 
   /** The offset asked for is not in the queue any more, or not yet, or the group was moved: go where the broker says. */
