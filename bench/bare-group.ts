@@ -4,6 +4,10 @@ import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
 import type { Children } from './children.ts'
+import type { Bench } from './scenario.ts'
+
+const WARM_MS = 3_000
+const RUN_MS = 8_000
 
 export interface Started {
   readonly child: ChildProcess
@@ -21,6 +25,22 @@ export async function startProgram(
   const child = children.start(process.execPath, [program, ...args], { stdio: ['ignore', 'pipe', 'inherit'] })
   if (child.stdout !== null) for await (const said of createInterface({ input: child.stdout })) return { child, said }
   throw new Error(`${name} ended before it said anything`)
+}
+
+/** `count` connections to `server`, which has said its port, with one request in flight each. */
+export async function runBareClients(
+  { children, isQuick }: Pick<Bench, 'children' | 'isQuick'>,
+  server: Started,
+  count: number,
+): Promise<{ readonly perSecond: number; readonly p50Ms: number }> {
+  const [warmMs, runMs] = isQuick ? [300, 700] : [WARM_MS, RUN_MS]
+  const load = await startProgram(children, 'bare-node', [
+    'clients',
+    server.said,
+    ...[count, warmMs, runMs].map(String),
+  ])
+  const { perSecond = Number.NaN, p50Ms = Number.NaN }: Record<string, number> = JSON.parse(load.said)
+  return { perSecond, p50Ms }
 }
 
 /** Each has said its port. Their files are made in `dir`. */

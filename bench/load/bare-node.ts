@@ -4,6 +4,7 @@
  *
  *     follower FLUSH FILE              writes what it is sent to FILE and says so
  *     leader FLUSH FILE PORT PORT      answers a request of RocketMQ's once two of the three have it; PORT: of a follower
+ *     sink                             answers a request at once, and keeps nothing
  *     clients PORT COUNT WARM_MS MS    one request in flight each; prints what it measured
  *
  * FLUSH is sync or async: whether a write counts once it is on disk. Servers print their port.
@@ -24,6 +25,7 @@ const HELD_BYTES = 8
 const [role = '', ...args] = process.argv.slice(2)
 if (role === 'clients') await clients(args.map(Number))
 else if (role === 'follower') await serve(follower(args))
+else if (role === 'sink') await serve((socket) => onRequests(socket, (_requests, answers) => socket.write(answers)))
 else await serve(await leader(args))
 
 /**

@@ -4,12 +4,10 @@
  */
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { startBareGroup, startProgram } from '../bare-group.ts'
+import { runBareClients, startBareGroup } from '../bare-group.ts'
 import type { Bench, Measured, Metric, Scenario } from '../scenario.ts'
 
 const RUNS = 3
-const WARM_MS = 3_000
-const RUN_MS = 8_000
 
 const rows = (['async', 'sync'] as const).flatMap((flush) => [64, 1].map((clients) => ({ flush, clients })))
 type Row = (typeof rows)[number]
@@ -52,10 +50,7 @@ async function runOnce(
   const dir = join(bench.dir, `${flush}-${clients}-${run}`)
   mkdirSync(dir, { recursive: true })
   const { leader, followers } = await startBareGroup(bench.children, dir, flush)
-  const [warmMs, runMs] = bench.isQuick ? [300, 700] : [WARM_MS, RUN_MS]
-  const args = ['clients', leader.said, ...[clients, warmMs, runMs].map(String)]
-  const load = await startProgram(bench.children, 'bare-node', args)
-  const { perSecond, p50Ms }: Record<string, number> = JSON.parse(load.said)
+  const measured = await runBareClients(bench, leader, clients)
   await Promise.all([leader, ...followers].map(({ child }) => bench.children.stop(child)))
-  return { perSecond: perSecond ?? Number.NaN, p50Ms: p50Ms ?? Number.NaN }
+  return measured
 }

@@ -1,5 +1,6 @@
 /** Scenario `connections`: throughput with many producers' connections. */
 import { join } from 'node:path'
+import { runBareClients, startProgram } from '../bare-group.ts'
 import { IN_FLIGHT, saturating } from '../load/loads.ts'
 import { quickWorkload, type Workload } from '../load/workload.ts'
 import { NodeCluster } from '../node-cluster.ts'
@@ -46,10 +47,13 @@ export const connections: Scenario = {
 async function measure(bench: Bench): Promise<Measured> {
   const counts = bench.isQuick ? QUICK : PRODUCERS
   const rows = READINGS.flatMap((reading) => counts.map((clients): Row => ({ reading, clients, rates: [] })))
+  const most = Math.max(...counts)
+  const bareRates: number[] = []
   const cluster = await NodeCluster.start({ nodes: 3, dir: join(bench.dir, 'producers'), flush: 'sync' })
   try {
     for (let number = 1; number <= (bench.isQuick ? 1 : LEAST_ROUNDS); number++) {
       for (const row of rows) row.rates.push(await runOnce(bench, cluster, row))
+      bareRates.push(await runBare(bench, most))
     }
     for (const reading of bench.isQuick ? [] : READINGS) {
       await runWhileClose(
@@ -61,8 +65,12 @@ async function measure(bench: Bench): Promise<Measured> {
   } finally {
     await cluster.close()
   }
+  const bare = `${most.toLocaleString('en-US')} connections between two bare processes, one request in flight each: answered`
   return {
-    metrics: READINGS.flatMap((reading) => metricsOf(rows.filter((row) => row.reading === reading))),
+    metrics: [
+      ...READINGS.flatMap((reading) => metricsOf(rows.filter((row) => row.reading === reading))),
+      { name: bare, unit: '/s', values: bareRates },
+    ],
     notes: [],
     plots: [throughputPlot(rows)],
   }
@@ -87,6 +95,15 @@ async function runOnce(bench: Bench, cluster: NodeCluster, { reading, clients }:
   const rate = messages / seconds
   bench.say(`${clients} connections × ${inFlight}: ${Math.round(rate)}/s, p99 ${p99} ms, ${failed} failed`)
   return rate
+}
+
+/** Requests a second where neither end does more than read and write: what is left for messages when few are in each. */
+async function runBare(bench: Bench, clients: number): Promise<number> {
+  const sink = await startProgram(bench.children, 'bare-node', ['sink'])
+  const { perSecond } = await runBareClients(bench, sink, clients)
+  await bench.children.stop(sink.child)
+  bench.say(`${clients} connections between bare processes: ${Math.round(perSecond)} requests/s`)
+  return perSecond
 }
 
 /** Of one reading; the most connections are held against the best of it. */
