@@ -1,6 +1,7 @@
 /** Queues that the broker shares out, how a group asks for messages, and pops that wait. */
 import { ask } from '../support/ask.ts'
 import { parseJson } from '../support/json.ts'
+import { pause } from '../support/scenario.ts'
 import type { SeenFrame } from '../tools/frames.ts'
 import { asking, type Asking, type Place, type Step, variants } from './steps.ts'
 
@@ -108,6 +109,14 @@ const sharings: readonly Step[] = [
   leaves,
 ]
 
+/** How many pops wait, once one does; or after 2 s, when it would not wait any more. */
+async function onceOneWaits(address: string, about: Readonly<Record<string, string>>): Promise<SeenFrame> {
+  for (const endMs = performance.now() + 2_000; ; await pause(50)) {
+    const answer = await ask(address, 200_055, about)
+    if (answer.extFields?.['pollingNum'] !== '0' || performance.now() > endMs) return answer
+  }
+}
+
 const pollings: readonly Step[] = [
   ...variants(
     { code: 200_055, fields: { consumerGroup: '#poppers', topic: '#empty', queueId: 0 }, show: ['pollingNum'] },
@@ -125,9 +134,7 @@ const pollings: readonly Step[] = [
       const about = { consumerGroup: place.name('poppers'), topic: place.name('empty'), queueId: '0' }
       const time = { invisibleTime: '60000', pollTime: '2000', bornTime: String(Date.now()), initMode: '0' }
       const waiting = ask(address, 200_050, { ...about, ...time, maxMsgNums: '1', expType: 'TAG', exp: '*' })
-      await new Promise((resolve) => setTimeout(resolve, 500))
-      const { code, extFields } = await ask(address, 200_055, about)
-      const popped = await waiting
+      const [{ code, extFields }, popped] = await Promise.all([onceOneWaits(address, about), waiting])
       return `code=${code} pollingNum=${extFields?.['pollingNum']}; then ${popped.code}`
     },
   },

@@ -79,7 +79,8 @@ const popping: Asking = {
     maxMsgNums: 2,
     invisibleTime: 60_000,
     pollTime: 0,
-    bornTime: '$now',
+    // A stock broker refuses a pop that it comes to half a second late (PopMessageRequestHeader.isTimeoutTooMuch).
+    bornTime: '$soon',
     initMode: 0,
     expType: 'TAG',
     exp: '*',
@@ -230,7 +231,7 @@ const pops: readonly Step[] = [
   ...variants(
     {
       code: 200_054,
-      fields: { consumerGroup: '#unretried', topic: '#topic', queueId: 0, pollTime: 0, bornTime: '$now' },
+      fields: { consumerGroup: '#unretried', topic: '#topic', queueId: 0, pollTime: 0, bornTime: '$soon' },
       show: ['hasMsg'],
     },
     {

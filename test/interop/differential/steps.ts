@@ -28,7 +28,7 @@ type Values = Readonly<Record<string, string | number | boolean>>
 
 export interface Asking {
   readonly code: number
-  /** `#stem` becomes the name of that stem; `$note` what a step before remembered, `$now` the time. */
+  /** `#stem` becomes the name of that stem; `$note` what a step before remembered, `$soon` the time in a minute. */
   readonly fields?: Values
   /** Fields that are left out. */
   readonly leave?: readonly string[]
@@ -63,7 +63,7 @@ export function variants(base: Asking, changes: Readonly<Record<string, Partial<
 
 function resolved(text: string, place: Place): string {
   return text
-    .replaceAll('$now', () => String(Date.now()))
+    .replaceAll('$soon', () => String(Date.now() + 60_000))
     .replaceAll(/#([a-z-]+)/g, (_all, stem: string) => place.name(stem))
     .replaceAll(/\$([a-z-]+)/g, (_all, note: string) => place.notes.get(note) ?? `no note ${note}`)
 }

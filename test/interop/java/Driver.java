@@ -1,9 +1,15 @@
 import java.io.BufferedReader;
+import java.io.DataInputStream;
 import java.io.FileDescriptor;
 import java.io.FileOutputStream;
 import java.io.InputStreamReader;
 import java.io.PrintStream;
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.net.Socket;
 import java.net.URLDecoder;
+import java.nio.ByteBuffer;
+import java.nio.channels.Channels;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.Collection;
@@ -46,6 +52,9 @@ import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageQueue;
 import org.apache.rocketmq.remoting.RPCHook;
+import org.apache.rocketmq.remoting.netty.NettyClientConfig;
+import org.apache.rocketmq.remoting.netty.NettyRemotingClient;
+import org.apache.rocketmq.remoting.protocol.RemotingCommand;
 
 /**
  * A stock client, driven line by line: the scenarios live in the test, this only calls the client and reports.
@@ -56,6 +65,7 @@ import org.apache.rocketmq.remoting.RPCHook;
  */
 public final class Driver {
     private static final PrintStream OUT = new PrintStream(new FileOutputStream(FileDescriptor.out), false);
+    private static final int REHEARSAL_MS = 60_000;
     private final Map<String, DefaultMQProducer> producers = new ConcurrentHashMap<>();
     private final Map<String, DefaultMQPushConsumer> pushConsumers = new ConcurrentHashMap<>();
     private final Map<String, DefaultLitePullConsumer> pullConsumers = new ConcurrentHashMap<>();
@@ -73,6 +83,7 @@ public final class Driver {
     }
 
     private void run() throws Exception {
+        rehearse();
         emit(object("ev", "ready"));
         BufferedReader lines = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
         for (String line = lines.readLine(); line != null; line = lines.readLine()) {
@@ -84,6 +95,40 @@ public final class Driver {
                 return;
             }
             workers.submit(() -> answer(seq, op, arguments));
+        }
+    }
+
+    /**
+     * One request and its answer, within this JVM. A stock client gives its first question for a route 3 s, in which it also loads
+     * Netty and its codecs: on a busy machine that alone takes longer, whichever server is asked.
+     */
+    private void rehearse() throws Exception {
+        NettyClientConfig config = new NettyClientConfig();
+        config.setUseTLS(false);
+        config.setConnectTimeoutMillis(REHEARSAL_MS);
+        NettyRemotingClient client = new NettyRemotingClient(config);
+        try (ServerSocket server = new ServerSocket(0, 1, InetAddress.getByName("127.0.0.1"))) {
+            workers.submit(() -> mirror(server));
+            client.start();
+            RemotingCommand request = RemotingCommand.createRequestCommand(0, null);
+            request.addExtField("topic", "none");
+            client.invokeSync("127.0.0.1:" + server.getLocalPort(), request, REHEARSAL_MS);
+        } finally {
+            client.shutdown();
+        }
+    }
+
+    /** Answers one request with itself. */
+    private static Object mirror(ServerSocket server) throws Exception {
+        try (Socket socket = server.accept()) {
+            DataInputStream in = new DataInputStream(socket.getInputStream());
+            byte[] frame = new byte[in.readInt()];
+            in.readFully(frame);
+            RemotingCommand command = RemotingCommand.decode(ByteBuffer.wrap(frame));
+            command.markResponseType();
+            Channels.newChannel(socket.getOutputStream()).write(command.encode());
+            // The client closes: it would fail a request whose connection ends first.
+            return in.read();
         }
     }
 

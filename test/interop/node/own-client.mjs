@@ -1,5 +1,6 @@
 // RaftMQ's own client against any name server: one line for each thing that an application sees. Arguments: name server,
 // a topic of one queue, a prefix for groups.
+import { setTimeout as pause } from 'node:timers/promises'
 import { Producer, PushConsumer, sql, tag, TransactionProducer } from '../../../dist/client/index.js'
 
 const [namesrv, topic, prefix] = process.argv.slice(2)
@@ -16,14 +17,20 @@ const seen = (message) => {
   return `${body} tag=${tags} keys=${keys} flag=${flag} times=${reconsumeTimes} @${queueOffset} ${names}`
 }
 
+const consumerOf = (name) => new PushConsumer({ namesrv, group: `${prefix}-${name}`, from: 'first' })
+
+async function until(holds) {
+  const endMs = Date.now() + WITHIN_MS
+  while (!holds() && Date.now() < endMs) await pause(100)
+}
+
 /** What comes until it is `count` messages, a line for each. */
 async function consumed(name, filter, count) {
   const lines = []
-  const consumer = new PushConsumer({ namesrv, group: `${prefix}-${name}`, from: 'first' }).subscribe(topic, filter)
+  const consumer = consumerOf(name).subscribe(topic, filter)
   await consumer.run((message) => void lines.push(seen(message)))
-  const endMs = Date.now() + WITHIN_MS
-  while (lines.length < count && Date.now() < endMs) await new Promise((resolve) => setTimeout(resolve, 100))
-  await new Promise((resolve) => setTimeout(resolve, 500))
+  await until(() => lines.length >= count)
+  await pause(500)
   await consumer.close()
   return sorted(lines).map((line) => `${name}: ${line}`)
 }
@@ -35,11 +42,20 @@ for (const at of [0, 1, 2]) {
   console.log(`send ${at}: ${told(await producer.send(message))}`)
 }
 console.log(`property: ${told(await producer.send({ topic, body: 'p', properties: { colour: 'green' } }))}`)
-for (const when of [{ delayLevel: 1 }, { delayMs: 2_000 }, { deliverAt: new Date(Date.now() + 3_000) }]) {
-  const kind = Object.keys(when)[0]
-  const { status, recallHandle } = await producer.send({ topic, body: kind, tag: 'late', ...when })
+
+// Levels, timers and commits reach the queue each in its own time, and their places in it are compared: one is there before the
+// next is sent.
+const arrived = new Set()
+const watcher = consumerOf('watcher').subscribe(topic, tag('late'))
+await watcher.run(({ body }) => void arrived.add(String(body)))
+const delays = { delayLevel: () => 1, delayMs: () => 2_000, deliverAt: () => new Date(Date.now() + 3_000) }
+for (const [kind, when] of Object.entries(delays)) {
+  const { status, recallHandle } = await producer.send({ topic, body: kind, tag: 'late', [kind]: when() })
   console.log(`${kind}: ${status} recall=${recallHandle !== undefined}`)
+  await until(() => arrived.has(kind))
 }
+await watcher.close()
+
 const illegal = await producer.send({ topic: 'a b', body: 'x' }).catch((error) => error)
 console.log(`illegal topic: ${illegal.code}`)
 await producer.close()

@@ -28,6 +28,8 @@ const properties = [
   'recallMessageEnable=true',
   // Each check stores the halves that are open once more, and a query would find as many as there was time for.
   'transactionCheckInterval=3600000',
+  // It would answer "busy" to a send that waited 200 ms for a processor.
+  'brokerFastFailureEnable=false',
 ]
 
 export const differential: readonly Scenario[] = [
