@@ -1,12 +1,12 @@
 // What .ci/run runs after it found Node: every step, and one last line that adds them up.
 import { join } from 'node:path'
 import { stripVTControlCharacters } from 'node:util'
+import { failuresIn } from './failures.mjs'
 import { main, npm, readSummary, root, runNode, summary } from './steps.mjs'
 
 const MINUTE_MS = 60_000
 /** Whoever started it gives up after 45: what failed is said before that. */
 const MINUTES_IN_ALL = 43
-const FAILURES_SHOWN = 20
 const script = (name, ...args) => [join(root, 'scripts', `${name}.mjs`), args]
 
 // A step that says no counts is one test. One that takes longer than its minutes hangs; machines differ by a factor of three.
@@ -78,10 +78,4 @@ async function run({ name, command, minutes }, others) {
 function counted(code, output) {
   const counts = readSummary(output) ?? { passed: code === 0 ? 1 : 0, failed: 0, skipped: 0 }
   return code !== 0 && counts.failed === 0 ? { ...counts, failed: 1 } : counts
-}
-
-/** What the steps mark as failed, said again beside the counts: the end of the output is what is kept of a long run. */
-function failuresIn(text) {
-  const found = text.match(/^(?:✗ |failed: |FAILED |.+ breaks \w+: |.+: NOT found ).*$/gm) ?? []
-  return [...new Set(found)].slice(0, FAILURES_SHOWN).map((line) => line.slice(0, 300))
 }

@@ -1,7 +1,7 @@
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
-import { fileURLToPath } from 'node:url'
+import { fileURLToPath, pathToFileURL } from 'node:url'
 import { expect, test } from 'vitest'
 import { readOptions } from './interop/options.ts'
 
@@ -51,6 +51,26 @@ test.skipIf(process.platform === 'win32')('what a step starts ends with it when 
   const options = { encoding: 'utf8', timeout: 15_000, killSignal: 'SIGKILL' } as const
   const { stdout } = spawnSync(process.execPath, ['--input-type=module', '-e', program], options)
   expect(stdout).toBe('up\nended with 128\n')
+})
+
+function failuresIn(lines: readonly string[]): string[] {
+  const program = `import { failuresIn } from '${pathToFileURL(scripts).href}failures.mjs'
+    console.log(JSON.stringify(failuresIn(${JSON.stringify(lines.join('\n'))})))`
+  return JSON.parse(spawnSync(process.execPath, ['--input-type=module', '-e', program], { encoding: 'utf8' }).stdout)
+}
+
+test('the end of a run says again what failed and why, each once', () => {
+  const failed = ['✗ a script (1.0 s)', '    1 of 402 steps:', '        stock 0', '        here  1']
+  const output = ['✓ one', '    no reason', ...failed, '    ', '✓ two', 'failed: kill: 1 lost', 'failed: kill: 1 lost']
+  expect(failuresIn(output)).toEqual([failed.join('\n'), 'failed: kill: 1 lost'])
+  expect(failuresIn(['✓ one'])).toEqual([])
+})
+
+test('long reasons share the room at the end of a run, and hide no other failure', () => {
+  const reason = Array.from({ length: 40 }, () => '    why')
+  const said = failuresIn(['✗ one', ...reason, '✗ two', `    ${'x'.repeat(999)}`, ...reason, '✗ three'])
+  expect(said.map((one) => one.split('\n').length)).toEqual([10, 10, 1])
+  expect(said[1]?.split('\n')[1]).toHaveLength(300)
 })
 
 test('the interop scenarios run where no verb is said, and all of them where none is named', () => {
