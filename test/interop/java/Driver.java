@@ -114,7 +114,8 @@ public final class Driver {
             request.addExtField("topic", "none");
             client.invokeSync("127.0.0.1:" + server.getLocalPort(), request, REHEARSAL_MS);
         } finally {
-            client.shutdown();
+            // That of 5.x waits for seconds.
+            workers.execute(client::shutdown);
         }
     }
 
