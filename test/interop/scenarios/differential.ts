@@ -22,14 +22,15 @@ import { closeAll, startAll, type Target } from '../support/target.ts'
 const first: readonly Step[] = [...creations, ...sends, ...halves]
 const then: readonly Step[] = [...reads, ...consumers, ...ends, ...assignments, ...replies, ...attributes]
 const script: readonly Step[] = [...first, ...then, ...clients]
+/** Of both: on a slow machine either would answer "busy" to some send, before it looks at what that asks. */
+const patient = 'brokerFastFailureEnable=false'
 const properties = [
   // Off in a stock broker unless asked for, and on in a cluster of `raftmq up`.
   'enablePropertyFilter=true',
   'recallMessageEnable=true',
   // Each check stores the halves that are open once more, and a query would find as many as there was time for.
   'transactionCheckInterval=3600000',
-  // It would answer "busy" to a send that waited 200 ms for a processor.
-  'brokerFastFailureEnable=false',
+  patient,
 ]
 
 export const differential: readonly Scenario[] = [
@@ -40,7 +41,7 @@ export const differential: readonly Scenario[] = [
     async run(context) {
       assert.equal(new Set(script.map(({ name }) => name)).size, script.length, 'every step has a name of its own')
       // Both are new and ours alone: what others send shows in the queues that all delayed messages share.
-      const targets = await startAll([startRaftmq, () => startStock({ properties })])
+      const targets = await startAll([() => startRaftmq({ settings: [patient] }), () => startStock({ properties })])
       try {
         const name = (stem: string): string => context.name(`diff-${stem}`)
         const [here = [], there = []] = await Promise.all(targets.map((target) => runAgainst(target, name)))
