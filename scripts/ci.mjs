@@ -5,31 +5,31 @@ import { failuresIn } from './failures.mjs'
 import { main, npm, readSummary, root, runNode, summary } from './steps.mjs'
 
 const MINUTE_MS = 60_000
-/** Whoever started it gives up after 45: what failed is said before that. */
-const MINUTES_IN_ALL = 43
+/** Timeouts only catch hangs. The overall one leaves time to print the failures before CI's own limit of 90 minutes. */
+const MINUTES_IN_ALL = 80
 const script = (name, ...args) => [join(root, 'scripts', `${name}.mjs`), args]
 
 // A step that says no counts is one test. One that takes longer than its minutes hangs; machines differ by a factor of three.
 const install = {
   name: 'install',
-  minutes: 5,
+  minutes: 10,
   command: () => [npm(), ['ci', '--no-audit', '--no-fund', '--loglevel=error']],
 }
 
 /** They wait much, for elections, delays and retries, and what they find depends on how soon they get a processor. */
 const inRealTime = [
-  { name: 'Toxiproxy', minutes: 4, command: () => script('toxiproxy') },
-  { name: 'check', minutes: 3, command: () => script('check') },
-  { name: 'test', minutes: 16, command: () => script('test') },
-  { name: 'interop', minutes: 20, command: () => script('test-interop', '--quick') },
-  { name: 'chaos', minutes: 8, command: () => script('chaos', '--smoke') },
+  { name: 'Toxiproxy', minutes: 10, command: () => script('toxiproxy') },
+  { name: 'check', minutes: 10, command: () => script('check') },
+  { name: 'test', minutes: 35, command: () => script('test') },
+  { name: 'interop', minutes: 45, command: () => script('test-interop', '--quick') },
+  { name: 'chaos', minutes: 20, command: () => script('chaos', '--smoke') },
 ]
 
 /** They never wait, and find the same however slowly they run: they take the processor time that the others leave. */
 const inSimulatedTime = [
-  { name: 'simulation of the core', minutes: 6, command: () => script('sim', '--seeds', '10000') },
-  { name: 'simulation of nodes', minutes: 15, command: () => script('sim', '--scope', 'node', '--seeds', '500') },
-  { name: 'mutants', minutes: 9, command: () => script('sim-mutants') },
+  { name: 'simulation of the core', minutes: 15, command: () => script('sim', '--seeds', '10000') },
+  { name: 'simulation of nodes', minutes: 30, command: () => script('sim', '--scope', 'node', '--seeds', '500') },
+  { name: 'mutants', minutes: 20, command: () => script('sim-mutants') },
 ]
 
 const USAGE = '.ci/run: a fresh install, then every step; one last line adds them up'

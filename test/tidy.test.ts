@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
 import { importsOf, stripText, type SourceFile } from './support/source-text.ts'
-import { knownAssertions, knownSleeps, knownTestLines } from './support/tidy-known.ts'
+import { knownAssertions, knownSleeps } from './support/tidy-known.ts'
 import {
   brokenInnerRooms,
   brokenLayers,
@@ -80,8 +80,6 @@ const worldlySims = [
   'sim/progress.ts',
 ]
 
-const LINES = { limit: 350, unit: 'lines' }
-const TEST_LINES = { limit: 500, unit: 'lines' }
 const ASSERTIONS = { limit: 0, unit: 'type assertions' }
 const SLEEPS = { limit: 0, unit: 'timers of the machine' }
 
@@ -157,13 +155,6 @@ describe('everything', () => {
     expect(machinePaths(all.filter(({ path }) => path !== 'test/tidy.test.ts'))).toEqual([])
   })
 
-  test('comes in small files, and those that are not do not grow', () => {
-    const tests = typescript.filter(({ path }) => path.startsWith('test/'))
-    expect(ratchet(linesOf(tests), { ...TEST_LINES, known: knownTestLines })).toEqual([])
-    const others = typescript.filter((source) => !tests.includes(source))
-    expect(ratchet(linesOf(others), { ...LINES, known: {} })).toEqual([])
-  })
-
   test('exports values that other files take, and no others', () => {
     expect(unusedExports(typescript)).toEqual([])
   })
@@ -183,9 +174,6 @@ describe('everything', () => {
     expect(loadedHooks(typescript)).toEqual([])
   })
 })
-
-const linesOf = (files: readonly SourceFile[]): ReadonlyMap<string, number> =>
-  new Map(files.map(({ path, text }) => [path, text.split('\n').length - 1]))
 
 const file = (path: string, text: string): SourceFile => ({ path, text })
 

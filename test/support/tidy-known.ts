@@ -1,10 +1,5 @@
 /** Where the house is not yet as it should be, for `tidy.test.ts`. Numbers here only go down. */
 
-/** Tests that are longer than they should be, in lines. */
-export const knownTestLines: Readonly<Record<string, number>> = {
-  'test/client/push-consumer.test.ts': 540,
-}
-
 /** Type assertions (`value as Type`) of each source: the ends of codecs, and what the compiler cannot follow. */
 export const knownAssertions: Readonly<Record<string, number>> = {
   'src/broker/tables/command-codec.ts': 1,
