@@ -1,5 +1,6 @@
 /** What a process that hosts a broker node gives to it, and has of it. */
 import type { Clock } from '../lib/clock.ts'
+import type { ClusterSecret } from '../lib/cluster-secret.ts'
 import type { Log } from '../lib/log.ts'
 import type { Random } from '../lib/prng.ts'
 import type { Sockets } from '../remoting/sockets.ts'
@@ -13,6 +14,8 @@ export interface BrokerParts {
   readonly log: Log
   readonly clock: Clock
   readonly random: Random
+  /** Loaded from `clusterSecretFile` or the environment; undefined if there is none. */
+  readonly clusterSecret?: ClusterSecret | undefined
   /** Of this process: shown to people, and part of message ids. */
   readonly pid: number
   /** Of the program that it is, for people; undefined: whoever hosts it does not say. */

@@ -8,6 +8,7 @@ import { errorCode } from '../lib/errors.ts'
 import { logAbout, type Log } from '../lib/log.ts'
 import { systemRandom } from '../lib/prng.ts'
 import { supervisorChannel, type SupervisorChannel } from './child-channel.ts'
+import { loadClusterSecret } from './cluster-secret-file.ts'
 import { collectAsANodeNeeds } from './garbage-collection.ts'
 import { openFilesMax } from './open-files.ts'
 import { pinoLog } from './pino-log.ts'
@@ -60,6 +61,7 @@ async function run(
       log,
       clock: systemClock,
       random: systemRandom,
+      clusterSecret: loadClusterSecret(options),
       pid: process.pid,
       version,
       openFilesMax: openFilesMax(),

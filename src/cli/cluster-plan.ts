@@ -20,6 +20,8 @@ export interface ClusterRequest {
   readonly flush: 'sync' | 'async' | undefined
   readonly replication: 'sync' | 'async' | undefined
   readonly clusterName: string
+  /** Path of the cluster secret; undefined: the nodes get none. */
+  readonly clusterSecretFile?: string
   /** Client port and peer port of node `node` of group `group`, both from 0. */
   readonly ports: (group: number, node: number) => NodePorts
 }
@@ -58,6 +60,7 @@ export const plannedKeys: ReadonlySet<string> = new Set([
   'haListenPort',
   'storePathRootDir',
   'namesrvAddr',
+  'clusterSecretFile',
   'flushDiskType',
   'raftReplication',
   'enableDLegerCommitLog',
@@ -108,7 +111,8 @@ function planGroup(request: ClusterRequest, group: number): readonly NodePlan[] 
       ['enablePropertyFilter', 'true'],
     ])
     if (ports.hasVip !== true) properties.set('vipChannel', 'false')
-    const { flush, replication } = request
+    const { flush, replication, clusterSecretFile } = request
+    if (clusterSecretFile !== undefined) properties.set('clusterSecretFile', clusterSecretFile)
     if (flush !== undefined) properties.set('flushDiskType', flush === 'sync' ? 'SYNC_FLUSH' : 'ASYNC_FLUSH')
     if (replication !== undefined) properties.set('raftReplication', replication)
     if (request.nodes > 1) {

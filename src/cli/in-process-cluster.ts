@@ -19,6 +19,7 @@ import type { Namesrv } from '../namesrv/namesrv.ts'
 import { formatNamesrvOptions } from '../namesrv/options.ts'
 import { Member, type ClusterNode } from './cluster-node.ts'
 import { HOST, planCluster, planErrors, planJoining, type NodePlan, type NodePorts } from './cluster-plan.ts'
+import { ensureLocalSecret, loadClusterSecret, localSecretFile } from './cluster-secret-file.ts'
 import { isPortTaken, unusedPorts } from './free-ports.ts'
 import { isServing } from './readiness.ts'
 import { thisMachine } from './machine.ts'
@@ -143,6 +144,8 @@ class InProcessCluster implements Cluster {
   async start(): Promise<void> {
     const { nodes = 3, brokers = 1, flush, replication, log = silentLog } = this.#options
     makeFolder(this.#dir)
+    ensureLocalSecret(this.#dir)
+    const clusterSecretFile = this.#options.properties?.['clusterSecretFile'] ?? localSecretFile(this.#dir)
     const free = await unusedPorts(nodes * brokers * 2, systemRandom)
     const ports = (group: number, node: number): NodePorts => {
       const at = (group * nodes + node) * 2
@@ -155,11 +158,12 @@ class InProcessCluster implements Cluster {
       flush,
       replication,
       clusterName: 'DefaultCluster',
+      clusterSecretFile,
       ports,
     })
     this.#members = plans.map((plan) => new Member(plan))
     for (const { broker } of plans) this.#lastId.set(broker, nodes - 1)
-    const namesrvOptions = localNamesrvOptions(this.#dir, 0)
+    const namesrvOptions = localNamesrvOptions(this.#dir, 0, clusterSecretFile)
     this.#namesrvProperties = new Map(formatNamesrvOptions(namesrvOptions))
     this.#namesrv = await startNamesrv(namesrvOptions, log)
     await Promise.all(this.#members.map((member) => this.#run(member)))
@@ -276,7 +280,9 @@ class InProcessCluster implements Cluster {
     if (this.#closing !== undefined) return
     const { log = silentLog } = this.#options
     let broker: RunningBroker | undefined
-    member.last = startBroker(this.#configure(member.plan), {
+    const configuration = this.#configure(member.plan)
+    member.last = startBroker(configuration, {
+      clusterSecret: loadClusterSecret(configuration.options),
       log: logAbout({ broker: member.broker, node: member.id }, log),
       clock: clockOfOneNode(systemRandom),
       random: systemRandom,

@@ -18,6 +18,7 @@ import {
   type ClusterShape,
   type NodePlan,
 } from './cluster-plan.ts'
+import { ensureLocalSecret, localSecretFile } from './cluster-secret-file.ts'
 import { checkPortsAreFree } from './free-ports.ts'
 import { lockFolder, type FolderLock } from './folder-lock.ts'
 import { localNamesrvOptions, startNamesrv } from './start-namesrv.ts'
@@ -62,6 +63,7 @@ export async function startLocalCluster(
     flush: request.flush,
     replication: request.replication,
     clusterName: 'DefaultCluster',
+    clusterSecretFile: localSecretFile(dir),
     ports: portsFrom(request.port),
   })
   checkNamesrvPort(plans, request.namesrvPort)
@@ -69,7 +71,7 @@ export async function startLocalCluster(
   const isNew = !existsSync(dir)
   if (isNew) await checkPortsAreFree(plans, request.namesrvPort)
   makeClusterFolder(dir)
-  const namesrvOptions = localNamesrvOptions(dir, request.namesrvPort)
+  const namesrvOptions = localNamesrvOptions(dir, request.namesrvPort, localSecretFile(dir))
   const lock = await lockFolder(dir)
   let namesrv: Namesrv | undefined
   let supervisor: Supervisor
@@ -80,6 +82,7 @@ export async function startLocalCluster(
     const ofNodes = plans.map((plan) => withOwnSettings(plan).properties)
     // Before anything runs: a certificate that cannot be read leaves no nodes behind.
     tls = tlsAmongOwn([new Map(formatNamesrvOptions(namesrvOptions)), ...ofNodes])
+    ensureLocalSecret(dir)
     namesrv = await startNamesrv(namesrvOptions, silentLog)
     writeShape(dir, shape)
     const configOf = (plan: NodePlan): string => writeNodeProperties(withOwnSettings(plan), address)

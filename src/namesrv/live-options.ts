@@ -14,6 +14,7 @@ const neverChanged: readonly string[] = [
   'kvConfigPath',
   'rocketmqHome',
   // Who may come in is said where the name server is started.
+  'clusterSecretFile',
   ...Object.keys(tlsOptions),
 ]
 

@@ -1,5 +1,6 @@
 /** One name server: wires table, files, requests and the port. Several of them know nothing of each other. */
 import type { Clock, Timer } from '../lib/clock.ts'
+import type { ClusterSecret } from '../lib/cluster-secret.ts'
 import type { Log } from '../lib/log.ts'
 import { clientsTaken } from '../remoting/clients-taken.ts'
 import { ResponseCode } from '../remoting/codes.ts'
@@ -18,6 +19,8 @@ export interface NamesrvNeeds {
   readonly files: TextFiles
   readonly clock: Clock
   readonly log: Log
+  /** Loaded from `clusterSecretFile` or the environment; undefined if there is none. */
+  readonly clusterSecret?: ClusterSecret | undefined
   /** The machine's network where none is handed in. */
   readonly sockets?: Sockets
   /** Files and connections that this process may have open at once; undefined: as many as it likes. */

@@ -2,6 +2,7 @@
  * The properties of a name server: RocketMQ's keys (NamesrvConfig, NettyServerConfig), in its units and with its
  * defaults.
  */
+import { clusterSecretOptions } from '../lib/cluster-secret.ts'
 import {
   boolean,
   formatOptions,
@@ -78,6 +79,7 @@ export const namesrvOptionTable = {
     max: 86_400,
     doc: 'A connection without traffic for so long is closed.',
   }),
+  ...clusterSecretOptions,
   ...tlsOptions,
 } as const
 

@@ -1,4 +1,5 @@
 /** Options of access control (RocketMQ AuthConfig); a part of `options-table.ts`. */
+import { clusterSecretOptions } from '../../lib/cluster-secret.ts'
 import { boolean, type Option, option, optional } from '../../lib/options.ts'
 import { SessionCredentials, UserInfo } from '../../remoting/bodies/auth.ts'
 
@@ -37,6 +38,7 @@ export const accessOptions = {
   ),
   authenticationWhitelist: codes('Request codes that need no signature, with "," between them.'),
   authorizationWhitelist: codes('Request codes that need no right, with "," between them.'),
+  ...clusterSecretOptions,
 } as const
 
 function codes(doc: string): Option<readonly string[]> {
