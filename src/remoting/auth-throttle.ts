@@ -1,0 +1,128 @@
+/**
+ * Limits password guessing, and counts and logs refused requests. One instance per server.
+ *
+ * Every wrong signature takes a token from two buckets: one for the source address and user name, and a larger one for the
+ * address alone. While either is empty, signatures from there are refused *without being verified*. Delaying the response would
+ * not do: a client can pipeline or reconnect, and a correct guess would still be answered at once.
+ *
+ * Honest clients that share an address with a guesser keep working:
+ * - A connection that has authenticated as a user is exempt, for that user only and until it sends a wrong signature.
+ * - A connection that has failed may use only half of each bucket, which leaves the rest to new connections.
+ */
+import type { Clock } from '../lib/clock.ts'
+import { forgetOldest } from '../lib/forget-oldest.ts'
+import type { Log } from '../lib/log.ts'
+import { RareWarnings } from '../lib/rare-warnings.ts'
+import { requestCodeName } from './codes.ts'
+
+export interface AuthThrottleDeps {
+  readonly clock: Clock
+  readonly log: Log
+}
+
+export interface AuthAttempt {
+  readonly code: number
+  /** Compared by identity. */
+  readonly connection: { readonly remoteHost: string }
+}
+
+/** `failed`: missing or wrong credentials. `throttled`: not verified. `denied`: the user lacks a permission. */
+export type AuthRefusal = 'failed' | 'throttled' | 'denied'
+
+const MESSAGES: Readonly<Record<AuthRefusal, string>> = {
+  failed: 'authentication failed',
+  throttled: 'too many authentication failures: requests are refused without verification',
+  denied: 'authorization denied',
+}
+
+/** The remark for an unknown user and for a wrong password alike, in RocketMQ's words for the latter. */
+export const WRONG_SIGNATURE = 'check signature failed.'
+export const THROTTLED = 'check signature failed too many times from this address; retry later.'
+
+const BUCKETS_MAX = 10_000
+const TEXT_LENGTH_MAX = 200
+
+export class AuthThrottle {
+  /** Refused requests since start-up, for metrics. */
+  readonly counts: Record<AuthRefusal, number> = { failed: 0, throttled: 0, denied: 0 }
+  readonly #clock: Clock
+  readonly #warnings: RareWarnings
+  readonly #byUser = new Buckets(40, 5)
+  readonly #bySource = new Buckets(200, 25)
+  readonly #authenticated = new WeakMap<object, Set<string>>()
+  readonly #failed = new WeakSet<object>()
+
+  constructor(deps: AuthThrottleDeps) {
+    this.#clock = deps.clock
+    this.#warnings = new RareWarnings(deps)
+  }
+
+  /** Calls `isValid` unless the source is throttled. Does not count or log: see `record`. */
+  verify({ connection }: AuthAttempt, username: string, isValid: () => boolean): 'ok' | 'failed' | 'throttled' {
+    const users = this.#authenticated.get(connection)
+    const isExempt = users?.has(username) === true
+    if (isExempt && isValid()) return 'ok'
+    const nowMs = this.#clock.monotonicMs()
+    const source = sourceOf(connection.remoteHost)
+    const user = `${source} ${clipped(username)}`
+    if (!isExempt) {
+      const reserve = this.#failed.has(connection) ? 0.5 : 0
+      if (!this.#bySource.has(source, reserve, nowMs) || !this.#byUser.has(user, reserve, nowMs)) return 'throttled'
+      if (isValid()) {
+        this.#authenticated.set(connection, (users ?? new Set<string>()).add(username))
+        return 'ok'
+      }
+    }
+    users?.delete(username)
+    this.#failed.add(connection)
+    this.#bySource.take(source, nowMs)
+    this.#byUser.take(user, nowMs)
+    return 'failed'
+  }
+
+  /** Counts a refused request, and logs each kind at most once a minute. `reason` must not contain a secret. */
+  record(kind: AuthRefusal, { code, connection }: AuthAttempt, username: string, reason: string): void {
+    const total = ++this.counts[kind]
+    const fields = { address: connection.remoteHost, user: clipped(username), request: requestCodeName(code) }
+    this.#warnings.warn({ ...fields, reason: clipped(reason), total }, MESSAGES[kind])
+  }
+}
+
+/** Token buckets by key. A key that is not remembered has a full bucket. */
+class Buckets {
+  readonly #capacity: number
+  readonly #msPerToken: number
+  /** When each bucket is full again, least recently used first. */
+  readonly #fullAtMs = new Map<string, number>()
+
+  constructor(capacity: number, tokensPerSecond: number) {
+    this.#capacity = capacity
+    this.#msPerToken = 1_000 / tokensPerSecond
+  }
+
+  /** Whether a token can be taken while leaving the fraction `reserve` of the capacity. */
+  has(key: string, reserve: number, nowMs: number): boolean {
+    const missing = ((this.#fullAtMs.get(key) ?? nowMs) - nowMs) / this.#msPerToken
+    return missing + 1 <= this.#capacity * (1 - reserve)
+  }
+
+  take(key: string, nowMs: number): void {
+    const fullAtMs = Math.max(this.#fullAtMs.get(key) ?? nowMs, nowMs) + this.#msPerToken
+    this.#fullAtMs.delete(key)
+    this.#fullAtMs.set(key, fullAtMs)
+    forgetOldest(this.#fullAtMs, BUCKETS_MAX)
+  }
+}
+
+/** An IPv6 host usually controls a whole /64, so that is one source. */
+function sourceOf(address: string): string {
+  if (!address.includes(':') || address.includes('.')) return address
+  const [head = [], tail = []] = address.split('::').map((part) => (part === '' ? [] : part.split(':')))
+  const zeros = Array.from({ length: 8 - head.length - tail.length }, () => '0')
+  return [...head, ...zeros, ...tail].slice(0, 4).join(':')
+}
+
+/** A copy: a slice would keep the whole of a huge string alive. */
+function clipped(text: string): string {
+  return Buffer.from(text.slice(0, TEXT_LENGTH_MAX)).toString()
+}
