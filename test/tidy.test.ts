@@ -47,6 +47,7 @@ const nodeParts = [
     part: /^node:fs/,
     allowed: [
       'src/cli/',
+      'src/lib/private-files.ts',
       'src/store/node-file-system.ts',
       'src/namesrv/text-files.ts',
       'src/remoting/tls/certificate-files.ts',
@@ -61,6 +62,7 @@ const nodeParts = [
       'src/cli/',
       'src/remoting/sockets.ts',
       'src/remoting/tls/',
+      'src/broker/access/address-patterns.ts',
       'src/broker/clients/born-host.ts',
       'src/broker/access/address-ranges.ts',
     ],

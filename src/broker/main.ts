@@ -4,6 +4,7 @@ import { nodeSockets } from '../remoting/sockets.ts'
 import { logAbout } from '../lib/log.ts'
 import { dialsByTls, type BrokerConfiguration, type BrokerOptions } from './options/options.ts'
 import type { BrokerParts, RunningBroker } from './running-broker.ts'
+import { nodeFileSystem } from '../store/node-file-system.ts'
 
 /**
  * Starts one broker node. Resolves once its log is open and it takes part in its group; whether it leads, and is ready
@@ -12,11 +13,25 @@ import type { BrokerParts, RunningBroker } from './running-broker.ts'
  */
 export async function startBroker(configuration: BrokerConfiguration, parts: BrokerParts): Promise<RunningBroker> {
   const { options } = configuration
-  const equipped = options['tls.server.mode'] === 'disabled' ? parts : await speakingTls(options, parts)
+  const secured = options['tls.server.mode'] === 'disabled' ? parts : await speakingTls(options, parts)
+  const plainAcl = options.aclEnable ? await openPlainAcl(options, parts) : undefined
+  const equipped = { ...secured, plainAcl }
   const node =
     options.role === 'slave' ? new SlaveNode(configuration, equipped) : new RenewedNode(configuration, equipped)
-  await node.start()
+  try {
+    await node.start()
+  } catch (error) {
+    plainAcl?.close()
+    throw error
+  }
+  if (plainAcl !== undefined) void node.ended.then(() => plainAcl.close())
   return node
+}
+
+async function openPlainAcl(options: BrokerOptions, { fileSystem = nodeFileSystem, clock, log }: BrokerParts) {
+  const { PlainAclFiles } = await import('./access/plain-acl-files.ts')
+  const innerCredentials = options.innerClientAuthenticationCredentials
+  return PlainAclFiles.open({ paths: options.aclPaths, innerCredentials, fileSystem, clock, log })
 }
 
 async function speakingTls(options: BrokerOptions, parts: BrokerParts): Promise<BrokerParts> {

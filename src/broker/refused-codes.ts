@@ -24,7 +24,7 @@ const reasons: readonly (readonly [why: string, names: readonly Name[]])[] = [
     ],
   ],
   [
-    'RocketMQ has ACL 2.0 in its place: createUser, createAcl (3001 to 3010)',
+    'ACL 1.0 is changed by editing its file, which is reloaded; or use ACL 2.0 (createUser, createAcl)',
     [
       'UPDATE_AND_CREATE_ACL_CONFIG',
       'DELETE_ACL_CONFIG',

@@ -7,6 +7,7 @@ import type { Sockets } from '../remoting/sockets.ts'
 import type { OpenDatabase } from '../store/database.ts'
 import type { FileSystem } from '../store/file-system.ts'
 import type { Processes } from '../store/node-file-system.ts'
+import type { PlainAcl } from './access/plain-acl.ts'
 import type { Mode } from './group/group-mode.ts'
 import type { Address } from './options/options-values.ts'
 
@@ -16,6 +17,8 @@ export interface BrokerParts {
   readonly random: Random
   /** Loaded from `clusterSecretFile` or the environment; undefined if there is none. */
   readonly clusterSecret?: ClusterSecret | undefined
+  /** Loaded by `startBroker` with `aclEnable=true`. */
+  readonly plainAcl?: { readonly current: PlainAcl } | undefined
   /** Of this process: shown to people, and part of message ids. */
   readonly pid: number
   /** Of the program that it is, for people; undefined: whoever hosts it does not say. */

@@ -1,8 +1,9 @@
 /** The folder of a local cluster: `cluster.json` says what it holds; each node has `<broker>/<id>/`. */
-import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { chmodSync, existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { errorCode } from '../lib/errors.ts'
 import { formatProperties, parseProperties } from '../lib/properties.ts'
+import { PRIVATE_FILE } from '../lib/private-files.ts'
 import { nodeTextFiles } from '../namesrv/text-files.ts'
 import { makeFolder } from './make-folder.ts'
 import { planErrors, plannedKeys, type ClusterShape, type NodePlan } from './cluster-plan.ts'
@@ -13,7 +14,7 @@ const SHAPE_FILE = 'cluster.json'
 export function makeClusterFolder(dir: string): void {
   const isNew = !existsSync(dir)
   makeFolder(dir)
-  if (isNew) writeFileSync(join(dir, '.gitignore'), '*\n')
+  if (isNew) writeFileSync(join(dir, '.gitignore'), '*\n', { mode: PRIVATE_FILE })
 }
 
 /** The shape of the cluster in `dir`, or undefined where there is none. */
@@ -55,6 +56,8 @@ export function writeNodeProperties(node: NodePlan, namesrv: string): string {
   const comment =
     'Written by raftmq at every start. Settings of your own stay, but for addresses, folders, members and the mode.'
   nodeTextFiles.write(file, formatProperties([...node.properties, ['namesrvAddr', namesrv]], comment))
+  // Earlier versions left it readable by everyone.
+  chmodSync(file, PRIVATE_FILE)
   return file
 }
 

@@ -2,6 +2,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Level } from 'level'
 import { defineErrors, errorCode } from '../lib/errors.ts'
+import { restrictFilesIn } from '../lib/private-files.ts'
 import { makeFolder } from './make-folder.ts'
 
 export const lockErrors = defineErrors({
@@ -26,6 +27,7 @@ export async function lockFolder(dir: string): Promise<FolderLock> {
   try {
     await database.open()
     writeFileSync(holderFile, String(process.pid))
+    await restrictFilesIn(folder)
   } catch (error) {
     const cause: unknown = error instanceof Error ? error.cause : undefined
     if (errorCode(cause) !== 'LEVEL_LOCKED') throw cause ?? error

@@ -8,6 +8,7 @@ export function thisMachine(): Machine {
     homeFolder: homeFolder(),
     localAddress: firstAddress(),
     namesrvAddr: process.env['NAMESRV_ADDR'],
+    rocketmqHome: process.env['ROCKETMQ_HOME'],
     memoryBytes: totalmem(),
   }
 }

@@ -1,10 +1,14 @@
 #!/usr/bin/env node
 import { createRequire } from 'node:module'
 import { isForeseen } from '../lib/errors.ts'
+import { GROUP_AND_OTHERS } from '../lib/private-files.ts'
 import { nodeFault } from './node-version.ts'
 import { buildProgram, verboseFirst } from './program.ts'
 import { tellSupervisor } from './tell-supervisor.ts'
 import { describeError } from './user-errors.ts'
+
+// Also covers files that native code (LevelDB) and child processes create.
+process.umask(process.umask(GROUP_AND_OTHERS) | GROUP_AND_OTHERS)
 
 const argv = verboseFirst(process.argv.slice(2))
 
@@ -37,6 +41,12 @@ try {
   const fault = nodeFault(process.versions.node, engines.node)
   if (fault !== undefined) throw new Error(fault)
   const program = await buildProgram(argv, version)
+  program.hook('preAction', async (_program, command) => {
+    // Only client commands have this option.
+    if (!command.options.some(({ long }) => long === '--namesrv')) return
+    const { completeCredentials } = await import('./secret-input.ts')
+    await completeCredentials(process.env, { input: process.stdin, notes: process.stderr })
+  })
   await program.parseAsync(argv, { from: 'user' })
 } catch (error) {
   fail(error)

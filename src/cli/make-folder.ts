@@ -1,5 +1,6 @@
 import { mkdirSync, statSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
+import { PRIVATE_DIRECTORY } from '../lib/private-files.ts'
 
 /**
  * Makes a folder with those above it; nothing where it is there. Throws what the system says. Folder by folder, because
@@ -11,7 +12,7 @@ export function makeFolder(path: string): void {
   if (stats?.isDirectory() === true) return
   if (stats === undefined && folder !== dirname(folder)) makeFolder(dirname(folder))
   try {
-    mkdirSync(folder)
+    mkdirSync(folder, PRIVATE_DIRECTORY)
   } catch (error) {
     // Somebody else made it in between; anything else that bears its name stands in the way.
     if (statSync(folder, { throwIfNoEntry: false })?.isDirectory() !== true) throw error

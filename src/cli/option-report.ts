@@ -1,4 +1,5 @@
 /** The `-p` of servers: every key with its value, and what becomes of it. Pure. */
+import { maskedIfSecret } from '../lib/options.ts'
 import type { Properties } from '../lib/properties.ts'
 import type { ServerKeys } from '../lib/server-keys.ts'
 
@@ -12,7 +13,7 @@ export interface ReportParts {
 
 /** A `.properties` text in sections: honoured keys with their effective values, then the others with the reason. */
 export function describeOptions({ effective, keys, said: { entries } }: ReportParts): string {
-  const said = new Map(entries.map(({ key, value }) => [key, value]))
+  const said = new Map(entries.map(({ key, value }) => [key, maskedIfSecret(key, value)]))
   const sections = new Map<string, string[]>()
   const add = (section: string, key: string, value: string): void => {
     const lines = sections.get(section) ?? []

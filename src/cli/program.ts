@@ -117,7 +117,8 @@ export async function buildProgram(argv: readonly string[], version: string): Pr
     .addHelpText(
       'after',
       '\nCommands connect by TLS where RAFTMQ_TLS_CA names the file of the authority (docs/tls.md), and as the user of' +
-        '\nRAFTMQ_ACCESS_KEY and RAFTMQ_SECRET_KEY where brokers control access (docs/access.md).',
+        '\nRAFTMQ_ACCESS_KEY where brokers control access. Its password comes from RAFTMQ_SECRET_KEY, from the file' +
+        '\nRAFTMQ_SECRET_KEY_FILE ("-" for standard input), or from a prompt (docs/access.md).',
     )
     .showHelpAfterError('(raftmq --help lists the commands, raftmq <command> --help its options)')
     .configureHelp({

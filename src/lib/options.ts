@@ -209,7 +209,16 @@ export function shownOptions<Table extends OptionTable>(
 }
 
 function shown(row: Option<unknown> | undefined, value: string): string {
-  return row?.isSecret === true && value !== '' ? '******' : value
+  return row?.isSecret === true && value !== '' ? MASK : value
+}
+
+const MASK = '******'
+const SECRET_WORDS =
+  /passw|passphrase|pwd|secret|credential|token|authenticationUser|exporterHeader|socksProxy|:\/\/[^/]*@/i
+
+/** For keys that no table describes, misspelled ones included: masks the value if the key or the value suggests a secret. */
+export function maskedIfSecret(key: string, value: string): string {
+  return value !== '' && SECRET_WORDS.test(`${key}=${value}`) ? MASK : value
 }
 
 /** The table as rows of a Markdown page. */

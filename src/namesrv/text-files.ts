@@ -13,6 +13,7 @@ import {
 } from 'node:fs'
 import { dirname } from 'node:path'
 import { errorCode } from '../lib/errors.ts'
+import { PRIVATE_DIRECTORY, PRIVATE_FILE } from '../lib/private-files.ts'
 
 export interface TextFiles {
   /** Undefined when there is no such file. */
@@ -39,18 +40,18 @@ export const nodeTextFiles: TextFiles = {
     const file = mode === undefined ? path : realpathSync(path)
     const folder = dirname(file)
     const temporary = `${file}.tmp`
-    mkdirSync(folder, { recursive: true })
-    syncedWrite(temporary, text, mode)
+    mkdirSync(folder, { recursive: true, mode: PRIVATE_DIRECTORY })
+    syncedWrite(temporary, text, mode ?? PRIVATE_FILE)
     renameSync(temporary, file)
     syncFolder(folder)
   },
 }
 
-function syncedWrite(path: string, text: string, mode: number | undefined): void {
+function syncedWrite(path: string, text: string, mode: number): void {
   const file = openSync(path, 'w', mode)
   try {
     // What the process masks is taken from a mode that it asks for; and the file may be there, from before a crash.
-    if (mode !== undefined) fchmodSync(file, mode)
+    fchmodSync(file, mode)
     // Not `writeSync`: a disk that fills up may take a part and say so, and half a file would replace a whole one.
     writeFileSync(file, text)
     fsyncSync(file)

@@ -10,7 +10,25 @@ import { type Body, partsOf } from './frame-writer.ts'
 /** Names of the fields that say who asks (RocketMQ SessionCredentials). */
 export const AccessField = { accessKey: 'AccessKey', securityToken: 'SecurityToken', signature: 'Signature' } as const
 
-const accessFields: ReadonlySet<string> = new Set(Object.values(AccessField))
+/**
+ * A RocketMQ signature does not cover the request code, so a captured one is valid for any request with the same values. Our
+ * client therefore adds a field that names the code; stock servers sign it like any other and ignore it.
+ *
+ * Field names are not signed, so an attacker can rename or split the field. The binding is therefore recognized in the signed
+ * bytes: the field sorts first, and whatever begins with the prefix must continue with the code of the request.
+ */
+const BINDING_FIELD = 'AARequest'
+const BINDING_PREFIX = 'raftmq-request:'
+const bindingOf = (code: number): string => `${BINDING_PREFIX}${code};`
+const BINDING_LENGTH_MAX = 32
+
+const accessFields: ReadonlySet<string> = new Set([...Object.values(AccessField), BINDING_FIELD])
+
+export interface SignedRequest {
+  readonly code: number
+  readonly fields: HeaderRecord
+  readonly body: Buffer
+}
 
 /**
  * Without those that say who asks, for whoever is not asked itself: a signature is one of values alone, so who has it may ask by
@@ -49,8 +67,11 @@ export class Signatures {
   }
 
   /** Whether `signature` is that of the request; takes as long for a wrong one as for a right one. */
-  isSignedBy(key: SigningKey, request: { readonly fields: HeaderRecord; readonly body: Buffer }, signature: string) {
-    const right = Buffer.from(this.sign(key, request.fields, request.body))
+  isSignedBy(key: SigningKey, { code, fields, body }: SignedRequest, signature: string): boolean {
+    const values = this.#valuesOf(fields)
+    const start = values.length < BINDING_LENGTH_MAX ? values + body.toString('latin1', 0, BINDING_LENGTH_MAX) : values
+    if (start.startsWith(BINDING_PREFIX) && !start.startsWith(bindingOf(code))) return false
+    const right = Buffer.from(key.sign(values, partsOf(body)))
     const given = Buffer.from(signature)
     return given.length === right.length && timingSafeEqual(given, right)
   }
@@ -152,7 +173,7 @@ function signerOf({ accessKey, secretKey, securityToken }: Credentials): Sign {
   const signatures = new Signatures()
   return (request) => {
     const who = { [AccessField.accessKey]: accessKey, [AccessField.securityToken]: securityToken }
-    const fields = { ...request.header, ...who }
+    const fields = { ...request.header, ...who, [BINDING_FIELD]: bindingOf(request.code) }
     const signature = signatures.sign(key, fields, request.body)
     return { ...request, header: { ...fields, [AccessField.signature]: signature } }
   }

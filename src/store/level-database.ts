@@ -1,6 +1,7 @@
 /** LevelDB. The only file that imports it. */
 import { Level } from 'level'
 import type { Database, DatabaseChange, OpenDatabase } from './database.ts'
+import { restrictFilesIn } from '../lib/private-files.ts'
 
 const KEYS_PER_BATCH = 4096
 
@@ -52,13 +53,15 @@ class LevelDatabase implements Database {
     }
   }
 
-  close(): Promise<void> {
-    return this.#level.close()
+  async close(): Promise<void> {
+    await this.#level.close()
+    await restrictFilesIn(this.#level.location)
   }
 }
 
 export const openLevelDatabase: OpenDatabase = async (folder) => {
   const level = new Level<string, Buffer>(folder, { keyEncoding: 'utf8', valueEncoding: 'buffer' })
   await level.open()
+  await restrictFilesIn(folder)
   return new LevelDatabase(level)
 }

@@ -4,6 +4,7 @@ import { dirname, resolve } from 'node:path'
 import { kill, pid, platform } from 'node:process'
 import { systemClock } from '../lib/clock.ts'
 import { errorCode, toError } from '../lib/errors.ts'
+import { PRIVATE_DIRECTORY, PRIVATE_FILE } from '../lib/private-files.ts'
 import type { FileSystem, OpenFile, OpenMode } from './file-system.ts'
 import { SmallWrites } from './small-writes.ts'
 
@@ -155,7 +156,7 @@ function writeSync(fd: number, buffers: readonly Uint8Array[], position: number)
 
 function openFlags(path: string, flags: number, small: SmallWrites | undefined): Promise<NodeFile> {
   return new Promise((resolve, reject) => {
-    fs.open(path, flags, 0o644, (error, fd) =>
+    fs.open(path, flags, PRIVATE_FILE, (error, fd) =>
       error === null ? resolve(new NodeFile(fd, path, small)) : reject(error),
     )
   })
@@ -180,7 +181,7 @@ async function ifThere<T>(work: Promise<T>): Promise<T | undefined> {
 /** Nodes that start at once make the folder above theirs together. */
 async function mkdirUnlessThere(path: string): Promise<void> {
   try {
-    await fs.promises.mkdir(path)
+    await fs.promises.mkdir(path, PRIVATE_DIRECTORY)
   } catch (error) {
     if (errorCode(error) !== 'EEXIST' || !(await fs.promises.stat(path)).isDirectory()) throw error
   }

@@ -39,6 +39,7 @@ const checkpoints = { inFlight: () => 0, firstInFlight: () => undefined }
 
 /** A node that nobody uses. */
 const idle: BrokerMetricsNeeds = {
+  authRefusals: { failed: 0, throttled: 0, denied: 0 },
   stats: { sums: () => [] },
   clients: {
     producerGroups: () => [],

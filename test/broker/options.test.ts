@@ -234,10 +234,10 @@ describe('the properties of a broker', () => {
 
   test('that are not supported are named in one warning each, unless they say RocketMQ’s default', () => {
     const text =
-      'aclEnable=true\nenableControllerMode=FALSE\nlistenPrt=1\nsendMessageThreadPoolNums=1\nstoreType=defaultRocksDB\n' +
+      'migrateAuthFromV1Enabled=true\nenableControllerMode=FALSE\nlistenPrt=1\nsendMessageThreadPoolNums=1\nstoreType=defaultRocksDB\n' +
       'mapedFileSizeCommitLog=1\nmapedFileSizeConsumeQueue=1\nstorePathDLedgerCommitLog=/data'
     expect(read(text).warnings).toEqual([
-      'broker.conf:1: aclEnable is not supported and changes nothing: access is controlled as by ACL 2.0 (authenticationEnabled, authorizationEnabled), not by the files of ACL 1.0',
+      'broker.conf:1: migrateAuthFromV1Enabled is not supported and changes nothing: ACL 1.0 files are enforced (aclEnable) but not converted to ACL 2.0 users',
       'broker.conf:3: listenPrt is not a key of a broker and changes nothing; did you mean listenPort?',
       'broker.conf:5: storeType is not supported and changes nothing: one store only',
       'broker.conf:6: mapedFileSizeCommitLog is not a key of a broker and changes nothing; did you mean mappedFileSizeCommitLog?',
@@ -295,7 +295,7 @@ describe('the properties of a broker', () => {
     expect(others.filter((key) => Object.hasOwn(brokerOptionTable, key))).toEqual([])
     expect(brokerKeys.of('listenPort').class).toBe('honoured')
     expect(brokerKeys.of('sendMessageThreadPoolNums').class).toBe('withoutMeaning')
-    expect(brokerKeys.of('aclEnable').class).toBe('unsupported')
+    expect(brokerKeys.of('migrateAuthFromV1Enabled').class).toBe('unsupported')
     expect(brokerKeys.of('toString').class).toBe('unknown')
   })
 })

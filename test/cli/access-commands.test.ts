@@ -15,6 +15,7 @@ beforeAll(async () => {
     properties: {
       authenticationEnabled: 'true',
       authorizationEnabled: 'true',
+      exposeUserPasswords: 'true',
       initAuthenticationUser: '{"username":"root","password":"root-secret"}',
     },
   })
@@ -60,6 +61,16 @@ test('what users may do is set, copied, shown and deleted', { timeout: 30_000 },
   const left = JSON.parse((await root('acl', 'show', 'shop', '--json')).out)
   expect(left).toMatchObject([{ user: 'shop', resource: 'Group:g*', actions: ['Pub', 'Sub'] }])
   expect((await root('acl', 'set', 'shop', 'Queue:T', '--actions', 'Pub')).error).toContain('The resource is null.')
+})
+
+test('passwords come from standard input or a file, and only super users see them', { timeout: 30_000 }, async () => {
+  await as('root', 'root-secret', ['user', 'create', 'viewer', '--password-stdin'], 'from stdin\n')
+  await root('acl', 'set', 'viewer', 'Cluster:*', '--actions', 'Get')
+  const shown = await as('viewer', 'from stdin', ['user', 'show', 'root'])
+  expect(shown.out).toContain('Super')
+  expect(shown.out).not.toContain('password')
+  expect((await root('user', 'set', 'viewer', '--password-file', '/nowhere')).error).toContain('/nowhere')
+  expect((await as('viewer', 'wrong', ['user', 'list'])).error).toContain('RAFTMQ_SECRET_KEY_FILE')
 })
 
 test('commands ask as the user of the environment', { timeout: 30_000 }, async () => {

@@ -229,13 +229,13 @@ test('a broker and a name server from files stop cleanly on SIGTERM, and -p star
   )
   writeFileSync(
     join(dir, 'broker.conf'),
-    `brokerIP1=127.0.0.1\nbindAddress=127.0.0.1\nlistenPort=${port + 1}\nstorePathRootDir=${join(dir, 'store')}\naclEnable=true\n`,
+    `brokerIP1=127.0.0.1\nbindAddress=127.0.0.1\nlistenPort=${port + 1}\nstorePathRootDir=${join(dir, 'store')}\nmigrateAuthFromV1Enabled=true\n`,
   )
   const namesrv = raftmq('namesrv', '-c', join(dir, 'namesrv.conf'))
   await namesrv.said('listens')
   const broker = raftmq('broker', '-c', join(dir, 'broker.conf'), '-n', `127.0.0.1:${port}`)
   await broker.said('"role":"leader"')
-  expect(broker.errors()).toContain('aclEnable is not supported and changes nothing')
+  expect(broker.errors()).toContain('migrateAuthFromV1Enabled is not supported and changes nothing')
   for (const run of [broker, namesrv]) {
     run.child.kill('SIGTERM')
     expect(await run.exit).toBe(0)
@@ -243,7 +243,7 @@ test('a broker and a name server from files stop cleanly on SIGTERM, and -p star
   const printed = raftmq('broker', '-c', join(dir, 'broker.conf'), '-p')
   expect(await printed.exit).toBe(0)
   expect(printed.output()).toContain(`listenPort=${port + 1}\n`)
-  expect(printed.output()).toContain('aclEnable=true')
+  expect(printed.output()).toContain('migrateAuthFromV1Enabled=true')
 }, 60_000)
 
 /** Takes no byte, as a file on a full disk does. */

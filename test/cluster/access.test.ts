@@ -1,4 +1,7 @@
-import { afterEach, expect, test } from 'vitest'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { afterEach, expect, onTestFinished, test } from 'vitest'
 import { Access, Admin, AdminConnection, Producer, PushConsumer } from '../../src/client/index.ts'
 import { GroupSettings } from '../../src/client/admin/group-settings.ts'
 import { topicShapes } from '../../src/client/admin/topic-shapes.ts'
@@ -49,7 +52,7 @@ test('a group takes a request only of a user that has the right to it, whoever l
   const access = new Access(at)
   await access.createUser('app', { password: app.secretKey })
 
-  expect(await send(namesrv, {}, 'orders')).toContain('username cannot be null.')
+  expect(await send(namesrv, {}, 'orders')).toMatch(/username cannot be null.*accessKey and secretKey/)
   expect(await send(namesrv, { ...app, secretKey: 'wrong' }, 'orders')).toContain('check signature failed.')
   expect(await send(namesrv, app, 'orders')).toMatch(
     /User:app has no permission to access Topic:orders from 127.0.0.1, no matched policies./,
@@ -77,9 +80,49 @@ test('a group takes a request only of a user that has the right to it, whoever l
   await access.deleteRights('app', undefined)
   expect(await send(namesrv, app, 'orders')).toContain('no matched policies')
   await access.deleteUser('app')
-  expect(await send(namesrv, app, 'orders')).toContain('User:app is not found.')
+  expect(await send(namesrv, app, 'orders')).toContain('check signature failed.')
   admin.close()
   at.close()
+})
+
+test('no response contains a password, and none can be enabled remotely', { timeout: 60_000 }, async () => {
+  const { namesrv } = await start(1)
+  const at = new AdminConnection({ namesrv, ...root })
+  const address = cluster.nodes[0]?.address ?? ''
+  await expect(new Admin(at).updateConfig('broker-a', { exposeUserPasswords: 'true' })).rejects.toThrow(
+    'cannot be changed',
+  )
+  for (const code of [RequestCode.AUTH_LIST_USER, RequestCode.AUTH_GET_USER, RequestCode.GET_BROKER_CONFIG]) {
+    const text = (await at.invoke(address, { code, header: { username: 'root' } })).body.toString()
+    expect(text).toMatch(/root|initAuthenticationUser/)
+    expect(text).not.toContain(root.secretKey)
+  }
+  await expect(new Access(at).copyUsers([], 'broker-a', 'broker-a')).rejects.toThrow('exposeUserPasswords=true')
+  at.close()
+})
+
+test('ACL 1.0 is enforced by every node, and on what a node without it forwards', { timeout: 90_000 }, async () => {
+  const aclFile = join(mkdtempSync(join(tmpdir(), 'raftmq-acl-')), 'plain_acl.yml')
+  onTestFinished(() => rmSync(dirname(aclFile), { recursive: true }))
+  const properties: Record<string, string> = { aclEnable: 'true', aclFile }
+  await expect(startCluster({ nodes: 1, properties })).rejects.toThrow(/no ACL file at .*plain_acl.yml/)
+  writeFileSync(aclFile, 'accounts:\n- {accessKey: shop-app, secretKey: 12345678, topicPerms: [orders=PUB]}')
+  cluster = await startCluster({ nodes: 3, properties })
+  const shop = { accessKey: 'shop-app', secretKey: '12345678' }
+  expect(await send(cluster.namesrv, shop, 'orders')).toBe('stored')
+  expect(await send(cluster.namesrv, shop, 'others')).toContain('No default permission for topic others')
+
+  const [open] = cluster.nodes.filter((node) => node !== cluster.leader())
+  if (open === undefined) throw new Error('no follower')
+  await cluster.stop(open)
+  properties['aclEnable'] = 'false'
+  await cluster.restart(open)
+  await cluster.ready()
+  const request = { code: RequestCode.GET_TOPIC_CONFIG, header: { topic: 'orders' } }
+  for (const { address } of cluster.nodes) {
+    const answer = await withRemoting((client) => client.invoke(address, request, 10_000))
+    expect(answer).toMatchObject({ code: ResponseCode.NO_PERMISSION, remark: 'No accessKey is configured' })
+  }
 })
 
 test('a follower refuses by itself, and what it passes on is not checked again', { timeout: 60_000 }, async () => {

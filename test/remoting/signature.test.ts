@@ -8,12 +8,18 @@ const user = { accessKey: 'app', secretKey: 'secret' }
 test('a request is signed over the values of its fields by name, and its body', () => {
   const header = { topic: 'T', queueId: 3, batch: false, Zone: 'z', unsaid: undefined }
   const signed = requestSigner(user)({ code: 10, header, body: [Buffer.from('bo'), Buffer.from('dy')] })
-  // Capitals come first: AccessKey, Zone, batch, queueId, topic.
-  expect(signed.header).toEqual({ ...header, AccessKey: 'app', Signature: hmac('secret', 'appzfalse3Tbody') })
+  // Capitals come first: AARequest, AccessKey, Zone, batch, queueId, topic.
+  expect(signed.header).toEqual({
+    ...header,
+    AARequest: 'raftmq-request:10;',
+    AccessKey: 'app',
+    Signature: hmac('secret', 'raftmq-request:10;appzfalse3Tbody'),
+  })
   expect(requestSigner({ ...user, securityToken: 'tok' })({ code: 34 }).header).toEqual({
     AccessKey: 'app',
+    AARequest: 'raftmq-request:34;',
     SecurityToken: 'tok',
-    Signature: hmac('secret', 'apptok'),
+    Signature: hmac('secret', 'raftmq-request:34;apptok'),
   })
 })
 
@@ -23,13 +29,32 @@ test('a signature holds for its request and its key alone', () => {
   const body = Buffer.from('body')
   const signature = hmac('secret', 'appTbody')
   const key = new SigningKey('secret')
-  expect(signatures.isSignedBy(key, { fields: { ...fields, Signature: signature }, body }, signature)).toBe(true)
-  expect(signatures.isSignedBy(new SigningKey('other'), { fields, body }, signature)).toBe(false)
-  expect(signatures.isSignedBy(key, { fields: { ...fields, topic: 'U' }, body }, signature)).toBe(false)
-  expect(signatures.isSignedBy(key, { fields, body: Buffer.from('Body') }, signature)).toBe(false)
+  expect(signatures.isSignedBy(key, { code: 10, fields: { ...fields, Signature: signature }, body }, signature)).toBe(
+    true,
+  )
+  expect(signatures.isSignedBy(new SigningKey('other'), { code: 10, fields, body }, signature)).toBe(false)
+  expect(signatures.isSignedBy(key, { code: 10, fields: { ...fields, topic: 'U' }, body }, signature)).toBe(false)
+  expect(signatures.isSignedBy(key, { code: 10, fields, body: Buffer.from('Body') }, signature)).toBe(false)
   for (const wrong of ['', 'ä'.repeat(28), `${signature}=`]) {
-    expect(signatures.isSignedBy(key, { fields, body }, wrong)).toBe(false)
+    expect(signatures.isSignedBy(key, { code: 10, fields, body }, wrong)).toBe(false)
   }
+})
+
+test('a signature of our client is valid for no other request code, however its fields are rearranged', () => {
+  const signature = String(requestSigner(user)({ code: 28 }).header?.['Signature'])
+  const isValid = (code: number, fields: Readonly<Record<string, string>>, body = ''): boolean =>
+    new Signatures().isSignedBy(new SigningKey('secret'), { code, fields, body: Buffer.from(body) }, signature)
+  const arrangements = [
+    [{ AARequest: 'raftmq-request:28;', AccessKey: 'app' }],
+    [{ A: 'raftmq-request:28;', AccessKey: 'app' }],
+    [{ A: 'raftmq-', AA: 'request:28;', AccessKey: 'app' }],
+    [{ A: 'raft' }, 'mq-request:28;app'],
+  ] as const
+  for (const [fields, body] of arrangements) {
+    expect([28, 2, 3005].map((code) => isValid(code, fields, body))).toEqual([true, false, false])
+  }
+  expect(isValid(3005, { AccessKey: 'app' })).toBe(false)
+  expect(isValid(3005, { AARequest: 'raftmq-request:3005;', AccessKey: 'app' })).toBe(false)
 })
 
 test('headers with as many fields and other names are not taken for each other', () => {

@@ -1,17 +1,23 @@
 /**
- * Whether a client may ask what it asks: who it is (RocketMQ DefaultAuthenticationHandler), and what that user may do
- * (`user-rights.ts`). By the tables as this node has them, without waiting.
+ * Authenticates and authorizes client requests, synchronously: by ACL 2.0 (RocketMQ DefaultAuthenticationHandler and
+ * `user-rights.ts`) against this node's tables, and by ACL 1.0 (`plain-acl.ts`). If both are enabled, both must agree.
  */
+import { randomBytes } from 'node:crypto'
 import { errorCode } from '../../lib/errors.ts'
+import { type AuthRefusal, type AuthThrottle, THROTTLED, WRONG_SIGNATURE } from '../../remoting/auth-throttle.ts'
 import { RaftmqCode, ResponseCode, Version } from '../../remoting/codes.ts'
 import type { Call, Reply } from '../../remoting/route.ts'
 import { AccessField, Signatures, SigningKey } from '../../remoting/signature.ts'
 import type { User } from '../tables/users.ts'
 import { type AskedRight, askedRights } from './asked-rights.ts'
+import type { PlainAcl } from './plain-acl.ts'
 import { UserRights, type UserRightsNeeds, type UsersCall } from './user-rights.ts'
 
 export interface AccessCheckNeeds extends UserRightsNeeds {
   readonly options: AccessOptions
+  readonly authThrottle: AuthThrottle
+  /** Present with `aclEnable=true`. */
+  readonly plainAcl?: { readonly current: PlainAcl } | undefined
 }
 
 export interface AccessOptions {
@@ -28,6 +34,8 @@ export type CheckedCall = UsersCall & Pick<Call, 'version' | 'body'>
 /** Added behind the signature by old clients (RocketMQ MixAll.UNIQUE_MSG_QUERY_FLAG). */
 const UNSIGNED_FIELD = '_UNIQUE_KEY_QUERY'
 
+type Refusal = readonly [kind: AuthRefusal, remark: string]
+
 export class AccessCheck {
   readonly #need: AccessCheckNeeds
   readonly #signatures = new Signatures()
@@ -36,6 +44,8 @@ export class AccessCheck {
   /** Made once for each version of a row. */
   readonly #keys = new WeakMap<User, SigningKey>()
   readonly #rights: UserRights
+  /** Stands in for the key of an unknown user, so that the refusal takes as long as for a wrong password. */
+  readonly #decoy = new SigningKey(randomBytes(32).toString('hex'))
 
   constructor(need: AccessCheckNeeds) {
     this.#need = need
@@ -44,30 +54,52 @@ export class AccessCheck {
     this.#unauthorized = new Set(need.options.authorizationWhitelist.map(Number))
   }
 
-  /** What is answered to a request that may not be made; undefined: it may. */
-  refusal(call: CheckedCall): Reply | undefined {
-    const { authenticationEnabled, authorizationEnabled } = this.#need.options
-    const why =
-      (authenticationEnabled && !this.#unauthenticated.has(call.code) ? this.#unknownBecause(call) : undefined) ??
-      (authorizationEnabled && !this.#unauthorized.has(call.code)
-        ? this.#rights.forbiddenBecause(call, () => this.#asked(call))
-        : undefined)
-    if (why === undefined) return undefined
-    // A producer whose broker takes no sends to many queues at once sends each by itself, and hears which may not be.
+  /** The response to a request that is refused; undefined if it may proceed. Only a final refusal is counted and logged. */
+  refusal(call: CheckedCall, isFinal = true): Reply | undefined {
+    const refused = this.#byPlainAcl(call) ?? this.#byUsers(call)
+    if (refused === undefined) return undefined
+    const [kind, remark] = refused
+    if (isFinal) this.#need.authThrottle.record(kind, call, usernameOf(call), remark)
+    // The producer then sends each message on its own, and learns which of them is refused.
     const isOfMany = call.code === RaftmqCode.SEND_TO_MANY_QUEUES
-    return { code: isOfMany ? ResponseCode.REQUEST_CODE_NOT_SUPPORTED : ResponseCode.NO_PERMISSION, remark: why }
+    return { code: isOfMany ? ResponseCode.REQUEST_CODE_NOT_SUPPORTED : ResponseCode.NO_PERMISSION, remark }
   }
 
-  #unknownBecause(call: CheckedCall): string | undefined {
-    const fields = signedFields(call)
-    const username = fields[AccessField.accessKey] ?? ''
-    if (username === '') return 'username cannot be null.'
-    const user = this.#need.users.get(username)
-    if (user === undefined) return `User:${username} is not found.`
-    if (user.userStatus === 'disable') return `User:${username} is disabled.`
-    const signature = fields[AccessField.signature] ?? ''
-    const isRight = this.#signatures.isSignedBy(this.#keyOf(user), { fields, body: call.body }, signature)
-    return isRight ? undefined : 'check signature failed.'
+  #byUsers(call: CheckedCall): Refusal | undefined {
+    const { options, users } = this.#need
+    if (options.authenticationEnabled && !this.#unauthenticated.has(call.code)) {
+      const username = usernameOf(call)
+      if (username === '') return ['failed', 'username cannot be null.']
+      const user = users.get(username)
+      const refused = this.#verify(call, user && this.#keyOf(user), call.version <= Version.V4_9_3)
+      if (refused !== undefined) return refused
+      if (user?.userStatus === 'disable') return ['failed', `User:${username} is disabled.`]
+    }
+    if (!options.authorizationEnabled || this.#unauthorized.has(call.code)) return undefined
+    return denial(this.#rights.forbiddenBecause(call, () => this.#asked(call)))
+  }
+
+  #byPlainAcl(call: CheckedCall): Refusal | undefined {
+    const acl = this.#need.plainAcl?.current
+    if (acl === undefined || acl.isAllowlisted(call)) return undefined
+    if (usernameOf(call) === '') return ['failed', 'No accessKey is configured']
+    const refused = this.#verify(call, acl.accountOf(call)?.key, true)
+    return refused ?? denial(acl.forbiddenBecause(call, () => this.#asked(call)))
+  }
+
+  /** `key` is undefined for an unknown user. `isFlagUnsigned`: the signature may leave out `UNSIGNED_FIELD`. */
+  #verify(call: CheckedCall, key: SigningKey | undefined, isFlagUnsigned: boolean): Refusal | undefined {
+    const { code, body } = call
+    const signature = call.fields.get(AccessField.signature) ?? ''
+    const covers = (fields: Readonly<Record<string, string>>): boolean =>
+      this.#signatures.isSignedBy(key ?? this.#decoy, { code, fields, body }, signature) && key !== undefined
+    const outcome = this.#need.authThrottle.verify(call, usernameOf(call), () => {
+      const fields = call.fields.toRecord()
+      if (covers(fields)) return true
+      if (!isFlagUnsigned || !Object.hasOwn(fields, UNSIGNED_FIELD)) return false
+      return covers(Object.fromEntries(Object.entries(fields).filter(([name]) => name !== UNSIGNED_FIELD)))
+    })
+    return outcome === 'ok' ? undefined : [outcome, outcome === 'failed' ? WRONG_SIGNATURE : THROTTLED]
   }
 
   /** Undefined for what cannot be read. */
@@ -87,8 +119,5 @@ export class AccessCheck {
   }
 }
 
-function signedFields({ version, fields }: CheckedCall): Readonly<Record<string, string>> {
-  const record = fields.toRecord()
-  if (version > Version.V4_9_3 || !Object.hasOwn(record, UNSIGNED_FIELD)) return record
-  return Object.fromEntries(Object.entries(record).filter(([name]) => name !== UNSIGNED_FIELD))
-}
+const usernameOf = ({ fields }: CheckedCall): string => fields.get(AccessField.accessKey) ?? ''
+const denial = (why: string | undefined): Refusal | undefined => (why === undefined ? undefined : ['denied', why])

@@ -6,24 +6,30 @@ import { findProperty, PropertyName } from '../../message/properties.ts'
 import { realPlace } from '../../message/real-place.ts'
 import { decodeRecord, type StoredMessage } from '../../message/record.ts'
 import { isClosedForSend, isRetryTopic } from '../../message/topic-name.ts'
+import { AccessField } from '../../remoting/signature.ts'
 import { refusal } from '../errors.ts'
-import type { AccessOptions } from './access-check.ts'
+import type { AccessCheckNeeds, AccessOptions } from './access-check.ts'
 import { type AskedRight, ofPopped, ofTopic } from './asked-rights.ts'
 import { UserRights, type UserRightsNeeds, type UsersCall } from './user-rights.ts'
 
-export interface MessageRightsNeeds {
+export interface MessageRightsNeeds extends Partial<Pick<AccessCheckNeeds, 'authThrottle' | 'plainAcl'>> {
   readonly access: UserRightsNeeds
   readonly options: Pick<AccessOptions, 'authorizationEnabled' | 'authorizationWhitelist'>
 }
 
 /** All throw BROKER_NO_PERMISSION. */
 export class MessageRights {
-  readonly #options: MessageRightsNeeds['options']
+  readonly #deps: MessageRightsNeeds
   readonly #rights: UserRights
 
-  constructor({ access, options }: MessageRightsNeeds) {
-    this.#options = options
-    this.#rights = new UserRights(access)
+  constructor(deps: MessageRightsNeeds) {
+    this.#deps = deps
+    this.#rights = new UserRights(deps.access)
+  }
+
+  /** False if no check can fail, so the message need not be read. */
+  get isEnforced(): boolean {
+    return this.#deps.options.authorizationEnabled || this.#deps.plainAcl !== undefined
   }
 
   /** Of whoever looks at it. */
@@ -46,10 +52,15 @@ export class MessageRights {
   }
 
   #check(call: UsersCall, record: Buffer, asked: (message: StoredMessage) => readonly AskedRight[]): void {
-    const { authorizationEnabled, authorizationWhitelist } = this.#options
-    if (!authorizationEnabled || authorizationWhitelist.includes(String(call.code))) return
-    const why = this.#rights.forbiddenBecause(call, () => asked(decodeRecord(record, 0)))
-    if (why !== undefined) throw refusal('BROKER_NO_PERMISSION', why)
+    const { options, plainAcl, authThrottle } = this.#deps
+    const rights = (): readonly AskedRight[] => asked(decodeRecord(record, 0))
+    const isAuthorizing = options.authorizationEnabled && !options.authorizationWhitelist.includes(String(call.code))
+    const why =
+      plainAcl?.current.forbiddenBecause(call, rights) ??
+      (isAuthorizing ? this.#rights.forbiddenBecause(call, rights) : undefined)
+    if (why === undefined) return
+    authThrottle?.record('denied', call, call.fields.get(AccessField.accessKey) ?? '', why)
+    throw refusal('BROKER_NO_PERMISSION', why)
   }
 }
 

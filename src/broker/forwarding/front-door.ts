@@ -133,7 +133,7 @@ export class FrontDoor {
   /** True: the client may not ask that, and was told so. */
   #refuse(call: Call, access: Pick<AccessCheck, 'refusal'>): boolean {
     if (call.connection instanceof ForwardedOrigin && call.connection.isChecked) return false
-    const refusal = access.refusal(call)
+    const refusal = access.refusal(call, this.#need.leadership.isReady)
     if (refusal === undefined) return false
     if (this.#need.leadership.isReady) call.respond(refusal)
     else this.#refuseUnlessNew(call, access)

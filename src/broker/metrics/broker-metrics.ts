@@ -5,6 +5,7 @@
  */
 import { nextTurn } from '../../lib/clock.ts'
 import { isDlqTopic, isRetryTopic, isSystemGroup, isSystemTopic } from '../../message/topic-name.ts'
+import type { AuthRefusal } from '../../remoting/auth-throttle.ts'
 import { languageName } from '../../remoting/codes.ts'
 import { usedRatio } from '../../store/file-system.ts'
 import type { Clients, Member } from '../clients/clients.ts'
@@ -23,6 +24,7 @@ export interface BrokerMetricsNeeds extends ConsumerLagNeeds {
   readonly topics: Pick<Topics, 'all'>
   readonly groups: Pick<SubscriptionGroups, 'all'>
   readonly leadership: Pick<Leadership, 'isReady'>
+  readonly authRefusals: Readonly<Record<AuthRefusal, number>>
   readonly nodeRuntime: () => Promise<NodeRuntime>
   readonly options: Pick<
     BrokerOptions,
@@ -94,6 +96,15 @@ export const families: readonly Family[] = [
   ),
   gauge('rocketmq_storage_message_reserve_time', 'Age of the oldest message in milliseconds', ({ runtime }) =>
     stored(runtime.earliestMessageTimestampMs < 0 ? 0 : runtime.nowMs - runtime.earliestMessageTimestampMs),
+  ),
+  counter('raftmq_authentication_failures_total', 'Requests refused for missing or wrong credentials', ({ need }) =>
+    one(need.authRefusals.failed),
+  ),
+  counter('raftmq_authentication_throttled_total', 'Requests refused unverified after too many failures', ({ need }) =>
+    one(need.authRefusals.throttled),
+  ),
+  counter('raftmq_authorization_denials_total', 'Requests refused for lack of a permission', ({ need }) =>
+    one(need.authRefusals.denied),
   ),
   gauge('raftmq_disk_used_ratio', 'How much of the disk is used, from 0 to 1', ({ runtime: { disks } }) =>
     Object.entries(disks).map(([disk, space]) => ({ labels: { disk }, value: usedRatio(space) })),

@@ -29,6 +29,8 @@ import type { BrokerParts, BrokerStatus, RunningBroker } from '../running-broker
 import { TimerRemovals } from '../timed/timer-removals.ts'
 import type { AppliedEntry } from '../log/state-machine.ts'
 import type { DataFolder } from '../../store/folder.ts'
+import { AuthThrottle } from '../../remoting/auth-throttle.ts'
+import { controlsAccess } from '../options/options-access.ts'
 
 const LOCK_LEASE_MS = 60_000
 const DRAIN_MS = 1_000
@@ -189,7 +191,9 @@ export class BrokerNode implements RunningBroker {
       proposals: core.proposals,
       options,
     })
+    const authThrottle = new AuthThrottle({ clock, log })
     this.#services = new NodeServices({
+      authThrottle,
       options,
       parts: this.#parts,
       state,
@@ -235,9 +239,8 @@ export class BrokerNode implements RunningBroker {
     network.onNamesrvLost((address) => this.#registration?.connectionLost(address))
     leadership.onChange(() => this.#roleChanged(folder))
     network.locator.onChange(() => this.#tell())
-    // Where nobody is asked who it is, nothing of it is on the way of a request.
-    const isAsked = options.authenticationEnabled || options.authorizationEnabled
-    network.door.open(this.#services.routes(), isAsked ? new AccessCheck({ ...tables.access, options }) : undefined)
+    const access = { ...tables.access, options, authThrottle, plainAcl: this.#parts.plainAcl }
+    network.door.open(this.#services.routes(), controlsAccess(options) ? new AccessCheck(access) : undefined)
     core.replica.setFitness({ diskFull: state.log.isDiskFull })
     core.start()
     this.#services.start()

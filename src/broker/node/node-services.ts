@@ -29,6 +29,7 @@ import { TimedServices } from '../timed/timed-services.ts'
 import type { BrokerParts } from '../running-broker.ts'
 import { RareWarnings } from '../../lib/rare-warnings.ts'
 import { uniqueIds } from '../../message/message-id.ts'
+import type { AuthThrottle } from '../../remoting/auth-throttle.ts'
 import type { Route } from '../../remoting/route.ts'
 import type { Touched } from '../../store/dispatcher.ts'
 import { DEFAULT_RETENTION_OPTIONS } from '../../store/retention.ts'
@@ -43,6 +44,7 @@ export interface NodeServicesNeeds {
   readonly network: NodeNetwork
   readonly leadership: Leadership
   readonly autoCreate: AutoCreate
+  readonly authThrottle: AuthThrottle
   readonly configuration: LiveConfiguration
   readonly fatal: (error: Error) => void
 }
@@ -128,6 +130,8 @@ export class NodeServices {
         what: 'sends',
         isClosed: () => this.#retention.refusesSends,
       }),
+      authThrottle: this.#need.authThrottle,
+      plainAcl: parts.plainAcl,
       slaveAcks: core.slaveAcks,
       stats: this.#stats,
       rotten: this.#rotten,
@@ -167,7 +171,7 @@ export class NodeServices {
         }),
     }
     network.metrics?.serve({
-      figures: () => metricsText({ ...need, options }),
+      figures: () => metricsText({ ...need, authRefusals: this.#need.authThrottle.counts, options }),
       lack: () => this.#group.readiness.lack(),
     })
     return brokerRoutes(need)

@@ -6,6 +6,7 @@ import type { HardState } from '../../raft/types.ts'
 import { emptyHardState } from '../../raft/types.ts'
 import type { ResetMeta, ResetSource, StableStore } from '../../raft/ports.ts'
 import { errorCode } from '../../lib/errors.ts'
+import { restrictDirectory } from '../../lib/private-files.ts'
 import { installReset } from '../../store/install-reset.ts'
 import { RoomReserve } from '../../store/room-reserve.ts'
 import { renewedDatabase } from '../../store/renewed-database.ts'
@@ -95,6 +96,11 @@ export async function openFolder(options: BrokerOptions, parts: BrokerParts): Pr
     return take()
   })
   await reserve.open()
+  if (fileSystem === nodeFileSystem) {
+    for (const path of [options.storePathRootDir, options.storePathCommitLog]) {
+      if ((await fileSystem.stat(path)) !== undefined) await restrictDirectory(path, parts.log)
+    }
+  }
   return folder
 }
 

@@ -1,6 +1,6 @@
 /** Options of access control (RocketMQ AuthConfig); a part of `options-table.ts`. */
 import { clusterSecretOptions } from '../../lib/cluster-secret.ts'
-import { boolean, type Option, option, optional } from '../../lib/options.ts'
+import { boolean, type Option, option, optional, string } from '../../lib/options.ts'
 import { SessionCredentials, UserInfo } from '../../remoting/bodies/auth.ts'
 
 export const accessOptions = {
@@ -39,7 +39,28 @@ export const accessOptions = {
   authenticationWhitelist: codes('Request codes that need no signature, with "," between them.'),
   authorizationWhitelist: codes('Request codes that need no right, with "," between them.'),
   ...clusterSecretOptions,
+  exposeUserPasswords: boolean({
+    default: false,
+    doc: 'AUTH_GET_USER and AUTH_LIST_USER return passwords to super users. Needed to copy users, and by the RocketMQ proxy. Cannot be set remotely.',
+  }),
+  aclEnable: boolean({
+    default: false,
+    scope: 'group',
+    doc: 'Enforces ACL 1.0 from aclFile (docs/access.md). The node does not start if that is missing or invalid.',
+  }),
+  aclFile: string({
+    default: '',
+    defaultDoc: '`conf/acl/` and `conf/plain_acl.yml` in `$ROCKETMQ_HOME`',
+    doc: 'The ACL 1.0 file, or a directory of such files. Reloaded when it changes.',
+  }),
 } as const
+
+/** Whether any client request can be refused for lack of credentials or permissions. */
+export function controlsAccess(
+  options: Readonly<Record<'authenticationEnabled' | 'authorizationEnabled' | 'aclEnable', boolean>>,
+): boolean {
+  return options.authenticationEnabled || options.authorizationEnabled || options.aclEnable
+}
 
 function codes(doc: string): Option<readonly string[]> {
   return option<readonly string[]>({

@@ -219,10 +219,7 @@ export const withoutMeaning: readonly (readonly [why: string, keys: string])[] =
  * any other is answered with a warning.
  */
 export const unsupported: readonly (readonly [why: string, defaults: string])[] = [
-  [
-    'access is controlled as by ACL 2.0 (authenticationEnabled, authorizationEnabled), not by the files of ACL 1.0',
-    'aclEnable=false migrateAuthFromV1Enabled=false',
-  ],
+  ['ACL 1.0 files are enforced (aclEnable) but not converted to ACL 2.0 users', 'migrateAuthFromV1Enabled=false'],
   [
     'users and rights are tables of the log: no other code asks for them or decides',
     `

@@ -57,6 +57,8 @@ export interface BrokerOptions extends Omit<TableValues, Filled | 'namesrvAddr' 
   readonly peerListen: Address
   /** slaveReadEnable: a pull that is so many bytes behind the end of the log is better served by a slave. */
   readonly slowPullBytes: number
+  /** Where ACL 1.0 files are looked for: aclFile, else below ROCKETMQ_HOME. */
+  readonly aclPaths: readonly string[]
 }
 
 /** What a file does not say and the machine knows. */
@@ -67,6 +69,8 @@ export interface Machine {
   readonly localAddress: string
   /** `NAMESRV_ADDR` of the environment. */
   readonly namesrvAddr: string | undefined
+  /** `ROCKETMQ_HOME` of the environment. */
+  readonly rocketmqHome?: string | undefined
   readonly memoryBytes: number
 }
 
@@ -93,7 +97,7 @@ export function readBrokerOptions(properties: Properties, machine: Machine): Bro
     refuseProblems(brokerOptionTable, properties, values, problems)
   refuse(rules.map((rule) => rule(values)))
   const options = resolve(values, machine)
-  refuse([lackOfNamesrv(options)])
+  refuse([lackOfAclFile(options), lackOfNamesrv(options)])
   const filled = { ...values, ...options, raftListen: options.peerListen, raftAdvertisedPort: options.advertised.port }
   return {
     options,
@@ -144,6 +148,7 @@ function resolve(values: TableValues, machine: Machine): BrokerOptions {
     peers,
     dialPeers: peers.filter(({ id }) => id !== nodeId).map((peer) => dialed.get(peer.id) ?? peer),
     peerListen: raftListen ?? { host: bindAddress, port: self?.port ?? haListenPort },
+    aclPaths: aclPaths(values, machine),
     slowPullBytes: (machine.memoryBytes * values.accessMessageInMemoryMaxRatio) / 100,
   }
 }
@@ -155,6 +160,18 @@ export const dialsByTls = (values: Pick<TableValues, 'tls.enable' | 'tls.server.
 /** RocketMQ BrokerStartup: the port beside the one for clients, where nothing is said. */
 const haPort = ({ haListenPort, listenPort }: TableValues): number =>
   haListenPort === 0 ? listenPort + 1 : haListenPort
+
+function aclPaths({ aclFile }: TableValues, { rocketmqHome = '' }: Machine): readonly string[] {
+  if (aclFile !== '') return [aclFile]
+  return rocketmqHome === ''
+    ? []
+    : ['acl', 'plain_acl.yml'].map((name) => joinPath(joinPath(rocketmqHome, 'conf'), name))
+}
+
+function lackOfAclFile({ aclEnable, aclPaths }: BrokerOptions): Problem | undefined {
+  const allowed = 'the path of plain_acl.yml with aclEnable=true, unless ROCKETMQ_HOME is set in the environment'
+  return must(!aclEnable || aclPaths.length > 0, 'aclFile', allowed)
+}
 
 function namesrvOf(machine: Machine): readonly Address[] {
   const parts = (machine.namesrvAddr ?? '').split(';').filter((part) => part.trim() !== '')

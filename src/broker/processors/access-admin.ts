@@ -23,7 +23,11 @@ export interface AccessAdminNeeds {
   readonly access: { readonly users: Users; readonly acls: Acls }
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly options: Readonly<Record<'exposeUserPasswords' | 'authenticationEnabled' | 'aclEnable', boolean>>
 }
+
+const BLANK_PASSWORD =
+  'password can not be blank (to copy users, start the source brokers with exposeUserPasswords=true)'
 
 const done: Reply = { code: ResponseCode.SUCCESS }
 
@@ -36,7 +40,7 @@ const userRefusals: Readonly<Record<Exclude<UserOutcome, 'done'>, string>> = {
 
 export function accessAdmin(need: AccessAdminNeeds): Route<unknown>[] {
   const { users, acls } = need.access
-  const { proposals, leadership } = need
+  const { proposals, leadership, options } = need
 
   return [
     route({ code: RequestCode.AUTH_CREATE_USER, request: UserRequestHeader, handle: createUser }),
@@ -54,7 +58,7 @@ export function accessAdmin(need: AccessAdminNeeds): Route<unknown>[] {
   async function createUser({ username }: UserRequestHeader, call: Call): Promise<Reply> {
     const name = named(username)
     const { password = '', userType = 'Normal', userStatus = 'enable' } = readUser(call.body)
-    if (password.trim() === '') throw refusal('BROKER_NO_PERMISSION', 'password can not be blank')
+    if (password.trim() === '') throw refusal('BROKER_NO_PERMISSION', BLANK_PASSWORD)
     const user = { username: name, password, userType, userStatus }
     const outcome = await proposals.command(userCommands.create(user, isBySuper(call)))
     if (outcome !== 'onlyBySuper') return answer(outcome)
@@ -72,21 +76,29 @@ export function accessAdmin(need: AccessAdminNeeds): Route<unknown>[] {
     return answer(await proposals.command(userCommands.delete(username, isBySuper(call))))
   }
 
-  async function getUser({ username }: UserRequestHeader): Promise<Reply> {
+  async function getUser({ username }: UserRequestHeader, call: Call): Promise<Reply> {
     const name = named(username)
     await leadership.readBarrier()
     const user = users.get(name)
-    return user === undefined ? done : { ...done, body: UserInfo.encode(userBody(user)) }
+    return user === undefined ? done : { ...done, body: UserInfo.encode(userBody(user, seesPasswords(call))) }
   }
 
-  async function listUsers({ filter = '' }: ListUsersRequestHeader): Promise<Reply> {
+  async function listUsers({ filter = '' }: ListUsersRequestHeader, call: Call): Promise<Reply> {
     await leadership.readBarrier()
     const found = users.all().filter(({ username }) => username.includes(filter.trim()))
-    return found.length === 0 ? done : { ...done, body: UserInfoList.encode(found.map(userBody)) }
+    return found.length === 0
+      ? done
+      : { ...done, body: UserInfoList.encode(found.map((user) => userBody(user, seesPasswords(call)))) }
+  }
+
+  function seesPasswords(call: Call): boolean {
+    return options.exposeUserPasswords && (!options.authenticationEnabled || isBySuper(call))
   }
 
   /** Where access is not controlled, nobody says who asks: whoever reaches the port may do everything. */
   function isBySuper({ fields }: Call): boolean {
+    // ACL 1.0 lets only admin accounts get this far.
+    if (options.aclEnable && !options.authenticationEnabled) return true
     const username = fields.get(AccessField.accessKey) ?? ''
     return username === '' || users.get(username)?.userType === 'Super'
   }

@@ -44,7 +44,7 @@ export function endTransaction(need: EndTransactionNeeds): Route<unknown>[] {
       // RocketMQ answers nothing to a state that ends nothing; whoever waits for an answer is told that it was heard.
       return { code: ResponseCode.SUCCESS }
     }
-    const half = need.options.authorizationEnabled ? await need.store.recordAt(header.commitLogOffset) : undefined
+    const half = rights.isEnforced ? await need.store.recordAt(header.commitLogOffset) : undefined
     if (half !== undefined) rights.checkEnd(call, half)
     try {
       const isEnded = await need.transactions.end({

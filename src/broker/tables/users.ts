@@ -84,8 +84,9 @@ export class Users implements ReplicatedTable {
   /** `mqadmin -c` tells each node of a group: the same user again is no other one. */
   #create(user: User, isBySuper: boolean): UserOutcome {
     const known = this.get(user.username)
-    if (known !== undefined) return isSame(known, user) ? 'done' : 'exists'
+    // First: otherwise the outcome would tell a normal user whether it guessed a super user's password.
     if (user.userType === 'Super' && !isBySuper) return 'onlyBySuper'
+    if (known !== undefined) return isSame(known, user) ? 'done' : 'exists'
     this.#rows.set(user.username, user)
     return 'done'
   }

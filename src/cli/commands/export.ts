@@ -1,5 +1,6 @@
-import { writeFile } from 'node:fs/promises'
+import { chmod, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { PRIVATE_FILE } from '../../lib/private-files.ts'
 import type { Command } from 'commander'
 import { folderArgument } from '../arguments.ts'
 import { exportTables } from '../../client/admin/table-export.ts'
@@ -27,7 +28,11 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       withConnection(flags, io, async (at) => {
         const files = await exportTables(at, broker)
         makeFolder(dir)
-        for (const { name, text } of files) await writeFile(join(dir, name), text)
+        for (const { name, text } of files) {
+          await writeFile(join(dir, name), text, { mode: PRIVATE_FILE })
+          // The file may have existed.
+          await chmod(join(dir, name), PRIVATE_FILE)
+        }
         note(io, `${dir}: ${files.map(({ name }) => name).join(', ')}`)
       }),
     )

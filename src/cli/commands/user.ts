@@ -3,6 +3,7 @@ import type { Command } from 'commander'
 import { Access } from '../../client/admin/access.ts'
 import type { UserSettings } from '../../client/admin/access.ts'
 import type { Which } from '../../client/admin/connection.ts'
+import { isTerminal, promptSecrets, readSecret } from '../secret-input.ts'
 import { counted, jsonOption, namesrvOption, note, print, processIo, table, tell, withConnection } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
 import { withWhich } from './which.ts'
@@ -14,6 +15,9 @@ interface UserFlags extends Which {
 
 interface SettingFlags extends UserFlags {
   readonly password?: string
+  readonly passwordFile?: string
+  readonly passwordStdin?: boolean
+  readonly askPassword?: boolean
   readonly super?: boolean
   readonly normal?: boolean
   readonly enable?: boolean
@@ -27,7 +31,10 @@ interface CopyFlags extends UserFlags {
 
 const settings = (one: Command): Command =>
   withWhich(one)
-    .option('--password <text>', 'by which the user signs its requests')
+    .option('--password <text>', 'the password; visible in the process list and the shell history')
+    .addOption(new Option('--password-file <file>', 'read the password from a file').conflicts('password'))
+    .addOption(new Option('--password-stdin', 'read it from standard input').conflicts(['password', 'passwordFile']))
+    .addOption(new Option('--ask-password', 'prompt for it').conflicts(['password', 'passwordFile', 'passwordStdin']))
     .option('--super', 'may do everything')
     .addOption(new Option('--normal', 'may do what it has a right to').conflicts('super'))
 
@@ -50,19 +57,20 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       await print(io, table(['user', 'type', 'status'], rows))
     }),
   )
-  withWhich(command('show <name>', 'show one user, with its password')).action(
-    (name: string, { json = false, ...flags }: UserFlags) =>
-      withConnection(flags, io, async (at) => {
-        const found = await new Access(at).user(name, flags)
-        if (found === undefined) throw new Error(`there is no user ${name}`)
-        const rows = Object.entries(found).map(([key, value]) => [key, String(value)])
-        await print(io, json ? `${JSON.stringify(found)}\n` : table(['', ''], rows).trimStart())
-      }),
+  withWhich(command('show <name>', 'show one user')).action((name: string, { json = false, ...flags }: UserFlags) =>
+    withConnection(flags, io, async (at) => {
+      const found = await new Access(at).user(name, flags)
+      if (found === undefined) throw new Error(`there is no user ${name}`)
+      const rows = Object.entries(found)
+        .filter(([, value]) => value !== undefined)
+        .map(([key, value]) => [key, String(value)])
+      await print(io, json ? `${JSON.stringify(found)}\n` : table(['', ''], rows).trimStart())
+    }),
   )
   settings(command('create <name>', 'create a user')).action((name: string, flags: SettingFlags) =>
     withConnection(flags, io, async (at) => {
-      if (flags.password === undefined) throw new Error('a user needs a password: --password TEXT')
-      await new Access(at).createUser(name, settingsOf(flags), flags)
+      const password = await passwordOf(name, { ...flags, askPassword: true }, io)
+      await new Access(at).createUser(name, settingsOf(flags, password), flags)
       await tell(io, flags, `the user ${name} is there`, { done: 'user create', user: name })
     }),
   )
@@ -71,7 +79,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .addOption(new Option('--disable', 'is not let in any more').conflicts('enable'))
     .action((name: string, flags: SettingFlags) =>
       withConnection(flags, io, async (at) => {
-        await new Access(at).updateUser(name, settingsOf(flags), flags)
+        await new Access(at).updateUser(name, settingsOf(flags, await passwordOf(name, flags, io)), flags)
         await tell(io, flags, `the user ${name} is changed`, { done: 'user set', user: name })
       }),
     )
@@ -98,7 +106,18 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     )
 }
 
-function settingsOf({ password, ...flags }: SettingFlags): UserSettings {
+async function passwordOf(name: string, flags: SettingFlags, io: ClientIo): Promise<string | undefined> {
+  const file = flags.passwordStdin === true ? '-' : flags.passwordFile
+  if (file !== undefined) return readSecret(file, io)
+  if (flags.password !== undefined || flags.askPassword !== true) return flags.password
+  if (!isTerminal(io))
+    throw new Error('no terminal to prompt for the password: use --password-file or --password-stdin')
+  const [password, again] = await promptSecrets([`New password for ${name}: `, 'Repeat it: '], io)
+  if (password !== again) throw new Error('the passwords do not match')
+  return password
+}
+
+function settingsOf(flags: SettingFlags, password: string | undefined): UserSettings {
   return {
     ...(password !== undefined && { password }),
     ...(flags.super === true && { userType: 'Super' }),

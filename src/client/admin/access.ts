@@ -2,6 +2,7 @@
 import { AclInfo, AclInfoList, UserInfo, UserInfoList } from '../../remoting/bodies/auth.ts'
 import { RequestCode } from '../../remoting/codes.ts'
 import { checkText } from '../core/call-options.ts'
+import { clientErrors } from '../core/errors.ts'
 import type { AdminConnection, Which } from './connection.ts'
 
 export interface UserSettings {
@@ -83,6 +84,10 @@ export class Access {
   /** Users of one broker group, those named or all, as they are, in another. Resolves with their names. */
   async copyUsers(names: readonly string[], from: string, to: string): Promise<string[]> {
     const copied = chosen(await this.users({ broker: from }), names, ({ username }) => username)
+    if (copied.some(({ password = '' }) => password === '')) {
+      const how = 'restart its nodes with exposeUserPasswords=true and copy as a super user'
+      throw clientErrors.create('CLIENT_REFUSED', `${from} does not reveal passwords, so no user was copied: ${how}`)
+    }
     const there = new Set((await this.users({ broker: to })).map(({ username }) => username))
     for (const { username = '', ...settings } of copied) {
       const code = there.has(username) ? RequestCode.AUTH_UPDATE_USER : RequestCode.AUTH_CREATE_USER

@@ -8,6 +8,7 @@
 import { mkdir, open, readFile, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
+import { PRIVATE_DIRECTORY, PRIVATE_FILE } from '../../lib/private-files.ts'
 import { clientErrors } from '../core/errors.ts'
 import { queueKey } from '../core/message-queue.ts'
 import type { OffsetStore } from './offset-store.ts'
@@ -88,8 +89,8 @@ async function save(
 ): Promise<void> {
   const text = JSON.stringify({ version: VERSION, offsets: Object.fromEntries(offsets) })
   try {
-    await mkdir(dirname(path), { recursive: true })
-    const file = await open(temporary, 'w')
+    await mkdir(dirname(path), { recursive: true, mode: PRIVATE_DIRECTORY })
+    const file = await open(temporary, 'w', PRIVATE_FILE)
     try {
       await file.writeFile(text)
       await file.datasync()

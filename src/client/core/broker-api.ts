@@ -282,12 +282,20 @@ export function succeeded(answer: RemotingCommand): RemotingCommand {
 export function refusal(answer: { readonly code: number; readonly remark: string | undefined }): ClientError {
   const remark = answer.remark ?? ''
   const cause: BrokerAnswer = { responseCode: answer.code, remark }
+  const isUnauthenticated = UNAUTHENTICATED.test(remark)
   return clientErrors.create(
     'CLIENT_REFUSED',
-    `refused with code ${answer.code}${remark === '' ? '' : `: ${remark}`}`,
+    `refused with code ${answer.code}${remark === '' ? '' : `: ${remark}`}${isUnauthenticated ? CREDENTIALS_HINT : ''}`,
     cause,
   )
 }
+
+/** What RaftMQ and RocketMQ (ACL 1.0 and 2.0) say of missing or wrong credentials. */
+const UNAUTHENTICATED =
+  /username cannot be null|No accessKey is configured|No acl config for|check signature failed|User:.* not found/i
+const CREDENTIALS_HINT =
+  ' (supply valid credentials: the client options accessKey and secretKey, or for the raftmq command RAFTMQ_ACCESS_KEY with' +
+  ' RAFTMQ_SECRET_KEY or RAFTMQ_SECRET_KEY_FILE)'
 
 /** An integer of the response's header. Errors: `CLIENT_PROTOCOL`. */
 export function numberField(answer: RemotingCommand, name: string): number {

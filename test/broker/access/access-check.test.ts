@@ -8,6 +8,9 @@ import { encodeSendParts, sendPartLength } from '../../../src/message/send-parts
 import { RaftmqCode, RequestCode } from '../../../src/remoting/codes.ts'
 import { Fields } from '../../../src/remoting/fields.ts'
 import { requestSigner } from '../../../src/remoting/signature.ts'
+import { silentLog } from '../../../src/lib/log.ts'
+import { AuthThrottle } from '../../../src/remoting/auth-throttle.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
 
 type Entry = Partial<PolicyEntry> & { readonly resource: string }
 
@@ -27,7 +30,9 @@ function worldOf(options: Partial<AccessOptions> = {}) {
   const user = { password: 'secret', userType: 'Normal', userStatus: 'enable' }
   users.apply('create', [{ ...user, username: 'app' }, true])
   users.apply('create', [{ ...user, username: 'root', userType: 'Super' }, true])
+  const authThrottle = new AuthThrottle({ clock: new ManualClock(), log: silentLog })
   const check = new AccessCheck({
+    authThrottle,
     users,
     acls,
     options: {
@@ -41,6 +46,7 @@ function worldOf(options: Partial<AccessOptions> = {}) {
   })
   return {
     users,
+    counts: authThrottle.counts,
     allow(...entries: readonly Entry[]): void {
       const whole = entries.map((entry) => ({ actions: ['All'], sourceIps: [], decision: 'Allow', ...entry }))
       acls.apply('update', ['app', [{ policyType: 'Custom', entries: whole }]])
@@ -78,7 +84,7 @@ describe('who asks', () => {
     expect(world.ask(SEND, { b: 'T' })).toBeUndefined()
     const refused = (how: Parameters<typeof world.ask>[2]) => world.ask(SEND, { b: 'T' }, how)
     expect(refused({ by: '' })).toEqual({ code: 16, remark: 'username cannot be null.' })
-    expect(refused({ by: 'nobody' })).toEqual({ code: 16, remark: 'User:nobody is not found.' })
+    expect(refused({ by: 'nobody' })).toEqual({ code: 16, remark: 'check signature failed.' })
     expect(refused({ secretKey: 'wrong' })).toEqual({ code: 16, remark: 'check signature failed.' })
     expect(refused({ more: { b: 'U' } })).toEqual({ code: 16, remark: 'check signature failed.' })
     world.users.apply('update', ['app', { password: 'other' }, true])
@@ -86,6 +92,16 @@ describe('who asks', () => {
     expect(refused({ secretKey: 'other' })).toBeUndefined()
     world.users.apply('update', ['app', { userStatus: 'disable' }, true])
     expect(refused({ secretKey: 'other' })).toEqual({ code: 16, remark: 'User:app is disabled.' })
+    expect(refused({})).toEqual({ code: 16, remark: 'check signature failed.' })
+  })
+
+  test('is not verified after too many wrong signatures, and every refusal is counted', () => {
+    const world = worldOf()
+    world.ask(SEND, { b: 'T' })
+    for (let i = 0; i < 3_000; i++) world.ask(SEND, { b: 'T' }, { by: 'root', secretKey: `guess ${i}` })
+    expect(world.counts).toEqual({ failed: 40, throttled: 2_960, denied: 1 })
+    expect(world.ask(SEND, { b: 'T' }, { by: 'root' })?.remark).toContain('too many times')
+    expect(world.ask(SEND, { b: 'T' }, { by: 'root', from: '10.0.0.2' })).toBeUndefined()
   })
 
   test('is not asked for codes of the white list', () => {

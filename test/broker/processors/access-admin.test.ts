@@ -28,7 +28,7 @@ describe('users', () => {
       '16 The user is existed',
     )
     await ask(RequestCode.AUTH_UPDATE_USER, { username: 'app' }, { userStatus: 'DISABLE', userType: 'none' })
-    const shown = { ...user, userType: 'Normal', userStatus: 'disable' }
+    const shown = { username: 'app', userType: 'Normal', userStatus: 'disable' }
     expect(json(await ask(RequestCode.AUTH_GET_USER, { username: 'app' }))).toEqual(shown)
     expect(json(await ask(RequestCode.AUTH_LIST_USER, { filter: 'pp' }))).toEqual([shown])
     expect(json(await ask(RequestCode.AUTH_LIST_USER, { filter: 'x' }))).toBeUndefined()
@@ -42,7 +42,12 @@ describe('users', () => {
     const { ask } = access()
     expect(answer(await ask(RequestCode.AUTH_CREATE_USER, {}, { password: 'p' }))).toBe('29 The username is blank')
     expect(answer(await ask(RequestCode.AUTH_GET_USER, { username: ' ' }))).toBe('29 The username is blank')
-    expect(answer(await ask(RequestCode.AUTH_CREATE_USER, { username: 'a' }, {}))).toBe('16 password can not be blank')
+    expect(answer(await ask(RequestCode.AUTH_CREATE_USER, { username: 'a' }, {}))).toMatch(
+      /^16 password can not be blank/,
+    )
+    expect(answer(await ask(RequestCode.AUTH_CREATE_USER, { username: 'a' }, { password: '******' }))).toMatch(
+      /^29 .*mask/,
+    )
     expect(answer(await ask(RequestCode.AUTH_DELETE_USER, {}))).toBe('16 username can not be blank')
     expect((await createHarness().ask(RequestCode.AUTH_CREATE_USER, { username: 'a' }, 'no JSON')).code).not.toBe(0)
   })

@@ -127,6 +127,9 @@ export function createHarness(
   const admission = new Admission({ max: given.maxSends ?? 1_000, what: 'sends' })
   const options = {
     authorizationEnabled: false,
+    authenticationEnabled: false,
+    aclEnable: false,
+    exposeUserPasswords: false,
     authorizationWhitelist: [],
     brokerPermission: 6,
     maxMessageSize: 4_194_304,

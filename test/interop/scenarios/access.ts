@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { mqadminAs, type Signer } from '../support/admin.ts'
 import { ClientError, type Driver, type Sent } from '../support/driver.ts'
@@ -90,13 +92,14 @@ async function usersAndRights(context: Context, serializer: 'JSON' | 'ROCKETMQ')
       `listUser -b ${leader}`,
     )
     assert.match(shown, /User:app +Custom +Topic:orders +\[Pub, Sub, Get\] +\[127\.0\.0\.1, 10\.0\.0\.0\/8\] +Allow/)
-    assert.match(shown, /root +root-secret +Super +enable/)
+    assert.match(shown, /root +null +Super +enable/)
+    assert.doesNotMatch(shown, /-secret/)
     await administer(target, `deleteAcl -c ${cluster} -s User:app -r Topic:orders`)
     assert.match(await send(driver, namesrv, app, 'orders'), /^16 .*no matched policies/s)
     await administer(target, `updateUser -c ${cluster} -u app -s disable`)
     assert.match(await send(driver, namesrv, app, 'orders'), /^16 .*User:app is disabled/s)
     await administer(target, `deleteUser -c ${cluster} -u app`)
-    assert.match(await send(driver, namesrv, app, 'orders'), /^16 .*User:app is not found/s)
+    assert.match(await send(driver, namesrv, app, 'orders'), /^16 .*check signature failed/s)
   } catch (error) {
     throw new Error(`${error instanceof Error ? error.message : String(error)}\n${target.said()}`, { cause: error })
   } finally {
@@ -163,10 +166,65 @@ async function whatRightsAreFor(context: Context): Promise<void> {
   }
 }
 
+const plainAcl = (ordersPermission: string): string => `
+accounts:
+  - accessKey: RocketMQ
+    secretKey: 12345678
+    whiteRemoteAddress:
+    admin: false
+    defaultTopicPerm: DENY
+    defaultGroupPerm: DENY
+    topicPerms:
+      - orders=${ordersPermission}
+    groupPerms:
+      - readers=SUB
+  - accessKey: rocketmq2
+    secretKey: admin-secret
+    whiteRemoteAddress: 192.168.1.*
+    admin: true
+`
+
+async function byPlainAcl(context: Context): Promise<void> {
+  const folder = mkdtempSync(join(tmpdir(), 'raftmq-acl-'))
+  const aclFile = join(folder, 'plain_acl.yml')
+  writeFileSync(aclFile, plainAcl('PUB|SUB'))
+  const target = await startRaftmq({ settings: ['aclEnable=true', `aclFile=${aclFile}`] })
+  const { namesrv, cluster } = target
+  const user = { accessKey: 'RocketMQ', secretKey: '12345678' }
+  const admin = { accessKey: 'rocketmq2', secretKey: 'admin-secret' }
+  try {
+    const create = ['orders', 'others'].map((topic) => `updateTopic -c ${cluster} -t ${topic} -r 1 -w 1`.split(' '))
+    assert.match((await mqadminAs(user, namesrv, create)).join(''), /Need admin permission/)
+    assert.doesNotMatch((await mqadminAs(admin, namesrv, create)).join(''), /Exception/)
+    const driver = await context.driver({ release: 'client-4.9' })
+    assert.match(
+      await send(driver, namesrv, { ...user, secretKey: 'wrong' }, 'orders'),
+      /^16 .*check signature failed/s,
+    )
+    assert.match(await send(driver, namesrv, user, 'others'), /^16 .*No default permission for topic others/s)
+    assert.equal(await send(driver, namesrv, user, 'orders'), 'SEND_OK')
+    await driver.call('push', { id: 'c', group: 'readers', topic: 'orders', namesrv, ...user })
+    const received = (): number => driver.received('c').length
+    await until('the message that was permitted', () => received() >= 1, received)
+
+    writeFileSync(aclFile, plainAcl('SUB'))
+    const changedMs = performance.now()
+    while (!/No default permission for topic orders/.test(await send(driver, namesrv, user, 'orders'))) {
+      assert.ok(performance.now() - changedMs < 45_000, 'the changed file is reloaded')
+      await pause(500)
+    }
+  } catch (error) {
+    throw new Error(`${error instanceof Error ? error.message : String(error)}\n${target.said()}`, { cause: error })
+  } finally {
+    await target.close()
+    rmSync(folder, { recursive: true })
+  }
+}
+
 /** The proxy knows users and rights from the brokers, and asks them as a user of its own. */
 async function byProxy(): Promise<void> {
   const inner = 'innerClientAuthenticationCredentials={"accessKey":"proxy","secretKey":"proxy-secret"}'
-  const target = await startRaftmq({ settings: [...settings, inner] })
+  const target = await startRaftmq({ settings: [...settings, inner, 'exposeUserPasswords=true'] })
   const { cluster } = target
   const types = { normal: 'NORMAL', fifo: 'FIFO', delay: 'DELAY', transaction: 'TRANSACTION' }
   const provider = 'org.apache.rocketmq.proxy.auth.Proxy'
@@ -212,6 +270,7 @@ const own: Pick<Scenario, 'skip' | 'timeoutMs'> = {
 }
 
 export const access: readonly Scenario[] = [
+  { ...own, name: 'access: ACL 1.0 is enforced from plain_acl.yml, and reloaded', run: byPlainAcl },
   {
     ...own,
     name: 'access: stock clients do what mqadmin gave their user a right to, whoever leads',

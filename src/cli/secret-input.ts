@@ -1,0 +1,55 @@
+/** Passwords from a prompt, standard input or a file: command-line arguments are visible to every user of the machine. */
+import { readFile } from 'node:fs/promises'
+import { createInterface } from 'node:readline'
+import { text } from 'node:stream/consumers'
+
+export interface SecretIo {
+  readonly input: NodeJS.ReadableStream
+  readonly notes: NodeJS.WritableStream
+}
+
+export const isTerminal = ({ input }: SecretIo): boolean => 'isTTY' in input && input.isTTY === true
+
+/** The contents of a file, or of standard input for `-`, without the final line break. Throws if that is empty. */
+export async function readSecret(path: string, io: SecretIo): Promise<string> {
+  const secret = (path === '-' ? await text(io.input) : await readFile(path, 'utf8')).replace(/\r?\n$/, '')
+  if (secret.trim() === '') throw new Error(`no password in ${path === '-' ? 'standard input' : path}`)
+  return secret
+}
+
+/** Asks each question in turn, without echo. Throws if an answer is empty or the prompt is cancelled. */
+export async function promptSecrets(questions: readonly string[], { input, notes }: SecretIo): Promise<string[]> {
+  // In terminal mode readline does the echoing, and it has no output to echo to.
+  const terminal = createInterface({ input, terminal: true, historySize: 0 })
+  const lines = terminal[Symbol.asyncIterator]()
+  const answers: string[] = []
+  try {
+    for (const question of questions) {
+      notes.write(question)
+      const line = await lines.next()
+      notes.write('\n')
+      if (line.done === true || line.value.trim() === '') throw new Error('no password was entered')
+      answers.push(line.value)
+    }
+  } finally {
+    terminal.close()
+  }
+  return answers
+}
+
+/** Sets RAFTMQ_SECRET_KEY, if it is missing, from RAFTMQ_SECRET_KEY_FILE or from a prompt. */
+export async function completeCredentials(
+  environment: Record<string, string | undefined>,
+  io: SecretIo,
+): Promise<void> {
+  const {
+    RAFTMQ_ACCESS_KEY: user = '',
+    RAFTMQ_SECRET_KEY: secret = '',
+    RAFTMQ_SECRET_KEY_FILE: file = '',
+  } = environment
+  if (secret !== '') return
+  if (file !== '') environment['RAFTMQ_SECRET_KEY'] = await readSecret(file, io)
+  else if (user === '') return
+  else if (isTerminal(io)) [environment['RAFTMQ_SECRET_KEY']] = await promptSecrets([`Password for ${user}: `], io)
+  else throw new Error('RAFTMQ_ACCESS_KEY is set without a password: set RAFTMQ_SECRET_KEY or RAFTMQ_SECRET_KEY_FILE')
+}
