@@ -9,6 +9,12 @@ groups:
         annotations:
           summary: "{{ $labels.node_id }} has no leader: nobody can send"
           todo: A majority of its voters has to be there. Their logs say who is missing; start those again.
+      - alert: RaftmqRegistrationRejected
+        expr: raftmq_namesrvs_rejecting > 0
+        for: 1m
+        annotations:
+          summary: "A name server rejects {{ $labels.instance }}: clients that use it cannot find this node"
+          todo: The node's log and raftmq status give the reason, such as a wrong cluster secret or a rival master (docs/name-servers.md).
       - alert: RaftmqNodeAway
         expr: up{job="raftmq"} == 0
         for: 1m

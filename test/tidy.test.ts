@@ -64,7 +64,7 @@ const nodeParts = [
       'src/remoting/tls/',
       'src/broker/access/address-patterns.ts',
       'src/broker/clients/born-host.ts',
-      'src/broker/access/address-ranges.ts',
+      'src/remoting/address-ranges.ts',
     ],
   },
   { part: /^level$/, allowed: ['src/cli/', 'src/store/level-database.ts'] },

@@ -22,7 +22,7 @@ export async function startNamesrv(options: NamesrvOptions, log: Log): Promise<N
 
 async function speakingTls(options: NamesrvOptions, log: Log): Promise<Sockets> {
   const { serverSockets } = await import('../remoting/tls/server-sockets.ts')
-  return serverSockets({ options, isDialling: false, sockets: nodeSockets, clock: systemClock, log }).clients
+  return serverSockets({ options, isDialling: false, sockets: nodeSockets, clock: systemClock, log }).clientsAndNodes
 }
 
 /** The name server of a local cluster, whose files lie beside the nodes in `dir`. Port 0: any free one. */

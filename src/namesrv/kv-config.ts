@@ -9,6 +9,9 @@ type Table = ReadonlyMap<string, ReadonlyMap<string, string>>
 /** RocketMQ KVConfigSerializeWrapper: its files are read, and it reads ours. */
 const KvConfigFile = defineBody({ configTable: withDefault(mapOf(mapOf(text)), new Map()) })
 
+/** Every change rewrites the file synchronously. */
+const FILE_BYTES_MAX = 4_194_304
+
 export class KvConfig {
   readonly #files: TextFiles
   readonly #path: string
@@ -41,21 +44,28 @@ export class KvConfig {
     return this.#table.get(namespace)
   }
 
-  /** Throws NAMESRV_NOT_WRITTEN; then nothing changed. */
+  /** Throws NAMESRV_LIMIT, NAMESRV_NOT_WRITTEN; then nothing changed. */
   put(namespace: string, key: string, value: string): void {
-    this.#replace(namespace, new Map(this.#table.get(namespace)).set(key, value))
+    this.#replace(namespace, new Map(this.#table.get(namespace)).set(key, value), FILE_BYTES_MAX)
   }
 
   /** Throws NAMESRV_NOT_WRITTEN; then nothing changed. */
   delete(namespace: string, key: string): void {
     const pairs = new Map(this.#table.get(namespace))
-    if (pairs.delete(key)) this.#replace(namespace, pairs)
+    if (pairs.delete(key)) this.#replace(namespace, pairs, Number.POSITIVE_INFINITY)
   }
 
-  #replace(namespace: string, pairs: ReadonlyMap<string, string>): void {
+  #replace(namespace: string, pairs: ReadonlyMap<string, string>, bytesMax: number): void {
     const table = new Map(this.#table).set(namespace, pairs)
+    const content = KvConfigFile.encode({ configTable: table })
+    if (content.length > bytesMax) {
+      throw namesrvErrors.create(
+        'NAMESRV_LIMIT',
+        `the KV configuration would exceed ${bytesMax} bytes: delete entries first`,
+      )
+    }
     try {
-      this.#files.write(this.#path, KvConfigFile.encode({ configTable: table }).toString('utf8'))
+      this.#files.write(this.#path, content.toString('utf8'))
     } catch (error) {
       throw namesrvErrors.create('NAMESRV_NOT_WRITTEN', `${this.#path}: ${errorMessage(error)}`, error)
     }

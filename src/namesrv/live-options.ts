@@ -2,20 +2,25 @@
 import { editProperties } from '../lib/edited-properties.ts'
 import { errorMessage } from '../lib/errors.ts'
 import { formatProperties, parseProperties } from '../lib/properties.ts'
-import { tlsOptions } from '../remoting/tls/options.ts'
 import { namesrvErrors } from './errors.ts'
-import { changeNamesrvOptions, formatNamesrvOptions, type NamesrvOptions, shownNamesrvOptions } from './options.ts'
+import {
+  changeNamesrvOptions,
+  formatNamesrvOptions,
+  type NamesrvOptions,
+  namesrvOptionTable,
+  shownNamesrvOptions,
+} from './options.ts'
 import type { TextFiles } from './text-files.ts'
 
-/** Keys that no configuration gives free (RocketMQ DefaultRequestProcessor.initConfigBlackList). */
+/** Besides the live options. Both take effect at the next start, which no allowed value can prevent. */
+const SETTABLE_FOR_NEXT_START = ['scanNotActiveBrokerInterval', 'serverChannelMaxIdleTimeSeconds']
+
+/** An allowlist in effect: a new option cannot be set remotely unless it is marked live. */
 const neverChanged: readonly string[] = [
-  'configBlackList',
-  'configStorePath',
-  'kvConfigPath',
   'rocketmqHome',
-  // Who may come in is said where the name server is started.
-  'clusterSecretFile',
-  ...Object.keys(tlsOptions),
+  ...Object.entries(namesrvOptionTable)
+    .filter(([key, { isLive }]) => isLive !== true && !SETTABLE_FOR_NEXT_START.includes(key))
+    .map(([key]) => key),
 ]
 
 export class LiveOptions {
@@ -32,8 +37,8 @@ export class LiveOptions {
   }
 
   /**
-   * Changes options by a `.properties` text, and in the file `configStorePath`, whose other lines stay. Those that concern
-   * listening count from the next start. Throws NAMESRV_REFUSED for keys of the black list, OPTIONS_INVALID, NAMESRV_NOT_WRITTEN;
+   * Changes options by a `.properties` text, and in the file `configStorePath`, whose other lines stay.
+   * Throws NAMESRV_REFUSED for keys of the black list, OPTIONS_INVALID, NAMESRV_NOT_WRITTEN;
    * then nothing changed.
    */
   change(text: string): void {

@@ -7,6 +7,11 @@ import { ResponseCode } from '../remoting/codes.ts'
 import { type ErrorReplies, type Origin, Router } from '../remoting/route.ts'
 import { RemotingServer } from '../remoting/server.ts'
 import type { Sockets } from '../remoting/sockets.ts'
+import { invalidOptions } from '../lib/options.ts'
+import { AuthThrottle } from '../remoting/auth-throttle.ts'
+import { NamesrvAccess } from './access.ts'
+import { AdminCheck } from './admin-check.ts'
+import { Rejections } from './rejections.ts'
 import { KvConfig } from './kv-config.ts'
 import { LiveOptions } from './live-options.ts'
 import type { NamesrvOptions } from './options.ts'
@@ -37,11 +42,13 @@ export class Namesrv {
   readonly #need: NamesrvNeeds
   readonly #table: RouteTable
   readonly #kv: KvConfig
+  readonly #admins: AdminCheck
   readonly #server: RemotingServer
   /** Connections by which brokers registered. */
   readonly #brokers = new Set<Origin>()
   #scan: Timer | undefined
 
+  /** @throws `OPTIONS_INVALID` for a security setting that cannot be honoured. */
   constructor(need: NamesrvNeeds) {
     this.#need = need
     const { options, files, clock, log } = need
@@ -49,7 +56,23 @@ export class Namesrv {
     this.#table = new RouteTable(() => live.current)
     this.#kv = new KvConfig({ files, path: options.kvConfigPath })
     const registered = (origin: Origin): void => this.#registered(origin)
-    const routes = namesrvRoutes({ table: this.#table, kv: this.#kv, options: live, clock, log, registered })
+    const throttle = new AuthThrottle({ clock, log })
+    const rejections = new Rejections({ clock, log })
+    const admins = new AdminCheck({ options, files, throttle, log })
+    this.#admins = admins
+    const access = new NamesrvAccess({
+      options,
+      clusterSecret: need.clusterSecret,
+      admins,
+      throttle,
+      refused({ fields, connection }, reason) {
+        const [brokerName = '', address = ''] = [fields.get('brokerName'), fields.get('brokerAddr')]
+        rejections.add({ brokerName, address, isRival: false, reason }, connection)
+      },
+    })
+    if (!access.isSecured) refuseSecuritySettings(options)
+    const parts = { table: this.#table, kv: this.#kv, options: live, access, admins, rejections, throttle }
+    const routes = namesrvRoutes({ ...parts, clock, log, registered }).map((route) => access.guard(route))
     this.#server = new RemotingServer({
       host: options.bindAddress,
       port: options.listenPort,
@@ -71,6 +94,7 @@ export class Namesrv {
   async start(): Promise<void> {
     const { clock, options, log } = this.#need
     this.#kv.load()
+    this.#admins.load()
     await this.#server.listen()
     // Timers ring before sockets are read: after a name server stood still, all that brokers said meanwhile waits there.
     this.#scan = clock.every(options.scanNotActiveBrokerInterval, () => clock.endOfTurn(() => this.#expire()))
@@ -101,4 +125,22 @@ export class Namesrv {
     const channels = new Set(expired.map(({ channel }) => channel))
     for (const connection of this.#server.connections) if (channels.has(connection)) connection.close('silent broker')
   }
+}
+
+/** Without node identities anybody can replace the routes, so these settings would protect nothing. */
+function refuseSecuritySettings({
+  authenticationEnabled,
+  initAuthenticationUser,
+  brokerAllowlist,
+}: NamesrvOptions): void {
+  const isSet = {
+    authenticationEnabled,
+    initAuthenticationUser: initAuthenticationUser !== undefined,
+    brokerAllowlist: brokerAllowlist.length > 0,
+  }
+  const keys = Object.entries(isSet).flatMap(([key, set]) => (set ? [key] : []))
+  if (keys.length === 0) return
+  const advice =
+    'set clusterSecretFile or RAFTMQ_CLUSTER_SECRET, or tls.server.mode=enforcing with tls.server.trustCertPath'
+  throw invalidOptions(keys.map((key) => `${key} needs a cluster secret or mutual TLS on a name server: ${advice}`))
 }

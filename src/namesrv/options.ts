@@ -8,6 +8,7 @@ import {
   formatOptions,
   integer,
   invalidOptions,
+  option,
   type OptionValues,
   readOptions,
   refuseProblems,
@@ -16,6 +17,8 @@ import {
 } from '../lib/options.ts'
 import { type Properties, propertiesOf } from '../lib/properties.ts'
 import { ServerKeys } from '../lib/server-keys.ts'
+import { isAddressRange } from '../remoting/address-ranges.ts'
+import { userOption } from '../remoting/user-option.ts'
 import { tlsOptions, tlsRules } from '../remoting/tls/options.ts'
 
 export const namesrvOptionTable = {
@@ -71,7 +74,7 @@ export const namesrvOptionTable = {
   }),
   configBlackList: string({
     default: 'configBlackList;configStorePath;kvConfigPath',
-    doc: 'Keys that code 318 must not change, with ";" between them.',
+    doc: 'Further keys that UPDATE_NAMESRV_CONFIG must not change, separated by ";". Addresses, paths and security settings never can be.',
   }),
   serverChannelMaxIdleTimeSeconds: integer({
     default: 120,
@@ -79,11 +82,39 @@ export const namesrvOptionTable = {
     max: 86_400,
     doc: 'A connection without traffic for so long is closed.',
   }),
+  maxRouteEntries: integer({
+    default: 500_000,
+    min: 1,
+    doc: 'The most pairs of topic and broker group that the routes hold; registrations beyond it are rejected.',
+  }),
+  authenticationEnabled: boolean({
+    default: false,
+    doc: 'Administrative requests need admin credentials even if no broker controls access (docs/name-servers.md).',
+  }),
+  initAuthenticationUser: userOption({
+    doc: 'An administrator that this name server verifies itself, in addition to those of the brokers.',
+  }),
+  brokerAllowlist: option<readonly string[]>({
+    default: [],
+    defaultDoc: 'none',
+    allowed: 'IP addresses or ranges such as 10.0.0.0/24, separated by "," or ";"',
+    parse(text) {
+      const ranges = text.split(/[,;\s]+/).filter((range) => range !== '')
+      return ranges.every(isAddressRange) ? ranges : undefined
+    },
+    format: (ranges) => ranges.join(','),
+    doc: 'Source addresses from which brokers may register without a node identity: stock brokers during a migration.',
+  }),
   ...clusterSecretOptions,
   ...tlsOptions,
 } as const
 
 export type NamesrvOptions = OptionValues<typeof namesrvOptionTable>
+
+/** Mutual TLS: every broker connects by TLS, and its certificate can be verified. */
+export function verifiesNodeCertificates(options: NamesrvOptions): boolean {
+  return options['tls.server.mode'] === 'enforcing' && options['tls.server.trustCertPath'] !== ''
+}
 
 /** Keys of RocketMQ that change nothing that anybody could see here. */
 const withoutMeaning: readonly (readonly [why: string, keys: string])[] = [

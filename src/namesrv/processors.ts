@@ -28,9 +28,15 @@ import {
 import { type Call, type Origin, type Reply, type Route, route } from '../remoting/route.ts'
 import type { Log } from '../lib/log.ts'
 import type { Clock } from '../lib/clock.ts'
+import { errorCode, errorMessage } from '../lib/errors.ts'
+import type { AuthThrottle } from '../remoting/auth-throttle.ts'
+import { NamesrvReport } from '../remoting/bodies/namesrv.ts'
+import type { NamesrvAccess } from './access.ts'
+import type { AdminCheck } from './admin-check.ts'
+import type { Rejections } from './rejections.ts'
 import type { KvConfig } from './kv-config.ts'
 import type { LiveOptions } from './live-options.ts'
-import type { RouteTable } from './route-table.ts'
+import type { Registration, RegistrationOutcome, RouteTable } from './route-table.ts'
 import { unitTopics } from './topic-table.ts'
 
 export interface ProcessorNeeds {
@@ -39,6 +45,10 @@ export interface ProcessorNeeds {
   readonly options: LiveOptions
   readonly clock: Clock
   readonly log: Log
+  readonly access: Pick<NamesrvAccess, 'isIdentified'>
+  readonly admins: Pick<AdminCheck, 'registered'>
+  readonly rejections: Rejections
+  readonly throttle: Pick<AuthThrottle, 'counts'>
   /** A broker registered by this connection: whoever owns connections tells the table when it closes. */
   readonly registered: (origin: Origin) => void
 }
@@ -62,7 +72,7 @@ export function namesrvRoutes(need: ProcessorNeeds): Route<unknown>[] {
   ]
 }
 
-function routes({ table, kv, options, clock }: ProcessorNeeds): Route<unknown>[] {
+function routes({ table, kv, options, clock, rejections, throttle }: ProcessorNeeds): Route<unknown>[] {
   const startedMs = clock.monotonicMs()
   return [
     route({
@@ -86,7 +96,12 @@ function routes({ table, kv, options, clock }: ProcessorNeeds): Route<unknown>[]
     route({
       code: RequestCode.GET_BROKER_CLUSTER_INFO,
       request: EmptyHeader,
-      handle: () => ({ ...success, body: ClusterInfo.encode(table.clusterInfo()) }),
+      handle(_, call) {
+        const body = ClusterInfo.encode(table.clusterInfo())
+        if (call.fields.get('raftmqReport') !== 'true') return { ...success, body }
+        const report = { authRefusals: new Map(Object.entries(throttle.counts)), rejected: rejections.list() }
+        return { ...success, body, header: { raftmqReport: NamesrvReport.encode(report).toString() } }
+      },
     }),
     route({
       code: RequestCode.GET_BROKER_MEMBER_GROUP,
@@ -127,11 +142,13 @@ function brokers(need: ProcessorNeeds): Route<unknown>[] {
     route({
       code: RequestCode.QUERY_DATA_VERSION,
       request: QueryDataVersionRequestHeader,
-      handle({ clusterName, brokerAddr }, call) {
+      handle(header, call) {
+        const { clusterName, brokerAddr } = header
         const asked = DataVersion.decode(call.body)
         const known = table.dataVersion(clusterName, brokerAddr)
+        if (known === undefined || !table.isCurrent(header, call.connection))
+          return { ...success, header: { changed: true } }
         table.heartbeat(clusterName, brokerAddr, clock.monotonicMs())
-        if (known === undefined) return { ...success, header: { changed: true } }
         return { ...success, header: { changed: !sameDataVersion(known, asked) }, body: DataVersion.encode(known) }
       },
     }),
@@ -157,46 +174,81 @@ function brokers(need: ProcessorNeeds): Route<unknown>[] {
 }
 
 function register(need: ProcessorNeeds, header: RegisterBrokerRequestHeader, call: Call): Reply {
-  const { table, kv, options, clock, log } = need
+  const { table, kv, options, log, rejections } = need
   const { clusterName, brokerName, brokerAddr, brokerId, bodyCrc32: expected = 0 } = header
   if (expected !== 0 && expected !== bodyCrc32(call.body)) {
     return { code: ResponseCode.SYSTEM_ERROR, remark: 'crc32 not match' }
   }
   const body = registerBody(header, call)
   const isNews = table.members(brokerName).get(brokerId) !== brokerAddr
-  const outcome = table.register(
-    {
-      clusterName,
+  const { connection } = call
+  const isIdentified = need.access.isIdentified(connection)
+  // Whatever becomes of its route, the broker's word on access control counts.
+  const controlsAccess = header.raftmqControlsAccess
+  if (isIdentified && controlsAccess !== undefined) {
+    need.admins.registered(connection, {
       brokerName,
-      brokerAddr,
-      brokerId,
-      haServerAddr: header.haServerAddr ?? '',
-      zoneName: call.fields.get(ZONE_NAME),
-      heartbeatTimeoutMs: header.heartbeatTimeoutMillis,
-      enableActingMaster: header.enableActingMaster,
-      topics: body.topicConfigSerializeWrapper,
-      filterServers: body.filterServerList,
-      channel: call.connection,
-    },
-    clock.monotonicMs(),
-  )
+      isLeader: brokerId === 0,
+      controlsAccess,
+    })
+  }
+  const outcome = registerOrReport(need, {
+    clusterName,
+    brokerName,
+    brokerAddr,
+    brokerId,
+    haServerAddr: header.haServerAddr ?? '',
+    zoneName: call.fields.get(ZONE_NAME),
+    heartbeatTimeoutMs: header.heartbeatTimeoutMillis,
+    enableActingMaster: header.enableActingMaster,
+    topics: body.topicConfigSerializeWrapper,
+    filterServers: body.filterServerList,
+    channel: connection,
+    logId: header.raftmqLogId,
+    isComplete: header.raftmqComplete,
+  })
   if (outcome.kind === 'unknown-broker') return { code: ResponseCode.SYSTEM_ERROR, remark: 'register broker failed' }
+  const rejected = { brokerName, address: brokerAddr, isRival: outcome.rival !== undefined }
+  const rivalry =
+    outcome.rival && `${outcome.rival.address} is also a live master of ${brokerName}, with a separate log`
+  const connections = [connection, ...(outcome.rival === undefined ? [] : [outcome.rival.channel])]
   if (outcome.kind === 'fenced') {
     const { stateVersion: term } = body.topicConfigSerializeWrapper.dataVersion
-    log.warn(
-      { broker: brokerName, address: brokerAddr, term, newest: outcome.newest },
-      'an old leader is not listened to',
-    )
+    const reason = rivalry ?? `its term ${term} is fenced by a leader with term ${outcome.newest}`
+    rejections.add({ ...rejected, reason }, ...connections)
+    // RocketMQ reports success, and stock brokers expect that.
+    if (header.raftmqComplete !== undefined) return { code: ResponseCode.SYSTEM_ERROR, remark: reason }
   } else {
-    need.registered(call.connection)
+    if (rivalry === undefined) rejections.delete(brokerAddr)
+    else rejections.add({ ...rejected, reason: rivalry }, ...connections)
+    need.registered(connection)
     if (isNews) log.info({ broker: brokerName, id: brokerId, address: brokerAddr }, 'a broker registered')
   }
   const leader = outcome.kind === 'registered' ? outcome.leader : undefined
   const orders = options.current.returnOrderTopicConfigToBroker ? kv.list(ORDER_TOPIC_CONFIG) : undefined
   return {
     ...success,
-    header: { haServerAddr: leader?.haServerAddr, masterAddr: leader?.address },
+    header: {
+      haServerAddr: leader?.haServerAddr,
+      masterAddr: leader?.address,
+      raftmqIdentified: isIdentified || undefined,
+    },
     body: orders === undefined ? undefined : KvTable.encode({ table: orders }),
+  }
+}
+
+function registerOrReport(
+  { table, clock, rejections }: ProcessorNeeds,
+  registration: Registration,
+): RegistrationOutcome {
+  try {
+    return table.register(registration, clock.monotonicMs())
+  } catch (error) {
+    const { brokerName, brokerAddr: address, channel } = registration
+    if (errorCode(error) === 'NAMESRV_LIMIT') {
+      rejections.add({ brokerName, address, isRival: false, reason: errorMessage(error) }, channel)
+    }
+    throw error
   }
 }
 
@@ -258,7 +310,7 @@ function topics({ table, log }: ProcessorNeeds): Route<unknown>[] {
         const { queueDatas } = TopicRouteData.decode(call.body)
         // RocketMQ RouteInfoManager.registerTopic: queues of brokers that are not registered make all of it void.
         const isKnown = queueDatas.every(({ brokerName }) => table.hasGroup(brokerName))
-        if (isKnown) for (const queues of queueDatas) table.topics.put(topic, queues)
+        if (isKnown) table.putTopic(topic, queueDatas)
         else log.warn({ topic }, 'a topic was registered for a broker that is not')
         return success
       },

@@ -2,18 +2,32 @@
  * Who serves what: broker groups with their addresses, who of them is alive, and the topics they registered
  * (RocketMQ RouteInfoManager). Pure: the caller says what time it is and whose channel it is.
  *
- * A broker group speaks with the voice of its leader, and the Raft term is in `DataVersion.stateVersion`. A leader with
- * a lower one than the group has heard is an old leader, and is not listened to.
+ * A group's topics are those of its leader, whose Raft term is in `DataVersion.stateVersion`. A leader is fenced if the group
+ * has seen a higher term, or has a live leader with another log. A fence is a lease: it is lifted for a broker that keeps
+ * claiming for `TAKEOVER_MS` while the holder stays silent. A deposed leader steps down long before that, and a live one
+ * reports more often, so only a bogus or vanished holder loses the route this way.
  */
+import { forgetOldest } from '../lib/forget-oldest.ts'
 import { noDataVersion, sameDataVersion, type DataVersion } from '../remoting/bodies/data-version.ts'
 import type { BrokerData, ClusterInfo, QueueData, TopicRouteData } from '../remoting/bodies/route.ts'
 import type { TopicConfigWrapper } from '../remoting/bodies/topic.ts'
 import { Perm } from '../remoting/codes.ts'
+import { namesrvErrors } from './errors.ts'
 import { TopicTable } from './topic-table.ts'
 
 const LEADER_ID = 0
-/** RocketMQ DEFAULT_BROKER_CHANNEL_EXPIRED_TIME. */
+/** RocketMQ DEFAULT_BROKER_CHANNEL_EXPIRED_TIME. A broker may ask for less, not for more. */
 const HEARTBEAT_TIMEOUT_MS = 120_000
+/** Three times the interval at which a RaftMQ leader checks its route. */
+const TAKEOVER_MS = 15_000
+/** A rejected broker that is silent for longer has given up: every broker registers at least once a minute. */
+export const CLAIM_EXPIRY_MS = 65_000
+const BROKERS_MAX = 5_000
+/** RocketMQ's BrokerContainer registers several brokers over one connection. */
+const BROKERS_PER_CHANNEL_MAX = 64
+const FILTER_SERVERS_MAX = 16
+/** Of any name or address; the longest legal one is a retry topic, made of a group and a topic. */
+const NAME_LENGTH_MAX = 512
 const SYNC_MEMBER_TOPIC = 'rmq_sys_SYNC_BROKER_MEMBER_'
 
 export interface BrokerPlace {
@@ -24,7 +38,9 @@ export interface BrokerPlace {
 }
 
 /** By what a broker's registration came; compared by identity. */
-export type Channel = object
+export interface Channel {
+  readonly closed: boolean
+}
 
 export interface Registration extends BrokerPlace {
   /** 0 for the leader. */
@@ -37,29 +53,58 @@ export interface Registration extends BrokerPlace {
   readonly topics: TopicConfigWrapper
   readonly filterServers: readonly string[]
   readonly channel: Channel
+  /** Identifies the group's log. Terms of different logs are not comparable. Undefined for stock brokers. */
+  readonly logId?: string | undefined
+  /** Whether `topics` are all of them or only the changed ones. Undefined for stock brokers, which do not say. */
+  readonly isComplete?: boolean | undefined
+}
+
+/** The other master of the same name. */
+interface Rival {
+  readonly address: string
+  readonly channel: Channel
 }
 
 export type RegistrationOutcome =
-  /** `leader` as a follower is told it. */
-  | { readonly kind: 'registered'; readonly leader?: { readonly address: string; readonly haServerAddr: string } }
+  /** `leader` as a follower is told it. `rival`: two masters with equal terms displace each other in turn, as in RocketMQ. */
+  | {
+      readonly kind: 'registered'
+      readonly leader?: { readonly address: string; readonly haServerAddr: string }
+      readonly rival?: Rival
+    }
   /** It was ignored: `newest` is the term that the group has heard. */
-  | { readonly kind: 'fenced'; readonly newest: number }
-  /** A single topic of a broker that is not registered (RocketMQ: "register broker failed"). */
+  | { readonly kind: 'fenced'; readonly newest: number; readonly rival?: Rival }
+  /** Some topics of a broker whose others are not registered (RocketMQ: "register broker failed"). */
   | { readonly kind: 'unknown-broker' }
 
+/** The attempts of a fenced broker, in one role and term. */
+interface Claim {
+  readonly role: string
+  readonly firstMs: number
+  /** The first attempt since the holder of the fence was last heard. */
+  readonly unopposedMs: number
+  readonly lastMs: number
+}
+
 interface Group {
-  readonly cluster: string
+  cluster: string
   readonly brokerName: string
   /** Invariant: an address stands under one id at a time. */
   readonly addresses: Map<number, string>
   zoneName: string | undefined
   enableActingMaster: boolean
-  /** The highest `stateVersion` that a leader of this group registered with. */
+  /** Of the last leader that was accepted; they outlive its registration. */
   leaderStateVersion: number
+  leaderLogId: string | undefined
+  leaderHeardMs: number
+  /** By which the group's topics were last written. */
+  topicsChannel: Channel | undefined
 }
 
 interface Live {
   readonly place: BrokerPlace
+  readonly brokerId: number
+  readonly logId: string | undefined
   readonly channel: Channel
   readonly haServerAddr: string
   readonly dataVersion: DataVersion
@@ -71,35 +116,46 @@ interface Live {
 export interface RouteTableOptions {
   readonly supportActingMaster: boolean
   readonly deleteTopicWithBrokerRegistration: boolean
+  readonly maxRouteEntries: number
 }
 
 export class RouteTable {
   readonly topics = new TopicTable()
   readonly #options: () => RouteTableOptions
   readonly #groups = new Map<string, Group>()
-  readonly #clusters = new Map<string, Set<string>>()
   readonly #live = new Map<string, Live>()
+  readonly #claims = new Map<string, Claim>()
 
   constructor(options: () => RouteTableOptions) {
     this.#options = options
   }
 
+  /** Throws NAMESRV_LIMIT; then nothing changed. */
   register(registration: Registration, nowMs: number): RegistrationOutcome {
-    const { brokerName, brokerAddr, brokerId, topics } = registration
+    const { brokerName, brokerAddr, brokerId, topics, channel } = registration
     const { stateVersion } = topics.dataVersion
+    const key = keyOf(registration)
+    this.#checkLimits(registration)
     // An address is one broker's: who was there under another name is gone, whether its end was seen or not.
-    const former = this.#live.get(keyOf(registration))?.place
+    const former = this.#live.get(key)?.place
     if (former !== undefined && former.brokerName !== brokerName) this.#drop(former)
-    const newest = this.#newestHeard(registration)
-    if (newest > stateVersion) {
+    const fenced = this.#fence(registration, nowMs)
+    if (fenced !== undefined) {
       // RocketMQ takes the rejected address out of its tables; but a request that was late says nothing of the present.
-      if ((this.#live.get(keyOf(registration))?.dataVersion.stateVersion ?? 0) <= stateVersion) this.#drop(registration)
-      return { kind: 'fenced', newest }
+      if ((this.#live.get(key)?.dataVersion.stateVersion ?? 0) <= stateVersion) this.#drop(registration)
+      return fenced
     }
     const known = this.#groups.get(brokerName)
     const isFirst = known?.addresses.has(brokerId) !== true
+    const isLeader = brokerId === LEADER_ID
     if (isFirst && topics.topicConfigTable.size === 1) return { kind: 'unknown-broker' }
+    if (isLeader && registration.isComplete === false && known?.topicsChannel !== channel)
+      return { kind: 'unknown-broker' }
+    this.#claims.delete(key)
     const group = known ?? this.#addGroup(registration)
+    // It was displaced by a master of the same term, and still claims to be one.
+    const isBack = isLeader && this.#live.get(key)?.brokerId === LEADER_ID && group.leaderStateVersion === stateVersion
+    const rival = isBack ? this.#otherLeader(group, brokerAddr) : undefined
     group.zoneName = registration.zoneName
     group.enableActingMaster = registration.enableActingMaster === true
     // Switch slave to master: first remove <1, IP:PORT>, then add <0, IP:PORT>.
@@ -107,10 +163,22 @@ export class RouteTable {
       if (address === brokerAddr && id !== brokerId) group.addresses.delete(id)
     }
     group.addresses.set(brokerId, brokerAddr)
-    if (brokerId === LEADER_ID) group.leaderStateVersion = stateVersion
+    if (isLeader) {
+      group.cluster = registration.clusterName
+      group.leaderStateVersion = stateVersion
+      group.leaderLogId = registration.logId
+      group.leaderHeardMs = nowMs
+    }
     this.#takeTopics(registration, group, isFirst)
-    this.#live.set(keyOf(registration), liveOf(registration, nowMs))
-    return brokerId === LEADER_ID ? { kind: 'registered' } : this.#withLeader(group)
+    this.#live.set(key, liveOf(registration, nowMs))
+    return isLeader ? { kind: 'registered', ...(rival && { rival }) } : this.#withLeader(group)
+  }
+
+  /** REGISTER_TOPIC_IN_NAMESRV. Throws NAMESRV_LIMIT; then nothing changed. */
+  putTopic(topic: string, queueDatas: readonly QueueData[]): void {
+    checkLength(topic)
+    this.#checkRoom(queueDatas.filter(({ brokerName }) => !this.topics.has(topic, brokerName)).length)
+    for (const queues of queueDatas) this.topics.put(topic, queues)
   }
 
   /** Takes an address out of its group; with the last one the group goes, and its topics. */
@@ -121,7 +189,20 @@ export class RouteTable {
   /** 904: the broker lives. One that is not registered is not listened to. */
   heartbeat(clusterName: string, brokerAddr: string, nowMs: number): void {
     const live = this.#live.get(keyOf({ clusterName, brokerAddr }))
-    if (live !== undefined) live.lastHeardMs = nowMs
+    if (live === undefined) return
+    live.lastHeardMs = nowMs
+    const group = this.#groups.get(live.place.brokerName)
+    if (group?.addresses.get(LEADER_ID) === brokerAddr) group.leaderHeardMs = nowMs
+  }
+
+  /** Whether the routes show what this broker last registered by `channel`, and not what somebody else did since. */
+  isCurrent(broker: BrokerPlace & { readonly brokerId: number }, channel: Channel): boolean {
+    const group = this.#groups.get(broker.brokerName)
+    return (
+      this.#live.get(keyOf(broker))?.channel === channel &&
+      group?.addresses.get(broker.brokerId) === broker.brokerAddr &&
+      (broker.brokerId !== LEADER_ID || group.topicsChannel === channel)
+    )
   }
 
   /** What the broker at that address registered last. */
@@ -159,7 +240,7 @@ export class RouteTable {
   clusterInfo(): ClusterInfo {
     return {
       brokerAddrTable: new Map([...this.#groups].map(([name, group]) => [name, brokerDataOf(group, group.addresses)])),
-      clusterAddrTable: new Map([...this.#clusters].map(([cluster, names]) => [cluster, [...names]])),
+      clusterAddrTable: this.#clusters(),
     }
   }
 
@@ -173,7 +254,7 @@ export class RouteTable {
   }
 
   groupsOf(clusterName: string): string[] {
-    return [...(this.#clusters.get(clusterName) ?? [])]
+    return this.#clusters().get(clusterName) ?? []
   }
 
   topicsOfCluster(clusterName: string): string[] {
@@ -182,16 +263,83 @@ export class RouteTable {
 
   /** Topics that are named after clusters and groups, and any one broker to ask for more (code 304). */
   systemTopics(): { readonly topicList: string[]; readonly brokerAddr: string | undefined } {
-    const topicList = new Set([...this.#clusters].flatMap(([cluster, names]) => [cluster, ...names]))
+    const topicList = new Set([...this.#clusters()].flatMap(([cluster, names]) => [cluster, ...names]))
     const [first] = [...this.#groups.values()].flatMap((group) => [...group.addresses.values()])
     return { topicList: [...topicList], brokerAddr: first }
   }
 
-  /** The newest term that speaks against this registration; 0 when none does. */
-  #newestHeard(registration: Registration): number {
-    const own = this.#live.get(keyOf(registration))?.dataVersion.stateVersion ?? 0
-    if (registration.brokerId !== LEADER_ID) return own
-    return Math.max(own, this.#groups.get(registration.brokerName)?.leaderStateVersion ?? 0)
+  /** Names of broker groups by cluster. */
+  #clusters(): Map<string, string[]> {
+    const clusters = new Map<string, string[]>()
+    for (const { cluster, brokerName } of this.#groups.values()) {
+      const names = clusters.get(cluster) ?? []
+      names.push(brokerName)
+      clusters.set(cluster, names)
+    }
+    return clusters
+  }
+
+  #checkLimits(registration: Registration): void {
+    const { clusterName, brokerName, brokerAddr, haServerAddr, zoneName, logId, filterServers, topics } = registration
+    if (filterServers.length > FILTER_SERVERS_MAX) throw limitError(`more than ${FILTER_SERVERS_MAX} filter servers`)
+    for (const name of [clusterName, brokerName, brokerAddr, haServerAddr, zoneName, logId, ...filterServers])
+      checkLength(name)
+    for (const { topicName } of topics.topicConfigTable.values()) checkLength(topicName)
+    for (const { bname, scope, topic } of topics.topicQueueMappingInfoMap.values()) {
+      for (const name of [bname, scope, topic]) checkLength(name)
+    }
+    this.#checkRoom(this.topics.growth(brokerName, topics))
+    if (this.#live.has(keyOf(registration))) return
+    if (this.#live.size >= BROKERS_MAX) throw limitError(`${BROKERS_MAX} brokers are registered already`)
+    const ofChannel = [...this.#live.values()].filter(({ channel }) => channel === registration.channel).length
+    if (ofChannel >= BROKERS_PER_CHANNEL_MAX)
+      throw limitError(`this connection has registered ${ofChannel} brokers already`)
+  }
+
+  #checkRoom(growth: number): void {
+    const { maxRouteEntries } = this.#options()
+    if (growth === 0 || this.topics.size + growth <= maxRouteEntries) return
+    throw limitError(`the routes would have more than ${maxRouteEntries} entries: raise maxRouteEntries`)
+  }
+
+  /** Undefined: nothing speaks against the registration, or its holder has been silent for too long. */
+  #fence(registration: Registration, nowMs: number): RegistrationOutcome | undefined {
+    const { brokerName, brokerAddr, brokerId, logId } = registration
+    const { stateVersion } = registration.topics.dataVersion
+    const key = keyOf(registration)
+    const role = `${brokerId} ${stateVersion} ${logId}`
+    const last = this.#claims.get(key)
+    const claim = last?.role === role && nowMs - last.lastMs <= CLAIM_EXPIRY_MS ? last : undefined
+    const own = this.#live.get(key)
+    const group = brokerId === LEADER_ID ? this.#groups.get(brokerName) : undefined
+    const rival = group && this.#otherLeader(group, brokerAddr)
+    const isOtherLog = areDifferentLogs(group?.leaderLogId, logId)
+    const fences: { readonly term: number; readonly heardMs: number }[] = []
+    if (own !== undefined && own.dataVersion.stateVersion > stateVersion && !areDifferentLogs(own.logId, logId)) {
+      fences.push({ term: own.dataVersion.stateVersion, heardMs: own.lastHeardMs })
+    }
+    // A standing rival must not slip in while the group elects its next leader.
+    if (group && (isOtherLog ? rival !== undefined || claim !== undefined : group.leaderStateVersion > stateVersion)) {
+      fences.push({ term: group.leaderStateVersion, heardMs: group.leaderHeardMs })
+    }
+    if (fences.length === 0) return undefined
+    const heardMs = Math.max(...fences.map((fence) => fence.heardMs))
+    const unopposedMs = claim !== undefined && heardMs <= claim.unopposedMs ? claim.unopposedMs : nowMs
+    if (nowMs - unopposedMs >= TAKEOVER_MS) return undefined
+    const firstMs = claim?.firstMs ?? nowMs
+    this.#claims.delete(key)
+    this.#claims.set(key, { role, firstMs, unopposedMs, lastMs: nowMs })
+    forgetOldest(this.#claims, BROKERS_MAX)
+    const isRival = rival !== undefined && (isOtherLog || nowMs - firstMs >= TAKEOVER_MS)
+    return { kind: 'fenced', newest: Math.max(...fences.map(({ term }) => term)), ...(isRival && { rival }) }
+  }
+
+  /** The leader in the routes, unless that is `ownAddress`. */
+  #otherLeader(group: Group, ownAddress: string): Rival | undefined {
+    const address = group.addresses.get(LEADER_ID)
+    if (address === undefined || address === ownAddress) return undefined
+    const live = this.#live.get(keyOf({ clusterName: group.cluster, brokerAddr: address }))
+    return live && { address, channel: live.channel }
   }
 
   #addGroup({ brokerName, clusterName }: BrokerPlace): Group {
@@ -202,10 +350,11 @@ export class RouteTable {
       zoneName: undefined,
       enableActingMaster: false,
       leaderStateVersion: 0,
+      leaderLogId: undefined,
+      leaderHeardMs: Number.NEGATIVE_INFINITY,
+      topicsChannel: undefined,
     }
     this.#groups.set(brokerName, group)
-    const names = this.#clusters.get(clusterName) ?? new Set()
-    this.#clusters.set(clusterName, names.add(brokerName))
     return group
   }
 
@@ -217,8 +366,13 @@ export class RouteTable {
       brokerId === Math.min(...group.addresses.keys())
     if (brokerId !== LEADER_ID && !isPrimeSlave) return
     const previous = this.#live.get(keyOf(registration))?.dataVersion
-    const changed = isFirst || previous === undefined || !sameDataVersion(previous, topics.dataVersion)
-    if (this.#options().deleteTopicWithBrokerRegistration && topics.topicQueueMappingInfoMap.size === 0) {
+    const isNewWriter = group.topicsChannel !== registration.channel
+    group.topicsChannel = registration.channel
+    const changed = isFirst || isNewWriter || previous === undefined || !sameDataVersion(previous, topics.dataVersion)
+    // Nothing that another broker registered under this name outlives a complete registration by the leader.
+    if (isNewWriter && brokerId === LEADER_ID && registration.isComplete === true) this.topics.deleteBroker(brokerName)
+    const mayDelete = this.#options().deleteTopicWithBrokerRegistration && registration.isComplete !== false
+    if (mayDelete && topics.topicQueueMappingInfoMap.size === 0) {
       for (const topic of this.topics.namesOf(brokerName)) {
         if (!topics.topicConfigTable.has(topic)) this.topics.deleteOf(topic, brokerName)
       }
@@ -230,7 +384,7 @@ export class RouteTable {
       }
     }
     if (!changed) return
-    for (const [topic, mapping] of topics.topicQueueMappingInfoMap) this.topics.putMapping(topic, mapping)
+    for (const [topic, mapping] of topics.topicQueueMappingInfoMap) this.topics.putMapping(topic, brokerName, mapping)
   }
 
   #withLeader(group: Group): RegistrationOutcome {
@@ -248,7 +402,7 @@ export class RouteTable {
   }
 
   #drop(place: BrokerPlace): void {
-    this.#live.delete(keyOf(place))
+    if (this.#live.get(keyOf(place))?.place.brokerName === place.brokerName) this.#live.delete(keyOf(place))
     const group = this.#groups.get(place.brokerName)
     if (group === undefined) return
     for (const [id, address] of group.addresses) if (address === place.brokerAddr) group.addresses.delete(id)
@@ -257,9 +411,6 @@ export class RouteTable {
       return
     }
     this.#groups.delete(place.brokerName)
-    const names = this.#clusters.get(group.cluster)
-    names?.delete(place.brokerName)
-    if (names?.size === 0) this.#clusters.delete(group.cluster)
     this.topics.deleteBroker(place.brokerName)
   }
 
@@ -287,6 +438,19 @@ export class RouteTable {
   }
 }
 
+function areDifferentLogs(a: string | undefined, b: string | undefined): boolean {
+  return a !== undefined && b !== undefined && a !== b
+}
+
+function checkLength(name: string | undefined): void {
+  if (name === undefined || name.length <= NAME_LENGTH_MAX) return
+  throw limitError(`the name ${JSON.stringify(name.slice(0, 40))}… has more than ${NAME_LENGTH_MAX} characters`)
+}
+
+function limitError(message: string): Error {
+  return namesrvErrors.create('NAMESRV_LIMIT', message)
+}
+
 function keyOf({ clusterName, brokerAddr }: { readonly clusterName: string; readonly brokerAddr: string }): string {
   return `${clusterName}\n${brokerAddr}`
 }
@@ -295,11 +459,13 @@ function liveOf(registration: Registration, nowMs: number): Live {
   const { clusterName, brokerName, brokerAddr } = registration
   return {
     place: { clusterName, brokerName, brokerAddr },
+    brokerId: registration.brokerId,
+    logId: registration.logId,
     channel: registration.channel,
     haServerAddr: registration.haServerAddr,
     dataVersion: registration.topics.dataVersion ?? noDataVersion,
     filterServers: registration.filterServers,
-    heartbeatTimeoutMs: registration.heartbeatTimeoutMs ?? HEARTBEAT_TIMEOUT_MS,
+    heartbeatTimeoutMs: Math.min(registration.heartbeatTimeoutMs ?? HEARTBEAT_TIMEOUT_MS, HEARTBEAT_TIMEOUT_MS),
     lastHeardMs: nowMs,
   }
 }

@@ -1,6 +1,6 @@
 /** Topic → broker name → its queues, and the mappings of static topics (RocketMQ RouteInfoManager.topicQueueTable). */
 import type { QueueData, TopicRouteData } from '../remoting/bodies/route.ts'
-import type { TopicConfig, TopicQueueMappingInfo } from '../remoting/bodies/topic.ts'
+import type { TopicConfig, TopicConfigWrapper, TopicQueueMappingInfo } from '../remoting/bodies/topic.ts'
 import { Perm, TopicFlag } from '../remoting/codes.ts'
 
 /** Which topics codes 311, 312 and 313 list, by the flags of the topic. */
@@ -13,6 +13,12 @@ export const unitTopics = {
 export class TopicTable {
   readonly #topics = new Map<string, Map<string, QueueData>>()
   readonly #mappings = new Map<string, Map<string, TopicQueueMappingInfo>>()
+  #size = 0
+
+  /** Pairs of topic and broker group; a static topic's mapping counts once more, and once for each of its queues. */
+  get size(): number {
+    return this.#size
+  }
 
   names(): string[] {
     return [...this.#topics.keys()]
@@ -43,6 +49,7 @@ export class TopicTable {
 
   put(topic: string, queues: QueueData): void {
     const byBroker = this.#topics.get(topic)
+    if (!this.has(topic, queues.brokerName)) this.#size++
     if (byBroker === undefined) this.#topics.set(topic, new Map([[queues.brokerName, queues]]))
     else byBroker.set(queues.brokerName, queues)
   }
@@ -52,21 +59,36 @@ export class TopicTable {
     this.put(config.topicName, { brokerName, perm, readQueueNums, topicSysFlag, writeQueueNums })
   }
 
-  putMapping(topic: string, mapping: TopicQueueMappingInfo): void {
+  /** Ignored unless the broker has the topic: the mapping is deleted with it. */
+  putMapping(topic: string, brokerName: string, mapping: TopicQueueMappingInfo): void {
+    if (!this.has(topic, brokerName)) return
     const byBroker = this.#mappings.get(topic) ?? new Map<string, TopicQueueMappingInfo>()
-    this.#mappings.set(topic, byBroker.set(mapping.bname ?? '', mapping))
+    this.#size += mappingSize(mapping) - mappingSize(byBroker.get(brokerName))
+    this.#mappings.set(topic, byBroker.set(brokerName, mapping))
+  }
+
+  /** By how much `size` would grow if `topics` were put for `brokerName`, at most. */
+  growth(brokerName: string, topics: TopicConfigWrapper): number {
+    let growth = 0
+    for (const { topicName } of topics.topicConfigTable.values()) if (!this.has(topicName, brokerName)) growth++
+    for (const [topic, mapping] of topics.topicQueueMappingInfoMap) {
+      growth += Math.max(0, mappingSize(mapping) - mappingSize(this.#mappings.get(topic)?.get(brokerName)))
+    }
+    return growth
   }
 
   delete(topic: string): void {
-    this.#topics.delete(topic)
-    this.#mappings.delete(topic)
+    for (const brokerName of this.#topics.get(topic)?.keys() ?? []) this.deleteOf(topic, brokerName)
   }
 
   deleteOf(topic: string, brokerName: string): void {
     const byBroker = this.#topics.get(topic)
-    byBroker?.delete(brokerName)
-    this.#mappings.get(topic)?.delete(brokerName)
-    if (byBroker?.size === 0) this.delete(topic)
+    if (byBroker?.delete(brokerName) !== true) return
+    const mappings = this.#mappings.get(topic)
+    this.#size -= 1 + mappingSize(mappings?.get(brokerName))
+    mappings?.delete(brokerName)
+    if (mappings?.size === 0) this.#mappings.delete(topic)
+    if (byBroker.size === 0) this.#topics.delete(topic)
   }
 
   deleteBroker(brokerName: string): void {
@@ -93,4 +115,8 @@ export class TopicTable {
     }
     return count
   }
+}
+
+function mappingSize(mapping: TopicQueueMappingInfo | undefined): number {
+  return mapping === undefined ? 0 : 1 + mapping.currIdMap.size
 }

@@ -57,8 +57,19 @@ export class AuthThrottle {
     this.#warnings = new RareWarnings(deps)
   }
 
+  /** Whether `verify` would refuse without verification: for callers whose verification is asynchronous and costly. */
+  isThrottled({ connection }: AuthAttempt, username: string): boolean {
+    if (this.#authenticated.get(connection)?.has(username) === true) return false
+    const nowMs = this.#clock.monotonicMs()
+    const source = sourceOf(connection.remoteHost)
+    const reserve = this.#failed.has(connection) ? 0.5 : 0
+    const user = `${source} ${clipped(username)}`
+    return !this.#bySource.has(source, reserve, nowMs) || !this.#byUser.has(user, reserve, nowMs)
+  }
+
   /** Calls `isValid` unless the source is throttled. Does not count or log: see `record`. */
-  verify({ connection }: AuthAttempt, username: string, isValid: () => boolean): 'ok' | 'failed' | 'throttled' {
+  verify(attempt: AuthAttempt, username: string, isValid: () => boolean): 'ok' | 'failed' | 'throttled' {
+    const { connection } = attempt
     const users = this.#authenticated.get(connection)
     const isExempt = users?.has(username) === true
     if (isExempt && isValid()) return 'ok'
@@ -66,8 +77,7 @@ export class AuthThrottle {
     const source = sourceOf(connection.remoteHost)
     const user = `${source} ${clipped(username)}`
     if (!isExempt) {
-      const reserve = this.#failed.has(connection) ? 0.5 : 0
-      if (!this.#bySource.has(source, reserve, nowMs) || !this.#byUser.has(user, reserve, nowMs)) return 'throttled'
+      if (this.isThrottled(attempt, username)) return 'throttled'
       if (isValid()) {
         this.#authenticated.set(connection, (users ?? new Set<string>()).add(username))
         return 'ok'

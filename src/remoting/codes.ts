@@ -188,6 +188,9 @@ export const RaftmqCode = {
   SEND_TO_MANY_QUEUES: 700_021,
 } as const
 
+/** Our own request from a name server to a broker, over the connection that the broker dialled. */
+export const VERIFY_ADMIN = 700_031
+
 export const ResponseCode = {
   SUCCESS: 0,
   SYSTEM_ERROR: 1,

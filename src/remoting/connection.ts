@@ -67,6 +67,7 @@ export class Connection implements Origin {
   /** `host:port` of the peer. */
   readonly remoteAddress: string
   readonly remoteHost: string
+  readonly hasNodeCertificate: boolean
   readonly remotePort: number
   /** `host:port` at which the peer reaches this side. */
   readonly localAddress: string
@@ -104,6 +105,7 @@ export class Connection implements Origin {
     this.#activity = new Activity(need.clock)
     this.#outgoing = new Outgoing({ ...need, activity: this.#activity, flushed: () => this.#flushed() })
     this.remoteHost = plainHost(need.socket.remoteAddress)
+    this.hasNodeCertificate = need.socket.hasNodeCertificate === true
     this.remotePort = need.socket.remotePort ?? 0
     this.remoteAddress = need.peer ?? `${this.remoteHost}:${this.remotePort}`
     this.localAddress = `${plainHost(need.socket.localAddress)}:${need.socket.localPort ?? 0}`

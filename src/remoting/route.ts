@@ -33,6 +33,8 @@ export interface Origin {
   readonly remotePort: number
   /** `host:port` at which the client reaches this side. */
   readonly localAddress: string
+  /** It came by TLS with a certificate that `nodeCheck` accepts. Known only at ports that identify nodes. */
+  readonly hasNodeCertificate?: boolean
   /** When something last came by its connection, monotonic. */
   readonly heardMs: number
   readonly closed: boolean

@@ -24,6 +24,12 @@ const BINDING_LENGTH_MAX = 32
 
 const accessFields: ReadonlySet<string> = new Set([...Object.values(AccessField), BINDING_FIELD])
 
+/** Whether this is a field that signing adds to a request with `code`, other than the optional token. */
+export function isSigningField(name: string, value: string, code: number): boolean {
+  if (name === BINDING_FIELD) return value === bindingOf(code)
+  return name === AccessField.accessKey || name === AccessField.signature
+}
+
 export interface SignedRequest {
   readonly code: number
   readonly fields: HeaderRecord

@@ -9,7 +9,11 @@ import type { Crowd } from './crowd.ts'
 
 /** A connected stream, as Node's sockets are. But the bytes of a `data` event are there for that call alone: who keeps some, copies. */
 export type StreamSocket = Duplex &
-  Pick<Socket, 'remoteAddress' | 'remotePort' | 'localAddress' | 'localPort'> & { setNoDelay(on: boolean): unknown }
+  Pick<Socket, 'remoteAddress' | 'remotePort' | 'localAddress' | 'localPort'> & {
+    setNoDelay(on: boolean): unknown
+    /** See `Origin`. */
+    readonly hasNodeCertificate?: boolean
+  }
 
 export interface Place {
   readonly host: string

@@ -283,6 +283,15 @@ describe('status', () => {
     expect(named).toMatch(/\n {2}n7: cannot connect .*\n$/)
   })
 
+  test('fails where a group has no leader, or a name server rejects it', async () => {
+    const fake = await clusterWithTopic({ nodes: 2 })
+    fake.runtime = () => ({ 'raftmq.role': 'follower' })
+    expect((await run(['status', '-n', fake.namesrv])).error).toBe('broker-a has no leader')
+    const rejections = JSON.stringify([{ namesrv: 'ns:1', reason: 'fenced' }])
+    fake.runtime = () => ({ 'raftmq.role': 'leader', 'raftmq.namesrvRejections': rejections })
+    expect((await run(['status', '-n', fake.namesrv])).error).toMatch(/^name server ns:1 rejects \S+: fenced/)
+  })
+
   test('fails where no node told anything, and where none is registered', async () => {
     const fake = await clusterWithTopic({ nodes: 1 })
     await fake.nodes[0]?.server.close(0)

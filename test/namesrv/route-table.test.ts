@@ -4,7 +4,11 @@ import type { TopicConfig, TopicConfigWrapper } from '../../src/remoting/bodies/
 import { type Registration, RouteTable, type RouteTableOptions } from '../../src/namesrv/route-table.ts'
 import { unitTopics } from '../../src/namesrv/topic-table.ts'
 
-const off: RouteTableOptions = { supportActingMaster: false, deleteTopicWithBrokerRegistration: false }
+const off: RouteTableOptions = {
+  supportActingMaster: false,
+  deleteTopicWithBrokerRegistration: false,
+  maxRouteEntries: 1000,
+}
 const A = '10.0.0.1:10911'
 const B = '10.0.0.2:10911'
 const C = '10.0.0.3:10911'
@@ -47,7 +51,7 @@ function registration(change: Partial<Registration> & { readonly term?: number }
     enableActingMaster: undefined,
     topics: topicsOf(both, term),
     filterServers: [],
-    channel: {},
+    channel: { closed: false },
     ...rest,
   }
 }
@@ -111,12 +115,13 @@ describe('a broker that registers', () => {
   })
 
   test('again with the same data version does not undo a wiped write permission; with a new one it does', () => {
+    const channel = { closed: false }
     const table = new RouteTable(() => off)
-    table.register(registration({}), 0)
+    table.register(registration({ channel }), 0)
     expect(table.topics.wipeWrite('broker-a')).toBe(2)
-    table.register(registration({}), 1)
+    table.register(registration({ channel }), 1)
     expect(table.route('T1')?.queueDatas[0]?.perm).toBe(4)
-    table.register(registration({ topics: topicsOf(both, 0, 2) }), 2)
+    table.register(registration({ channel, topics: topicsOf(both, 0, 2) }), 2)
     expect(table.route('T1')?.queueDatas[0]?.perm).toBe(6)
     table.topics.wipeWrite('broker-a')
     expect(table.topics.addWrite('broker-a')).toBe(2)
@@ -222,7 +227,7 @@ describe('an address', () => {
 describe('a broker that is gone', () => {
   test('is taken out when its channel closes, unless it registered by another channel since', () => {
     const table = new RouteTable(() => off)
-    const [first, second] = [{}, {}]
+    const [first, second] = [{ closed: false }, { closed: false }]
     table.register(registration({ brokerAddr: A, channel: first }), 0)
     table.register(registration({ brokerAddr: B, brokerId: 1, channel: second }), 0)
     table.register(registration({ brokerAddr: A, channel: second }), 0)
@@ -249,7 +254,7 @@ describe('a broker that is gone', () => {
 
   test('is taken out when it was silent for its timeout, 120 s if it named none', () => {
     const table = new RouteTable(() => off)
-    const channel = {}
+    const channel = { closed: false }
     table.register(registration({ brokerAddr: A, channel }), 0)
     table.register(registration({ brokerAddr: B, brokerId: 1, heartbeatTimeoutMs: 10_000 }), 0)
     expect(table.expire(10_000)).toEqual([])
@@ -352,4 +357,85 @@ describe('whatever brokers of a group say', () => {
       }
     },
   )
+})
+
+/** The second at which `claim`, repeated every `everyS`, is accepted; `each` runs every second. */
+function acceptedAt(table: RouteTable, claim: Registration, everyS = 1, each = (_second: number): unknown => 0) {
+  for (let second = 0; second < 300; second++) {
+    each(second)
+    if (second % everyS === 0 && table.register(claim, second * 1000).kind === 'registered') return second
+  }
+  return undefined
+}
+
+describe('a fence', () => {
+  test.each<Partial<Registration>>([
+    { brokerAddr: C },
+    { brokerAddr: C, heartbeatTimeoutMs: 2 ** 50, clusterName: 'other' },
+    { brokerAddr: A },
+    { brokerAddr: A, brokerId: 7 },
+  ])('of a silent impostor is lifted after 15 s, and what it registered goes: %o', (change) => {
+    const table = new RouteTable(() => off)
+    const leader = registration({ term: 2, logId: 'log', isComplete: true })
+    table.register(leader, 0)
+    table.register(registration({ ...change, enableActingMaster: true, topics: topicsOf(['T1', 'Bogus'], 1e9) }), 0)
+    expect(table.isCurrent(leader, leader.channel)).toBe(false)
+    expect(acceptedAt(table, leader)).toBe(15)
+    expect([addresses(table), table.topics.names(), table.groupsOf('cluster')]).toEqual([{ 0: A }, both, ['broker-a']])
+    expect(table.isCurrent(leader, leader.channel)).toBe(true)
+  })
+
+  test.each([
+    { everyS: 1, holderS: 5 },
+    { everyS: 30, holderS: 30 },
+  ])('holds while its holder is heard every $holderS s, and the two are rivals', ({ everyS, holderS }) => {
+    const table = withNewLeader()
+    const stale = registration({ brokerAddr: A, term: 4 })
+    const beat = (second: number) => second % holderS === 2 && table.heartbeat('cluster', B, second * 1000)
+    expect(acceptedAt(table, stale, everyS, beat)).toBeUndefined()
+    expect(table.register(stale, 300_000)).toMatchObject({ kind: 'fenced', rival: { address: B } })
+  })
+
+  test('holds against one late registration, however long its holder has been silent', () => {
+    expect(withNewLeader().register(registration({ brokerAddr: A, term: 4 }), 100_000).kind).toBe('fenced')
+  })
+
+  test('does not hold against a group that was wiped', () => {
+    const table = new RouteTable(() => off)
+    table.register(registration({ term: 9, logId: 'old' }), 0)
+    table.register(registration({ brokerAddr: C, brokerId: 3, term: 9, logId: 'old' }), 0)
+    table.unregister(registration({}))
+    expect(acceptedAt(table, registration({ brokerAddr: B, term: 1, logId: 'new' }))).toBe(0)
+  })
+
+  test('keeps out a rival with a higher term, also during an election', () => {
+    const table = new RouteTable(() => off)
+    table.register(registration({ term: 1, logId: 'ours' }), 0)
+    const rival = registration({ brokerAddr: C, term: 9, logId: 'theirs' })
+    expect(table.register(rival, 0)).toMatchObject({ kind: 'fenced', rival: { address: A } })
+    table.register(registration({ brokerId: 1, term: 2, logId: 'ours' }), 500)
+    expect(table.register(rival, 1000).kind).toBe('fenced')
+    expect(table.register(registration({ brokerAddr: B, term: 2, logId: 'ours' }), 1500).kind).toBe('registered')
+  })
+
+  test('does not separate stock masters of one term, which are reported once the first comes back', () => {
+    const table = new RouteTable(() => off)
+    table.register(registration({}), 0)
+    expect(table.register(registration({ brokerAddr: B }), 1)).toEqual({ kind: 'registered' })
+    expect(table.register(registration({}), 2)).toMatchObject({ kind: 'registered', rival: { address: B } })
+  })
+})
+
+test('the tables are bounded, and room is freed with a broker', () => {
+  const table = new RouteTable(() => ({ ...off, maxRouteEntries: 3 }))
+  const other = registration({ brokerName: 'broker-b', brokerAddr: B })
+  table.register(registration({ heartbeatTimeoutMs: 2 ** 50 }), 0)
+  expect(() => table.register(other, 0)).toThrow('maxRouteEntries')
+  expect(table.register(registration({ heartbeatTimeoutMs: 2 ** 50 }), 0).kind).toBe('registered')
+  expect(() => table.register(registration({ zoneName: 'z'.repeat(513) }), 0)).toThrow('512 characters')
+  expect(table.expire(120_001)).toHaveLength(1)
+  expect(table.register(other, 0).kind).toBe('registered')
+  expect(() => {
+    for (let id = 1; id < 100; id++) table.register({ ...other, brokerId: id, brokerAddr: `h:${id}` }, 0)
+  }).toThrow('64 brokers')
 })

@@ -188,6 +188,7 @@ export class FakeCluster {
       this.topics.delete(name)
       return call.respond({ code: 0 })
     }
+    if (call.code === RequestCode.GET_KV_CONFIG) return call.respond({ code: ResponseCode.QUERY_NOT_FOUND })
     if (call.code !== RequestCode.GET_ROUTEINFO_BY_TOPIC) return call.respond({ code: 3, remark: 'fake' })
     const topic =
       this.topics.get(name) ??

@@ -49,11 +49,12 @@ export class PackageGroup {
     return new PackageGroup(processes, dir, { namesrv, nodes })
   }
 
-  /** What a command says on standard output; `-n` is added. It must end well. */
+  /** What a command says on standard output; `-n` is added. It must succeed, except `status`, which also reports a group without a leader. */
   async says(...args: string[]): Promise<string> {
     const run = this.runs(...args)
     const code = await run.exit
-    if (code !== 0) throw new Error(`raftmq ${args.join(' ')} ended with ${code}: ${run.errors()}`)
+    if (code !== 0 && !(args[0] === 'status' && run.output() !== ''))
+      throw new Error(`raftmq ${args.join(' ')} ended with ${code}: ${run.errors()}`)
     return run.output()
   }
 

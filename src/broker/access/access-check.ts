@@ -29,7 +29,11 @@ export interface AccessOptions {
   readonly authorizationWhitelist: readonly string[]
 }
 
-export type CheckedCall = UsersCall & Pick<Call, 'version' | 'body'>
+export type CheckedCall = UsersCall &
+  Pick<Call, 'version' | 'body'> & {
+    /** The code that was signed, if a name server has its request checked under the `code` of an equivalent one. */
+    readonly signedCode?: number
+  }
 
 /** Added behind the signature by old clients (RocketMQ MixAll.UNIQUE_MSG_QUERY_FLAG). */
 const UNSIGNED_FIELD = '_UNIQUE_KEY_QUERY'
@@ -89,7 +93,7 @@ export class AccessCheck {
 
   /** `key` is undefined for an unknown user. `isFlagUnsigned`: the signature may leave out `UNSIGNED_FIELD`. */
   #verify(call: CheckedCall, key: SigningKey | undefined, isFlagUnsigned: boolean): Refusal | undefined {
-    const { code, body } = call
+    const { body, signedCode: code = call.code } = call
     const signature = call.fields.get(AccessField.signature) ?? ''
     const covers = (fields: Readonly<Record<string, string>>): boolean =>
       this.#signatures.isSignedBy(key ?? this.#decoy, { code, fields, body }, signature) && key !== undefined

@@ -2,7 +2,7 @@
 import type { AclInfo } from '../../remoting/bodies/auth.ts'
 import { refusal } from '../errors.ts'
 import type { Policy, PolicyEntry } from '../tables/acls.ts'
-import { isAddressRange } from './address-ranges.ts'
+import { isAddressRange } from '../../remoting/address-ranges.ts'
 import { actions } from './asked-rights.ts'
 import { parseResource, resourceText } from './resource.ts'
 

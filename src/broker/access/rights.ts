@@ -1,6 +1,6 @@
 /** What one user may do, by its policies: the entry that speaks of a request most exactly decides. */
 import type { Policy, PolicyEntry } from '../tables/acls.ts'
-import { AddressRanges } from './address-ranges.ts'
+import { AddressRanges } from '../../remoting/address-ranges.ts'
 import type { AskedRight } from './asked-rights.ts'
 import { covers, parseResource, type Resource, vagueness } from './resource.ts'
 

@@ -124,6 +124,7 @@ export const families: readonly Family[] = [
     'Messages that have rotted and that no other node has: they come to nobody',
     (seen) => seen.need.stats.sums('ROTTEN_NUMS').map(([topic, value]) => ({ labels: { topic }, value })),
   ),
+  raft('namesrvsRejecting', 'Name servers that are reachable and reject the registration of this node'),
   raft('diskFull', 'Whether the disk is full, and this node takes no writes'),
   gauge('raftmq_follower_lag_bytes', 'Bytes of the log that another member lacks, by its leader', ({ runtime }) =>
     runtime.followers.map(({ id, lagBytes }) => ({ labels: { follower: id }, value: lagBytes })),

@@ -8,6 +8,7 @@ import { deferred } from '../../lib/deferred.ts'
 import { refusal } from '../errors.ts'
 import { errorMessage, faultText, toError } from '../../lib/errors.ts'
 import type { Command, Proposals } from '../needs.ts'
+import { ProvingClient } from '../../remoting/node-proof.ts'
 import { AccessCheck } from '../access/access-check.ts'
 import { AutoCreate } from '../tables/auto-create.ts'
 import { isModeCommand } from '../group/group-mode.ts'
@@ -51,6 +52,7 @@ export class BrokerNode implements RunningBroker {
   #services: NodeServices | undefined
   #founding: Founding | undefined
   #registration: NamesrvRegistration | undefined
+  #accessCheck: AccessCheck | undefined
   #closing: Promise<void> | undefined
   /** Behind this entry the group has gone on without what is committed here. */
   #outvotedAfter: number | undefined
@@ -79,6 +81,7 @@ export class BrokerNode implements RunningBroker {
       }),
       leadership: this.#leadership,
       isDiskFull: () => this.status.isDiskFull,
+      accessCheck: () => this.#accessCheck,
     })
   }
 
@@ -203,6 +206,7 @@ export class BrokerNode implements RunningBroker {
       leadership,
       autoCreate,
       configuration: this.#configuration,
+      namesrvRejections: () => this.#registration?.rejections ?? [],
       fatal: (error) => this.#fatal(error),
     })
     const founding = new Founding({
@@ -219,14 +223,18 @@ export class BrokerNode implements RunningBroker {
     })
     this.#founding = founding
     this.#configuration.onChange(() => founding.settingsChanged())
+    const access = { ...tables.access, options, authThrottle, plainAcl: this.#parts.plainAcl }
+    this.#accessCheck = controlsAccess(options) ? new AccessCheck(access) : undefined
     this.#registration = new NamesrvRegistration({
-      client: network.client,
+      client: new ProvingClient(network.client, this.#parts.clusterSecret),
       clock,
       log,
       self: selfOf(options),
+      controlsAccess: this.#accessCheck !== undefined,
       namesrvs: () => options.namesrvAddr.map(formatAddress),
       leadership: announced(leadership, { isFormed: () => founding.isDone, isSlave: options.role === 'slave' }),
       isWhole: () => core.replica.status().filled,
+      logId: () => core.replica.clusterId,
       topics: tables.topics,
       changed: () => this.#tell(),
       leads: () => this.#services?.leads(),
@@ -239,8 +247,7 @@ export class BrokerNode implements RunningBroker {
     network.onNamesrvLost((address) => this.#registration?.connectionLost(address))
     leadership.onChange(() => this.#roleChanged(folder))
     network.locator.onChange(() => this.#tell())
-    const access = { ...tables.access, options, authThrottle, plainAcl: this.#parts.plainAcl }
-    network.door.open(this.#services.routes(), controlsAccess(options) ? new AccessCheck(access) : undefined)
+    network.door.open(this.#services.routes(), this.#accessCheck)
     core.replica.setFitness({ diskFull: state.log.isDiskFull })
     core.start()
     this.#services.start()

@@ -14,6 +14,8 @@ import { registerRequest, type RegisteredSelf } from './register-request.ts'
 
 export interface MasterFinderNeeds {
   readonly client: { invoke(address: string, request: Request, timeoutMs: number): Promise<RemotingCommand> }
+  /** For name servers: it proves the node identity, where `client` signs as a user. */
+  readonly namesrvClient: MasterFinderNeeds['client']
   readonly self: RegisteredSelf
   readonly namesrvs: readonly string[]
   /** For each question. */
@@ -33,7 +35,14 @@ export interface Comer {
   readonly clusterId: string | undefined
 }
 
-const nothing = { standsIn: false, topics: {}, version: { stateVersion: 0, timestamp: 0, counter: 0 } }
+const nothing = {
+  standsIn: false,
+  topics: {},
+  isComplete: false,
+  logId: null,
+  controlsAccess: undefined,
+  version: { stateVersion: 0, timestamp: 0, counter: 0 },
+}
 
 export class MasterFinder {
   readonly #need: MasterFinderNeeds
@@ -44,14 +53,20 @@ export class MasterFinder {
 
   /** Rejects with `BROKER_REFUSED` when no name server knows a master now. */
   async find(): Promise<Master> {
-    const { client, self, namesrvs, timeoutMs } = this.#need
+    const { namesrvClient, self, namesrvs, timeoutMs } = this.#need
     const request = registerRequest(self, { brokerId: self.followerId, ...nothing })
-    const answers = await Promise.allSettled(namesrvs.map((namesrv) => client.invoke(namesrv, request, timeoutMs)))
+    const answers = await Promise.allSettled(
+      namesrvs.map((namesrv) => namesrvClient.invoke(namesrv, request, timeoutMs)),
+    )
     for (const answer of answers) {
       const master = answer.status === 'fulfilled' ? masterOf(answer.value) : undefined
       if (master !== undefined) return master
     }
-    throw refusal('BROKER_REFUSED', `no name server knows a master of ${self.brokerName}`)
+    const remark = answers.flatMap((answer) => (answer.status === 'fulfilled' ? (answer.value.remark ?? []) : [])).at(0)
+    throw refusal(
+      'BROKER_REFUSED',
+      `no name server knows a master of ${self.brokerName}${remark === undefined ? '' : `: ${remark}`}`,
+    )
   }
 
   /** Resolves with the id that the master knows the slave by. Rejects with `BROKER_REFUSED` and what the master said. */

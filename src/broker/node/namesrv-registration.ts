@@ -2,10 +2,15 @@
  * Tells every name server who this node is: the ready leader as brokerId 0 with the group's topics, a follower under its
  * own number. The Raft term travels in `DataVersion.stateVersion`, which RocketMQ's name server compares too: an old
  * leader never overwrites a newer one's route (RocketMQ RouteInfoManager.registerBroker).
+ *
+ * A leader also checks every few seconds that the routes still show its registration (QUERY_DATA_VERSION), and repeats it if
+ * not. The check renews its lease on the route at our name servers, and reveals that a stock one has silently ignored it.
  */
 import { type Clock, oncePerTurn, type Timer } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
+import { DataVersion } from '../../remoting/bodies/data-version.ts'
+import type { NamesrvRejections } from '../../remoting/bodies/namesrv.ts'
 import { Perm, RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import type { Request } from '../../remoting/connection.ts'
 import type { RemotingCommand } from '../../remoting/command.ts'
@@ -25,6 +30,8 @@ export interface RegistrationNeeds {
   readonly leadership: { readonly isReady: boolean; readonly term: number }
   /** False while this node's disk is being filled: nobody is sent to a node that has not what the group has. */
   readonly isWhole: () => boolean
+  readonly controlsAccess: boolean
+  readonly logId: () => string | null
   readonly topics: {
     all(): Iterable<TopicConfig>
     get(name: string): TopicConfig | undefined
@@ -52,7 +59,25 @@ interface Target {
   busy: boolean
   warned: boolean
   dueMs: number
+  /** What it accepted last, and when to check that it still has it. */
+  version: DataVersion | undefined
+  checkDueMs: number
+  /** Consecutive checks that found another registration, or none. */
+  failedChecks: number
+  /** Why it refused the last request. */
+  refusal: string | undefined
+  /** No retry before this, after a refusal: each one carries all topics. */
+  pausedUntilMs: number
+  warnedUnsecured: boolean
 }
+
+const REJECTED = 'a name server rejects this broker: clients that use it cannot find this node'
+const CHECK_PERIOD_MS = 5_000
+const REFUSAL_PAUSE_MS = 1_000
+/** One failed check is repaired by registering again; a second one shows that this does not help. */
+const FAILED_CHECKS_MAX = 2
+const NOT_LISTED =
+  'it accepts the registration but does not keep it: another master of this name, or one with a higher term, holds the route'
 
 const MASTER_ID = 0
 /** `brokerPermission` where nothing is forbidden. */
@@ -78,7 +103,8 @@ export class NamesrvRegistration {
 
   /** The role changed: registers at once. */
   roleChanged(): void {
-    for (const target of this.#targets.values()) target.confirmed = undefined
+    for (const target of this.#targets.values())
+      Object.assign(target, { confirmed: undefined, failedChecks: 0, pausedUntilMs: 0 })
     this.#schedule()
   }
 
@@ -105,6 +131,14 @@ export class NamesrvRegistration {
     return this.#need.namesrvs().every((address) => this.#targets.get(address)?.confirmed === role)
   }
 
+  /** The name servers that can be reached and do not accept this node. */
+  get rejections(): NamesrvRejections {
+    return [...this.#targets].flatMap(([namesrv, { refusal, failedChecks }]) => {
+      const reason = refusal ?? (failedChecks >= FAILED_CHECKS_MAX ? NOT_LISTED : undefined)
+      return reason === undefined ? [] : [{ namesrv, reason }]
+    })
+  }
+
   /** Says nothing any more: name servers see that the connection ends. */
   abandon(): void {
     this.#closed = true
@@ -114,17 +148,16 @@ export class NamesrvRegistration {
   /** Takes this node out of all routes; for a clean stop. */
   async close(): Promise<void> {
     this.abandon()
-    const { self, client, options } = this.#need
-    const header = {
-      brokerName: self.brokerName,
-      brokerAddr: self.address,
-      clusterName: self.clusterName,
-      brokerId: this.#brokerId(),
-    }
-    const request: Request = { code: RequestCode.UNREGISTER_BROKER, header }
+    const { client, options } = this.#need
+    const request: Request = { code: RequestCode.UNREGISTER_BROKER, header: this.#place() }
     const timeoutMs = Math.min(options.timeoutMs, UNREGISTER_WITHIN_MS)
     // A name server that cannot be reached forgets this node by itself.
     await Promise.allSettled(this.#need.namesrvs().map((address) => client.invoke(address, request, timeoutMs)))
+  }
+
+  #place(): Request['header'] {
+    const { brokerName, address: brokerAddr, clusterName } = this.#need.self
+    return { brokerName, brokerAddr, clusterName, brokerId: this.#brokerId() }
   }
 
   #brokerId(): number {
@@ -142,11 +175,44 @@ export class NamesrvRegistration {
     for (const address of this.#need.namesrvs()) {
       let target = this.#targets.get(address)
       if (target === undefined) {
-        target = { confirmed: undefined, ledTerm: 0, counter: 0, busy: false, warned: false, dueMs: 0 }
+        target = {
+          confirmed: undefined,
+          ledTerm: 0,
+          counter: 0,
+          busy: false,
+          warned: false,
+          dueMs: 0,
+          version: undefined,
+          checkDueMs: 0,
+          failedChecks: 0,
+          refusal: undefined,
+          pausedUntilMs: 0,
+          warnedUnsecured: false,
+        }
         this.#targets.set(address, target)
       }
-      if (!target.busy && (target.dueMs <= nowMs || this.#isBehind(target))) void this.#register(address, target)
+      if (target.busy || target.pausedUntilMs > nowMs) continue
+      if (target.dueMs <= nowMs || this.#isBehind(target)) void this.#register(address, target)
+      else if (this.#need.leadership.isReady && target.checkDueMs <= nowMs) void this.#check(address, target)
     }
+  }
+
+  /** Does not mark the target busy: a registration need not wait for it. */
+  async #check(address: string, target: Target): Promise<void> {
+    const { client, options, clock, log } = this.#need
+    const { version } = target
+    if (version === undefined) return
+    target.checkDueMs = clock.monotonicMs() + CHECK_PERIOD_MS
+    const request = { code: RequestCode.QUERY_DATA_VERSION, header: this.#place(), body: DataVersion.encode(version) }
+    // A name server that does not answer is noticed by the next registration.
+    const response = await client.invoke(address, request, options.timeoutMs).catch(() => undefined)
+    if (this.#closed || response === undefined || target.busy || target.version !== version) return
+    if (response.code !== ResponseCode.SUCCESS) return
+    target.failedChecks = response.fields.get('changed') === 'true' ? target.failedChecks + 1 : 0
+    if (target.failedChecks === 0) return
+    if (target.failedChecks === FAILED_CHECKS_MAX) log.error({ namesrv: address, reason: NOT_LISTED }, REJECTED)
+    target.confirmed = undefined
+    this.#schedule()
   }
 
   #isBehind(target: Target): boolean {
@@ -161,11 +227,18 @@ export class NamesrvRegistration {
     const { counter } = topics.version
     // Now and then everything, in case the name server lost something.
     const isWhole = target.confirmed !== role || target.counter === counter
-    const request = this.#request(isWhole, target.counter)
+    const version = this.#version()
+    const request = this.#request(isWhole, target.counter, version)
     if (isWhole) target.counter = counter
     try {
       const response = await client.invoke(address, request, options.timeoutMs)
-      if (response.code !== ResponseCode.SUCCESS) throw new Error(response.remark ?? `code ${response.code}`)
+      if (response.code === ResponseCode.SYSTEM_BUSY) throw new Error(response.remark ?? 'the name server is busy')
+      if (response.code !== ResponseCode.SUCCESS) return this.#refused(address, target, response)
+      this.#warnIfUnsecured(address, target, response)
+      target.refusal = undefined
+      target.version = version
+      // Frequent registrations must not postpone the check for good.
+      if (target.checkDueMs === 0) target.checkDueMs = clock.monotonicMs() + CHECK_PERIOD_MS
       target.confirmed = role
       target.counter = counter
       target.dueMs = clock.monotonicMs() + options.periodMs
@@ -173,6 +246,8 @@ export class NamesrvRegistration {
       target.warned = false
     } catch (error) {
       target.confirmed = undefined
+      target.refusal = undefined
+      target.failedChecks = 0
       // Nothing more until the timer's next round.
       target.busy = false
       if (this.#closed) return
@@ -192,6 +267,23 @@ export class NamesrvRegistration {
     if (!this.#closed && this.#isBehind(target)) void this.#register(address, target)
   }
 
+  #refused(namesrv: string, target: Target, response: RemotingCommand): void {
+    const reason = response.remark ?? `response code ${response.code}`
+    if (target.refusal !== reason && !this.#closed) this.#need.log.error({ namesrv, reason }, REJECTED)
+    const pausedUntilMs = this.#need.clock.monotonicMs() + REFUSAL_PAUSE_MS
+    Object.assign(target, { confirmed: undefined, busy: false, warned: true, refusal: reason, pausedUntilMs })
+    this.#need.changed()
+  }
+
+  #warnIfUnsecured(namesrv: string, target: Target, response: RemotingCommand): void {
+    if (!this.#need.controlsAccess || target.warnedUnsecured || response.fields.get('raftmqIdentified') === 'true')
+      return
+    target.warnedUnsecured = true
+    const advice =
+      'a name server did not verify this node, so anybody may be able to change its routes: give it the cluster secret'
+    this.#need.log.warn({ namesrv }, advice)
+  }
+
   #noteLed(target: Target): void {
     const { isReady, term } = this.#need.leadership
     if (!isReady || target.ledTerm === term || target.confirmed !== this.#roleKey()) return
@@ -209,7 +301,14 @@ export class NamesrvRegistration {
     for (const [topic, counter] of this.#changed) if (counter <= known) this.#changed.delete(topic)
   }
 
-  #request(isWhole: boolean, since: number): Request {
+  #version(): DataVersion {
+    const { self, topics, leadership } = this.#need
+    const { timestampMs, counter } = topics.version
+    // A name server passes over topics of a version that it has, and a permission changes no topic.
+    return { stateVersion: leadership.term, timestamp: timestampMs + READ_AND_WRITE - self.permission, counter }
+  }
+
+  #request(isWhole: boolean, since: number, version: DataVersion): Request {
     const { self, topics, leadership } = this.#need
     const isLeader = leadership.isReady
     const { permission } = self
@@ -220,11 +319,15 @@ export class NamesrvRegistration {
       const row = permission === READ_AND_WRITE ? topic : { ...topic, perm: topic.perm & permission }
       return [topic.topicName, row] as const
     })
-    const { timestampMs, counter } = topics.version
-    // A name server passes over topics of a version that it has, and a permission changes no topic.
-    const timestamp = timestampMs + READ_AND_WRITE - permission
-    const version = { stateVersion: leadership.term, timestamp, counter }
     const brokerId = isLeader ? MASTER_ID : self.followerId
-    return registerRequest(self, { brokerId, standsIn: self.isSlave, topics: Object.fromEntries(rows), version })
+    return registerRequest(self, {
+      brokerId,
+      standsIn: self.isSlave,
+      topics: Object.fromEntries(rows),
+      isComplete: isWhole,
+      logId: this.#need.logId(),
+      controlsAccess: this.#need.controlsAccess,
+      version,
+    })
   }
 }

@@ -8,6 +8,9 @@ import { RemotingClient } from '../../remoting/client.ts'
 import { clientsTaken } from '../../remoting/clients-taken.ts'
 import { CONNECTIONS_MAX, RemotingServer } from '../../remoting/server.ts'
 import { nodeSockets } from '../../remoting/sockets.ts'
+import { Router } from '../../remoting/route.ts'
+import type { AccessCheck } from '../access/access-check.ts'
+import { adminVerification } from '../access/admin-verification.ts'
 import { ClientRelay } from '../clients/client-relay.ts'
 import { Clients } from '../clients/clients.ts'
 import { FrontDoor } from '../forwarding/front-door.ts'
@@ -29,6 +32,8 @@ export interface NodeNetworkNeeds {
   readonly identity: () => Omit<Identity, 'place' | 'maxUnflushedBytes' | 'nowMs'>
   readonly leadership: Leadership
   readonly isDiskFull: () => boolean
+  /** Undefined until the node is open, and where access is not controlled. */
+  readonly accessCheck: () => Pick<AccessCheck, 'refusal'> | undefined
 }
 
 /** Clients with a VIP channel connect so far below the port that they are told (RocketMQ MixAll.brokerVIPChannel). */
@@ -129,6 +134,7 @@ export class NodeNetwork {
       clock,
       log,
       sockets,
+      router: new Router({ routes: [adminVerification(need.accessCheck)], log }),
       onConnection: (connection, address) => connection.onClose(() => this.#namesrvLost(address)),
     })
     this.#shareViews()

@@ -33,6 +33,7 @@ import type { AuthThrottle } from '../../remoting/auth-throttle.ts'
 import type { Route } from '../../remoting/route.ts'
 import type { Touched } from '../../store/dispatcher.ts'
 import { DEFAULT_RETENTION_OPTIONS } from '../../store/retention.ts'
+import type { NamesrvRejections } from '../../remoting/bodies/namesrv.ts'
 import type { TopicConfig } from '../tables/topics.ts'
 
 export interface NodeServicesNeeds {
@@ -46,6 +47,7 @@ export interface NodeServicesNeeds {
   readonly autoCreate: AutoCreate
   readonly authThrottle: AuthThrottle
   readonly configuration: LiveConfiguration
+  readonly namesrvRejections: () => NamesrvRejections
   readonly fatal: (error: Error) => void
 }
 
@@ -172,9 +174,15 @@ export class NodeServices {
     }
     network.metrics?.serve({
       figures: () => metricsText({ ...need, authRefusals: this.#need.authThrottle.counts, options }),
-      lack: () => this.#group.readiness.lack(),
+      lack: async () => this.#rejection() ?? (await this.#group.readiness.lack()),
     })
     return brokerRoutes(need)
+  }
+
+  /** An unreachable name server does not count: its outage must not take every broker out of service. */
+  #rejection(): string | undefined {
+    const [first] = this.#need.namesrvRejections()
+    return first && `name server ${first.namesrv} rejects this node: ${first.reason}`
   }
 
   /** Messages were applied: pulls that wait for them are answered. */

@@ -25,6 +25,12 @@ export interface Registered {
   /** Its topics are to be taken while nobody leads the group: RouteInfoManager's prime slave. */
   readonly standsIn: boolean
   readonly topics: Readonly<Record<string, TopicConfig>>
+  /** `topics` are all of them, not only those that changed. */
+  readonly isComplete: boolean
+  /** Tells the logs of two groups with one name apart; null until the group has formed. */
+  readonly logId: string | null
+  /** Clients are authenticated or authorized: name servers then demand admin credentials, too. Undefined: not known yet. */
+  readonly controlsAccess: boolean | undefined
   /** RocketMQ DataVersion. */
   readonly version: { readonly stateVersion: number; readonly timestamp: number; readonly counter: number }
 }
@@ -46,7 +52,8 @@ export function selfOf(options: BrokerOptions): RegisteredSelf {
   }
 }
 
-export function registerRequest(self: RegisteredSelf, { brokerId, standsIn, topics, version }: Registered): Request {
+export function registerRequest(self: RegisteredSelf, registered: Registered): Request {
+  const { brokerId, standsIn, topics, version } = registered
   const body = Buffer.from(
     JSON.stringify({
       filterServerList: [],
@@ -70,6 +77,9 @@ export function registerRequest(self: RegisteredSelf, { brokerId, standsIn, topi
     compressed: false,
     // RocketMQ UtilAll.crc32 clears the sign.
     bodyCrc32: crc32(body) & 0x7fffffff,
+    raftmqLogId: registered.logId ?? undefined,
+    raftmqComplete: registered.isComplete,
+    raftmqControlsAccess: registered.controlsAccess,
   }
   return { code: RequestCode.REGISTER_BROKER, header, body }
 }

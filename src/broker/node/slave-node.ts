@@ -10,6 +10,7 @@ import type { Timer } from '../../lib/clock.ts'
 import { deferred } from '../../lib/deferred.ts'
 import { errorCode, errorMessage, toError } from '../../lib/errors.ts'
 import { RemotingClient } from '../../remoting/client.ts'
+import { ProvingClient } from '../../remoting/node-proof.ts'
 import { nodeSockets } from '../../remoting/sockets.ts'
 import { DataFolder } from '../../store/folder.ts'
 import { nodeFileSystem } from '../../store/node-file-system.ts'
@@ -37,6 +38,7 @@ export class SlaveNode implements RunningBroker {
   readonly #configuration: LiveConfiguration
   readonly #parts: BrokerParts
   readonly #client: RemotingClient
+  readonly #namesrvClient: RemotingClient
   readonly #finder: MasterFinder
   readonly #ended = deferred<Error | undefined>()
   #node: BrokerNode | undefined
@@ -57,8 +59,10 @@ export class SlaveNode implements RunningBroker {
       sockets,
       credentials: options.innerClientAuthenticationCredentials,
     })
+    this.#namesrvClient = new RemotingClient({ clock, log, sockets })
     this.#finder = new MasterFinder({
       client: this.#client,
+      namesrvClient: new ProvingClient(this.#namesrvClient, parts.clusterSecret),
       self: selfOf(options),
       namesrvs: options.namesrvAddr.map(formatAddress),
       timeoutMs: ASK_TIMEOUT_MS,
@@ -86,6 +90,7 @@ export class SlaveNode implements RunningBroker {
       if (owner !== undefined) await this.#run(owner.nodeId)
     } catch (error) {
       this.#client.close()
+      this.#namesrvClient.close()
       throw error
     }
     this.#timer = clock.every(LOOK_PERIOD_MS, () => this.#look())
@@ -161,6 +166,7 @@ export class SlaveNode implements RunningBroker {
     this.#isClosed = true
     this.#timer?.cancel()
     this.#client.close()
+    this.#namesrvClient.close()
   }
 
   /** Once for each reason. */

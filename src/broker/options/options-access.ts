@@ -1,7 +1,8 @@
 /** Options of access control (RocketMQ AuthConfig); a part of `options-table.ts`. */
 import { clusterSecretOptions } from '../../lib/cluster-secret.ts'
 import { boolean, type Option, option, optional, string } from '../../lib/options.ts'
-import { SessionCredentials, UserInfo } from '../../remoting/bodies/auth.ts'
+import { SessionCredentials } from '../../remoting/bodies/auth.ts'
+import { decoded, userOption } from '../../remoting/user-option.ts'
 
 export const accessOptions = {
   authenticationEnabled: boolean({
@@ -14,17 +15,10 @@ export const accessOptions = {
     scope: 'group',
     doc: 'Users that are no super users do only what they have a right to. Without authenticationEnabled whoever names a user is taken for it.',
   }),
-  initAuthenticationUser: optional(
-    option({
-      default: { username: '', password: '' },
-      allowed: '{"username":"…","password":"…"}',
-      parse: userOf,
-      format: (user) => JSON.stringify(user),
-      isSecret: true,
-      scope: 'group',
-      doc: 'A super user that the group makes where it is not there: the first.',
-    }),
-  ),
+  initAuthenticationUser: userOption({
+    scope: 'group',
+    doc: 'A super user that the group makes where it is not there: the first.',
+  }),
   innerClientAuthenticationCredentials: optional(
     option({
       default: { accessKey: '', secretKey: '' },
@@ -80,20 +74,7 @@ function codes(doc: string): Option<readonly string[]> {
   })
 }
 
-function userOf(text: string): { readonly username: string; readonly password: string } | undefined {
-  const { username = '', password = '' } = decoded(UserInfo, text) ?? {}
-  return username.trim() === '' || password.trim() === '' ? undefined : { username, password }
-}
-
 function credentialsOf(text: string): { readonly accessKey: string; readonly secretKey: string } | undefined {
   const { accessKey = '', secretKey = '' } = decoded(SessionCredentials, text) ?? {}
   return accessKey.trim() === '' || secretKey.trim() === '' ? undefined : { accessKey, secretKey }
-}
-
-function decoded<Value>(body: { decode(bytes: Buffer): Value }, text: string): Value | undefined {
-  try {
-    return body.decode(Buffer.from(text))
-  } catch {
-    return undefined
-  }
 }

@@ -3,6 +3,7 @@ import { frameTimestampMs } from '../../message/entry-frame.ts'
 import type { Role } from '../../raft/types.ts'
 import type { CutQueues } from '../clients/cut-queues.ts'
 import type { Leadership } from '../group/leadership.ts'
+import type { NamesrvRejections } from '../../remoting/bodies/namesrv.ts'
 import type { NodeCore } from '../node/node-core.ts'
 import type { NodeState } from '../node/node-state.ts'
 import type { NodeTables } from '../node/node-tables.ts'
@@ -19,6 +20,7 @@ export interface NodeRuntimeNeeds {
   readonly core: NodeCore
   readonly leadership: Leadership
   readonly bootTimestampMs: number
+  readonly namesrvRejections: () => NamesrvRejections
   readonly cutQueues: Pick<CutQueues, 'all'>
   readonly stats: Pick<BrokerStats, 'sums'>
 }
@@ -96,6 +98,8 @@ function raftRows(
     bytesOnDisk,
     badRanges: log.badRanges().length,
     diskFull: String(log.isDiskFull),
+    namesrvsRejecting: need.namesrvRejections().length,
+    namesrvRejections: JSON.stringify(need.namesrvRejections()),
     followers: JSON.stringify(followers),
     // What elections may have lost (losses.ts), oldest first.
     losses: JSON.stringify(tables.losses.all),

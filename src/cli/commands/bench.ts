@@ -106,6 +106,8 @@ async function benchSend(flags: SendFlags, io: ClientIo): Promise<void> {
       io,
       json ? `${JSON.stringify({ topic, size, connections, inFlight, ...rounded(report) })}\n` : sendText(report),
     )
+    const { failed, undecided } = report
+    if (failed + undecided > 0) throw new Error(`${failed} sends failed and ${undecided} have an unknown outcome`)
   } finally {
     await Promise.all(producers.map((producer) => producer.close()))
   }

@@ -50,13 +50,19 @@ function clients(
 ): Promise<void> {
   return withConnection(flags, io, async (at) => {
     const found = await groupClients(at, { group, clientId, withStacks })
-    if (json) return print(io, `${JSON.stringify(found.map(clientJson))}\n`)
-    if (found.length === 0) return note(io, `nobody is connected as ${group}`)
-    for (const client of found) await print(io, clientText(client))
-    if (!subscribeAlike(found)) {
-      note(io, 'the clients subscribe to different things: messages of some go to clients that do not want them')
-    }
+    if (json) await print(io, `${JSON.stringify(found.map(clientJson))}\n`)
+    else await printClients(group, found, io)
+    const silent = found.filter(({ error }) => error !== undefined).length
+    if (silent > 0) throw new Error(`${silent} of ${found.length} clients did not report their state`)
   })
+}
+
+async function printClients(group: string, found: readonly ClientState[], io: ClientIo): Promise<void> {
+  if (found.length === 0) return note(io, `nobody is connected as ${group}`)
+  for (const client of found) await print(io, clientText(client))
+  if (!subscribeAlike(found)) {
+    note(io, 'the clients subscribe to different things: messages of some go to clients that do not want them')
+  }
 }
 
 function clientJson({ member, properties, queues, ...state }: ClientState): object {

@@ -35,12 +35,15 @@ async function importFiles(
   await withConnection(flags, io, async (at) => {
     const rows: Imported[] = []
     for await (const row of new TableImport(at).into(broker, files)) rows.push(row)
-    if (json) return print(io, `${JSON.stringify(rows)}\n`)
-    if (rows.length > 0) {
+    if (json) await print(io, `${JSON.stringify(rows)}\n`)
+    else {
       const cells = rows.map(({ kind, name, result, detail }) => [kind, name, result, detail])
-      await print(io, table(['what', 'name', 'result', 'detail'], cells))
+      if (rows.length > 0) await print(io, table(['what', 'name', 'result', 'detail'], cells))
+      note(io, summary(rows))
     }
-    note(io, summary(rows))
+    const failed = rows.filter(({ result }) => result === 'failed')
+    if (failed.length > 0)
+      throw new Error(`${failed.length} of ${rows.length} rows failed; the first: ${failed[0]?.detail}`)
   })
 }
 

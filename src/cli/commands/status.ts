@@ -1,5 +1,6 @@
 import type { Command } from 'commander'
-import type { BrokerNode } from '../../client/admin/admin.ts'
+import { Admin, type BrokerNode } from '../../client/admin/admin.ts'
+import { NameServers } from '../../client/admin/name-servers.ts'
 import { textOf } from '../../client/core/java-json.ts'
 import {
   cutQueuesOf,
@@ -12,8 +13,9 @@ import {
   type RottenStatus,
   rottenText,
 } from './loss-text.ts'
-import { bytesText, jsonOption, namesrvOption, print, processIo, table, withAdmin } from './client-io.ts'
+import { bytesText, jsonOption, namesrvOption, print, processIo, table, withConnection } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
+import { problemsOf, reportText } from './status-problems.ts'
 
 interface StatusFlags {
   readonly namesrv: string
@@ -68,9 +70,8 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .command('status')
     .summary('show broker groups, nodes, roles, terms and lags')
     .description(
-      'Shows every broker group with its nodes: roles, mode, term, log, lag of the followers, disk. It tells and does not ' +
-        'judge: exit code 0 also where a group has no leader, 1 where no node told anything. Whether sends are taken is ' +
-        'asked by `raftmq probe`.',
+      'Shows every broker group with its nodes: roles, mode, term, log, lag of the followers, disk. Exit code 1 if a group ' +
+        'has no leader or rival masters, if a name server rejects a node, or if no node answers. `raftmq probe` tests sending.',
     )
     .addOption(namesrvOption())
     .addOption(jsonOption())
@@ -79,12 +80,17 @@ export function register(program: Command, io: ClientIo = processIo()): void {
 
 async function status(flags: StatusFlags, io: ClientIo): Promise<void> {
   const { namesrv, json = false } = flags
-  const found = await withAdmin(flags, io, (admin) => admin.nodes())
+  const [found, report] = await withConnection(flags, io, (at) =>
+    Promise.all([new Admin(at).nodes(), new NameServers(at).report()]),
+  )
   const nodes = found.map(nodeStatus)
-  await print(io, json ? `${JSON.stringify({ namesrv, nodes })}\n` : describe(nodes))
-  // What a script waits for, or looks at, is not there.
-  if (found.length === 0) throw new Error('no broker is registered')
-  if (found.every(({ runtime }) => runtime === undefined)) throw new Error('no node told its status')
+  const problems = problemsOf(found, report)
+  const reported = { rejected: report.rejected, authRefusals: Object.fromEntries(report.authRefusals) }
+  await print(
+    io,
+    json ? `${JSON.stringify({ namesrv, nodes, ...reported, problems })}\n` : `${describe(nodes)}${reportText(report)}`,
+  )
+  if (problems.length > 0) throw new Error(problems.join('; '))
 }
 
 function nodeStatus(node: BrokerNode): NodeStatus {

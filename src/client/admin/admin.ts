@@ -1,6 +1,6 @@
 /** Administration: topics, groups, brokers. What `raftmq topic`, `group`, `status` and `transfer-leader` stand on. */
 import { errorMessage } from '../../lib/errors.ts'
-import { responseCodeOf } from '../core/errors.ts'
+import { clientErrors, responseCodeOf } from '../core/errors.ts'
 import { Perm, RaftmqCode, RequestCode } from '../../remoting/codes.ts'
 import { checkText, checkTexts, checkWithin } from '../core/call-options.ts'
 import { succeeded } from '../core/broker-api.ts'
@@ -140,7 +140,7 @@ export class Admin {
     return names
   }
 
-  /** Deletes the topic from its brokers and from the name servers, messages, kept queues and all. */
+  /** Deletes the topic and its messages from its brokers, then its route. Errors: `CLIENT_UNDECIDED` if only the first is done. */
   async deleteTopic(topic: string): Promise<void> {
     const route = await this.#at.existing(topic)
     const header = { topic }
@@ -149,10 +149,21 @@ export class Admin {
         this.#at.leader(group, { code: RequestCode.DELETE_TOPIC_IN_BROKER, header }),
       ),
     )
-    for (const namesrv of this.#at.options.namesrv) {
-      await this.#at.invoke(namesrv, { code: RequestCode.DELETE_TOPIC_IN_NAMESRV, header }).catch(() => undefined)
+    try {
+      await this.#deleteRoute(topic, route)
+    } catch (error) {
+      const message = `${topic} was deleted on its brokers but not on every name server, so repeat this: ${errorMessage(error)}`
+      throw clientErrors.create('CLIENT_UNDECIDED', message, error)
     }
-    await new OrderedTopics(this.#at).delete(topic).catch(() => undefined)
+  }
+
+  async #deleteRoute(topic: string, route: TopicRoute): Promise<void> {
+    const ordered = new OrderedTopics(this.#at)
+    if ((await ordered.get(topic)) !== undefined) await ordered.delete(topic)
+    // Last, so that the command can be repeated after a failure.
+    for (const clusterName of new Set([...route.brokers.values()].map(({ cluster }) => cluster))) {
+      await this.#at.allNamesrvs({ code: RequestCode.DELETE_TOPIC_IN_NAMESRV, header: { topic, clusterName } })
+    }
   }
 
   /** Lowest and next offset of every queue, sorted. Errors: `CLIENT_NO_ROUTE`. */

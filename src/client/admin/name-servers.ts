@@ -1,5 +1,6 @@
 /** What name servers keep beside the routes: texts by namespace and key, who may be written to, their configuration. */
 import { KvTable } from '../../remoting/bodies/broker.ts'
+import { NamesrvReport } from '../../remoting/bodies/namesrv.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import { numberField, refusal } from '../core/broker-api.ts'
 import { checkText, checkTexts } from '../core/call-options.ts'
@@ -57,6 +58,12 @@ export class NameServers {
       }),
     )
     return Math.max(...counts)
+  }
+
+  /** Rejected brokers and refused requests at the first name server that answers; empty for a stock one. */
+  async report(): Promise<NamesrvReport> {
+    const answer = await this.#at.namesrv({ code: RequestCode.GET_BROKER_CLUSTER_INFO, header: { raftmqReport: true } })
+    return NamesrvReport.decode(Buffer.from(answer.fields.get('raftmqReport') ?? '{}'))
   }
 
   /** The configuration of the first name server, as in a file. */

@@ -24,7 +24,8 @@ export interface Imported {
   readonly kind: ImportedKind
   /** The topic's or the group's name; of an offset `group topic/queue`. */
   readonly name: string
-  readonly result: 'made' | 'changed' | 'there already' | 'skipped'
+  /** `skipped`: left out on purpose. `failed`: the broker refused it or did not answer. */
+  readonly result: 'made' | 'changed' | 'there already' | 'skipped' | 'failed'
   /** What was made of it, or why not. */
   readonly detail: string
 }
@@ -164,7 +165,7 @@ export class TableImport {
       await work()
       return row
     } catch (error) {
-      return { ...row, result: 'skipped', detail: errorMessage(error) }
+      return { ...row, result: 'failed', detail: errorMessage(error) }
     }
   }
 }

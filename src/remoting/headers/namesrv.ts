@@ -32,12 +32,20 @@ export const RegisterBrokerRequestHeader = defineHeader({
   enableActingMaster: boolean.optional(),
   compressed: boolean.optional(),
   bodyCrc32: int.optional(),
+  /** The fields from here on are RaftMQ's; stock name servers ignore them. This one is the id of the group's log. */
+  raftmqLogId: string.optional(),
+  /** The body names all topics, not only those that changed. */
+  raftmqComplete: boolean.optional(),
+  /** The broker authenticates or authorizes clients, and answers VERIFY_ADMIN. */
+  raftmqControlsAccess: boolean.optional(),
 })
 export type RegisterBrokerRequestHeader = HeaderOf<typeof RegisterBrokerRequestHeader.fields>
 
 export const RegisterBrokerResponseHeader = defineHeader({
   haServerAddr: string.optional(),
   masterAddr: string.optional(),
+  /** The name server verified the node identity. */
+  raftmqIdentified: boolean.optional(),
 })
 export type RegisterBrokerResponseHeader = HeaderOf<typeof RegisterBrokerResponseHeader.fields>
 

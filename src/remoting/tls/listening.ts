@@ -18,6 +18,8 @@ export interface CertificateCheck {
   readonly isAsked: boolean
   /** Why who showed this may not come in; undefined: it may. */
   fault(socket: TLSSocket): string | undefined
+  /** Whether the certificate is a node's, at a port that serves nodes and clients alike. */
+  isNode?(socket: TLSSocket): boolean
 }
 
 export interface ListeningByTls {
@@ -138,7 +140,9 @@ class Door {
     const below = this.#arriving.byEnds.get(ends)
     if (below !== undefined) this.#passed(ends, below)
     const reason = this.#how.check.fault(socket)
-    if (reason === undefined && !this.#isClosed) return this.#need.accept(socket)
+    if (reason === undefined && !this.#isClosed) {
+      return this.#need.accept(Object.assign(socket, { hasNodeCertificate: this.#how.check.isNode?.(socket) === true }))
+    }
     if (reason !== undefined) {
       this.#warnings.warn({ peer: plainHost(socket.remoteAddress), reason }, 'connection refused: its certificate')
     }

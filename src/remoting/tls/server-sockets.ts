@@ -20,6 +20,8 @@ export interface ServerSocketsNeeds {
 export interface ServerSockets {
   /** Clients come in by these, and name servers are dialled. */
   readonly clients: Sockets
+  /** As `clients`, for the port of a name server: it asks everybody for a certificate, to tell nodes from clients. */
+  readonly clientsAndNodes: Sockets
   /** The same between nodes, each of which shows the other its certificate. */
   readonly nodes: Sockets
   /** As `clients`, for a port that has a mode of its own. `log` hears of who is turned away there. */
@@ -47,6 +49,12 @@ export function serverSockets({ options, isDialling, ...need }: ServerSocketsNee
   const hasTrust = options['tls.server.trustCertPath'] !== ''
   return {
     clients: { ...dialling, listen: listening(clients) },
+    clientsAndNodes: {
+      ...dialling,
+      listen: listening(
+        hasTrust ? { ...clients, isAsked: true, isNode: (socket) => nodeCheck.fault(socket) === undefined } : clients,
+      ),
+    },
     nodes: hasTrust ? { ...dialling, listen: listening(nodeCheck) } : dialling,
     inMode: (mode, log) => (mode === 'disabled' ? sockets : { ...sockets, listen: listening(clients, mode, log) }),
   }

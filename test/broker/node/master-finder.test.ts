@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { MasterFinder } from '../../../src/broker/node/master-finder.ts'
+import { type MasterFinderNeeds, MasterFinder } from '../../../src/broker/node/master-finder.ts'
 import { RaftmqCode, RequestCode } from '../../../src/remoting/codes.ts'
 import { RemotingCommand } from '../../../src/remoting/command.ts'
 import type { Request } from '../../../src/remoting/connection.ts'
@@ -19,25 +19,27 @@ interface World {
 /** Who is not in `answers` cannot be reached. */
 function world(answers: Readonly<Record<string, Answer>>): World {
   const asked: World['asked'] = []
-  const finder = new MasterFinder({
-    client: {
-      invoke(address, request) {
-        asked.push({ address, request })
-        const answer = answers[address]
-        if (answer === undefined) return Promise.reject(new Error('nobody there'))
-        const { code, remark, fields = {} } = answer
-        const fixed = { form: 0, language: 0, version: 0, opaque: 1, flag: 1 } as const
-        return Promise.resolve(
-          new RemotingCommand({
-            ...fixed,
-            code,
-            remark,
-            fields: Fields.ofRecord(fields),
-            body: Buffer.alloc(0),
-          }),
-        )
-      },
+  const client: MasterFinderNeeds['client'] = {
+    invoke(address, request) {
+      asked.push({ address, request })
+      const answer = answers[address]
+      if (answer === undefined) return Promise.reject(new Error('nobody there'))
+      const { code, remark, fields = {} } = answer
+      const fixed = { form: 0, language: 0, version: 0, opaque: 1, flag: 1 } as const
+      return Promise.resolve(
+        new RemotingCommand({
+          ...fixed,
+          code,
+          remark,
+          fields: Fields.ofRecord(fields),
+          body: Buffer.alloc(0),
+        }),
+      )
     },
+  }
+  const finder = new MasterFinder({
+    client,
+    namesrvClient: client,
     self: {
       clusterName: 'DefaultCluster',
       brokerName: 'broker-a',

@@ -6,7 +6,7 @@ import { RequestCode, ResponseCode, SerializeType } from '../../../src/remoting/
 import { RemotingCommand } from '../../../src/remoting/command.ts'
 import type { Request } from '../../../src/remoting/connection.ts'
 import { remotingErrors } from '../../../src/remoting/errors.ts'
-import { noFields } from '../../../src/remoting/fields.ts'
+import { Fields, noFields } from '../../../src/remoting/fields.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 
 const NAMESRV = '127.0.0.1:9876'
@@ -51,6 +51,8 @@ function registrationOf(
     namesrvs: () => [NAMESRV],
     leadership,
     isWhole: () => true,
+    logId: () => 'log',
+    controlsAccess: false,
     topics: { all: () => topics, get: () => undefined, version: { timestampMs: 0, counter: 1 } },
     changed: () => {},
     leads: at.leads ?? (() => {}),
@@ -150,6 +152,8 @@ test('a topic that is made while a name server is told everything reaches that o
     namesrvs: () => ['quick', 'slow'],
     leadership: { isReady: true, term: 1 },
     isWhole: () => true,
+    logId: () => 'log',
+    controlsAccess: false,
     topics: { all: () => topics.values(), get: (name) => topics.get(name), version },
     changed: () => {},
     leads: () => {},
@@ -185,6 +189,8 @@ test('a name server that does not answer is dialled anew, and keeps no node from
     namesrvs: () => [NAMESRV],
     leadership: { isReady: true, term: 1 },
     isWhole: () => true,
+    logId: () => 'log',
+    controlsAccess: false,
     topics: { all: () => [], get: () => undefined, version: { timestampMs: 0, counter: 0 } },
     changed: () => {},
     leads: () => {},
@@ -218,6 +224,8 @@ test('what its group allows is in the routes at once, when it changes while the 
     namesrvs: () => [NAMESRV],
     leadership: { isReady: true, term: 1 },
     isWhole: () => true,
+    logId: () => 'log',
+    controlsAccess: false,
     topics: { all: () => topics, get: () => undefined, version: { timestampMs: 0, counter: 1 } },
     changed: () => {},
     leads: () => {},
@@ -238,4 +246,41 @@ test('what its group allows is in the routes at once, when it changes while the 
   ])
   // A name server looks at topics only where their version is another one.
   expect(new Set(told.map(({ version }) => version)).size).toBe(3)
+})
+
+test.each([
+  { how: 'refuses it', code: ResponseCode.NO_PERMISSION, reason: 'no identity' },
+  { how: 'silently ignores it, as a stock one does', code: ResponseCode.SUCCESS, reason: 'does not keep it' },
+])('a leader reports a name server that $how', async ({ code, reason }) => {
+  const clock = new ManualClock()
+  const errors: unknown[] = []
+  const fields = Fields.ofRecord({ changed: 'true' })
+  let answer = new RemotingCommand({ ...head, code, remark: 'no identity', fields, body: Buffer.alloc(0) })
+  const registration = new NamesrvRegistration({
+    client: { invoke: () => Promise.resolve(answer), disconnect: () => {} },
+    clock,
+    log: { ...silentLog, error: (said) => void errors.push(said) },
+    self,
+    namesrvs: () => [NAMESRV],
+    leadership: { isReady: true, term: 1 },
+    isWhole: () => true,
+    logId: () => 'log',
+    controlsAccess: false,
+    topics: { all: () => [], get: () => undefined, version: { timestampMs: 0, counter: 0 } },
+    changed: () => {},
+    leads: () => {},
+    options: { periodMs: 30_000, timeoutMs: 1000, retryMs: 500 },
+  })
+  const pass = async (ms: number): Promise<void> => {
+    for (let left = ms; left > 0; left -= 500) {
+      clock.advance(500)
+      await turns(clock)
+    }
+  }
+  await pass(20_000)
+  expect(registration.rejections).toEqual([{ namesrv: NAMESRV, reason: expect.stringContaining(reason) }])
+  expect(errors).toEqual(registration.rejections)
+  answer = taken
+  await pass(6_000)
+  expect([registration.rejections, registration.isConfirmed]).toEqual([[], true])
 })

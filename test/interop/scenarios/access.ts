@@ -269,7 +269,31 @@ const own: Pick<Scenario, 'skip' | 'timeoutMs'> = {
   timeoutMs: 240_000,
 }
 
+async function nameServerAdministration(): Promise<void> {
+  const target = await startRaftmq({ settings })
+  const { namesrv, cluster } = target
+  try {
+    await administer(target, `updateTopic -c ${cluster} -t orders -r 1 -w 1`)
+    const changes = [
+      'updateKvConfig -s space -k key -v value',
+      'deleteKvConfig -s space -k key',
+      'updateNamesrvConfig -k orderMessageEnable -v true',
+      'getNamesrvConfig',
+      'wipeWritePerm -b broker-a',
+      'addWritePerm -b broker-a',
+    ]
+    const words = changes.map((command) => command.split(' '))
+    const refused = await mqadminAs({ ...root, secretKey: 'wrong' }, namesrv, words)
+    for (const [at, text] of refused.entries()) assert.match(text, /needs admin credentials/, changes[at])
+    await administer(target, ...changes, 'topicRoute -t orders', `deleteTopic -c ${cluster} -t orders`)
+    assert.doesNotMatch(await administer(target, 'topicList'), /^orders$/m)
+  } finally {
+    await target.close()
+  }
+}
+
 export const access: readonly Scenario[] = [
+  { ...own, name: 'access: mqadmin needs admin credentials at the name server', run: nameServerAdministration },
   { ...own, name: 'access: ACL 1.0 is enforced from plain_acl.yml, and reloaded', run: byPlainAcl },
   {
     ...own,

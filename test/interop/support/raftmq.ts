@@ -34,6 +34,10 @@ interface NodeStatus extends Partial<Node> {
 async function statusOf(namesrv: string): Promise<readonly NodeStatus[]> {
   const { stdout } = await run(process.execPath, [raftmqProgram(), 'status', '-n', namesrv, '--json'], {
     timeout: 20_000,
+  }).catch((error: unknown) => {
+    // Exit code 1 while a group has no leader; the nodes are listed all the same.
+    if (error instanceof Error && 'stdout' in error && error.stdout !== '') return { stdout: String(error.stdout) }
+    throw error
   })
   return parseJson<{ nodes: NodeStatus[] }>(stdout).nodes
 }

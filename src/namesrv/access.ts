@@ -1,0 +1,121 @@
+/** Who may send which request to a name server (docs/name-servers.md). */
+import { assert } from '../lib/assert.ts'
+import type { ClusterSecret } from '../lib/cluster-secret.ts'
+import { AddressRanges } from '../remoting/address-ranges.ts'
+import type { AuthThrottle } from '../remoting/auth-throttle.ts'
+import { RequestCode, requestCodeName, ResponseCode } from '../remoting/codes.ts'
+import { ProofVerifier } from '../remoting/node-proof.ts'
+import type { Call, Origin, Reply, Route } from '../remoting/route.ts'
+import type { AdminCheck, AdminRule } from './admin-check.ts'
+import { type NamesrvOptions, verifiesNodeCertificates } from './options.ts'
+
+/** `node`: brokers only. `orNode`: brokers send the request too, without a user's signature. */
+type Access = 'public' | 'node' | (AdminRule & { readonly orNode?: true })
+
+const admin = (...fields: string[]): AdminRule => ({ fields, brokerCode: RequestCode.UPDATE_BROKER_CONFIG })
+
+/** Every request that a name server answers. A route without a row here stops start-up. */
+export const requestAccess: Readonly<Partial<Record<keyof typeof RequestCode, Access>>> = {
+  GET_ROUTEINFO_BY_TOPIC: 'public',
+  GET_BROKER_CLUSTER_INFO: 'public',
+  GET_ALL_TOPIC_LIST_FROM_NAMESERVER: 'public',
+  GET_TOPICS_BY_CLUSTER: 'public',
+  GET_SYSTEM_TOPIC_LIST_FROM_NS: 'public',
+  GET_UNIT_TOPIC_LIST: 'public',
+  GET_HAS_UNIT_SUB_TOPIC_LIST: 'public',
+  GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST: 'public',
+  // Routing data: it is also part of routes and of the response to a registration.
+  GET_KV_CONFIG: 'public',
+  GET_KVLIST_BY_NAMESPACE: 'public',
+
+  REGISTER_BROKER: 'node',
+  UNREGISTER_BROKER: 'node',
+  BROKER_HEARTBEAT: 'node',
+  QUERY_DATA_VERSION: 'node',
+  GET_BROKER_MEMBER_GROUP: 'node',
+
+  REGISTER_TOPIC_IN_NAMESRV: { ...admin('topic'), hasBody: true, orNode: true },
+  DELETE_TOPIC_IN_NAMESRV: { fields: ['topic', 'clusterName'], brokerCode: RequestCode.DELETE_TOPIC_IN_BROKER },
+  WIPE_WRITE_PERM_OF_BROKER: admin('brokerName'),
+  ADD_WRITE_PERM_OF_BROKER: admin('brokerName'),
+  PUT_KV_CONFIG: admin('namespace', 'key', 'value'),
+  DELETE_KV_CONFIG: admin('namespace', 'key'),
+  UPDATE_NAMESRV_CONFIG: { ...admin(), hasBody: true },
+  GET_NAMESRV_CONFIG: admin(),
+}
+
+export interface NamesrvAccessDeps {
+  readonly options: NamesrvOptions
+  readonly clusterSecret: ClusterSecret | undefined
+  readonly admins: AdminCheck
+  readonly throttle: AuthThrottle
+  /** A registration was refused for lack of a node identity. */
+  readonly refused: (call: Call, reason: string) => void
+}
+
+export class NamesrvAccess {
+  /** Whether brokers need a node identity. Otherwise nothing is checked at all. */
+  readonly isSecured: boolean
+  readonly #deps: NamesrvAccessDeps
+  readonly #proofs: ProofVerifier | undefined
+  readonly #allowlist: AddressRanges
+  readonly #identified = new WeakSet<Origin>()
+
+  constructor(deps: NamesrvAccessDeps) {
+    const { options, clusterSecret } = deps
+    this.#deps = deps
+    this.isSecured = clusterSecret !== undefined || verifiesNodeCertificates(options)
+    this.#proofs = clusterSecret === undefined ? undefined : new ProofVerifier(clusterSecret)
+    this.#allowlist = new AddressRanges(options.brokerAllowlist)
+  }
+
+  /** Whether the connection has shown a node certificate or a proof of the cluster secret; the allowlist is neither. */
+  isIdentified(connection: Origin): boolean {
+    return connection.hasNodeCertificate === true || this.#identified.has(connection)
+  }
+
+  /** `route` behind the check that its row of `requestAccess` demands. */
+  guard(route: Route<unknown>): Route<unknown> {
+    const name = requestCodeName(route.code)
+    const access = new Map(Object.entries(requestAccess)).get(name)
+    assert(access !== undefined, 'no access rule for %', name)
+    if (!this.isSecured) return route
+    return { ...route, handle: (header, call) => this.#checked(access, call, () => route.handle(header, call)) }
+  }
+
+  #checked(access: Access, call: Call, handle: () => ReturnType<Route<unknown>['handle']>) {
+    const { admins } = this.#deps
+    if (access === 'public') {
+      admins.sawPublic(call)
+      return handle()
+    }
+    if (access === 'node') return this.#nodeRefusal(call) ?? handle()
+    if (!admins.isRequired || (access.orNode === true && this.#isAdmitted(call.connection))) return handle()
+    return admins.refusal(call, access).then(async (refusal) => {
+      const reply = refusal ?? (await handle())
+      assert(reply !== undefined, 'admin requests return their reply')
+      return reply
+    })
+  }
+
+  #isAdmitted(connection: Origin): boolean {
+    return connection.hasNodeCertificate === true || this.#allowlist.has(connection.remoteHost)
+  }
+
+  #nodeRefusal(call: Call): Reply | undefined {
+    const { connection } = call
+    const proof = this.#proofs?.check(call)
+    if (typeof proof === 'object') {
+      return { code: ResponseCode.NO_PERMISSION, header: proof.challenge, remark: 'prove the cluster secret' }
+    }
+    if (proof === 'valid') this.#identified.add(connection)
+    if (proof === 'valid' || this.#isAdmitted(connection)) return undefined
+    const why = proof === 'invalid' ? 'the proof of the cluster secret is wrong' : 'none was shown'
+    const remark =
+      `${requestCodeName(call.code)} needs a node identity, and ${why}: give the broker this name server's cluster secret ` +
+      `or a node certificate, or add ${connection.remoteHost} to brokerAllowlist`
+    this.#deps.throttle.record('failed', call, '', remark)
+    if (call.code === RequestCode.REGISTER_BROKER) this.#deps.refused(call, `no node identity: ${why}`)
+    return { code: ResponseCode.NO_PERMISSION, remark }
+  }
+}

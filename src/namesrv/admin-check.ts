@@ -1,0 +1,194 @@
+/**
+ * Whether administrative requests need credentials, and whether a request has them (docs/name-servers.md).
+ *
+ * A name server holds no users. Brokers with a node identity say whether they control access, and those that do are asked to
+ * verify each request (VERIFY_ADMIN): passwords stay on the brokers, and a change of a user counts at once.
+ */
+import { errorMessage } from '../lib/errors.ts'
+import { forgetOldest } from '../lib/forget-oldest.ts'
+import type { Log } from '../lib/log.ts'
+import { type AuthThrottle, THROTTLED, WRONG_SIGNATURE } from '../remoting/auth-throttle.ts'
+import { VerifyAdminBody } from '../remoting/bodies/namesrv.ts'
+import { RequestCode, requestCodeName, ResponseCode, VERIFY_ADMIN } from '../remoting/codes.ts'
+import type { Call, Origin, Reply } from '../remoting/route.ts'
+import { AccessField, isSigningField, Signatures, SigningKey } from '../remoting/signature.ts'
+import { namesrvErrors } from './errors.ts'
+import type { NamesrvOptions } from './options.ts'
+import type { TextFiles } from './text-files.ts'
+
+export interface AdminRule {
+  /** The only fields that the request may have beside the user name and the signature. */
+  readonly fields: readonly string[]
+  readonly hasBody?: true
+  /** The user needs the permission that this request needs at a broker. */
+  readonly brokerCode: number
+}
+
+export interface AdminCheckDeps {
+  readonly options: NamesrvOptions
+  readonly files: TextFiles
+  readonly throttle: AuthThrottle
+  readonly log: Log
+}
+
+export interface IdentifiedNode {
+  readonly brokerName: string
+  readonly isLeader: boolean
+  readonly controlsAccess: boolean
+}
+
+const VERIFY_TIMEOUT_MS = 2_000
+const VERIFYING_MAX = 64
+const REQUEST_BYTES_MAX = 262_144
+const LOOKUPS_MAX = 20_000
+/** HMAC-SHA1 in base64. */
+const SIGNATURE_LENGTH = 28
+
+export class AdminCheck {
+  readonly #deps: AdminCheckDeps
+  readonly #path: string
+  readonly #nodes = new Map<Origin, IdentifiedNode>()
+  /** Broker groups that control access. Kept on disk, so that neither a restart nor their absence opens the name server. */
+  #controlled: ReadonlySet<string> = new Set()
+  #hasSeenLeader = false
+  /** Signatures of route lookups, with the client address that sent each; '' for several. */
+  readonly #lookups = new Map<string, string>()
+  #verifying = 0
+
+  constructor(deps: AdminCheckDeps) {
+    this.#deps = deps
+    this.#path = `${deps.options.kvConfigPath}.secured`
+  }
+
+  /** Throws NAMESRV_KV_UNREADABLE. */
+  load(): void {
+    try {
+      this.#controlled = new Set((this.#deps.files.read(this.#path) ?? '').split('\n').filter((name) => name !== ''))
+    } catch (error) {
+      throw namesrvErrors.create('NAMESRV_KV_UNREADABLE', `${this.#path} cannot be read: ${errorMessage(error)}`, error)
+    }
+  }
+
+  /** False only once leaders with a node identity have said that they do not control access themselves. */
+  get isRequired(): boolean {
+    return this.#deps.options.authenticationEnabled || this.#controlled.size > 0 || !this.#hasSeenLeader
+  }
+
+  /** A broker with a node identity registered. */
+  registered(connection: Origin, node: IdentifiedNode): void {
+    const isNew = !this.#nodes.has(connection)
+    this.#nodes.set(connection, node)
+    if (isNew) connection.onClose(() => this.#nodes.delete(connection))
+    if (node.isLeader) this.#hasSeenLeader = true
+    const { brokerName } = node
+    const controlsAccess = this.#verifiers().has(brokerName)
+    if (controlsAccess === this.#controlled.has(brokerName) || !(controlsAccess || node.isLeader)) return
+    const others = [...this.#controlled].filter((name) => name !== brokerName)
+    this.#controlled = new Set(controlsAccess ? [...others, brokerName] : others)
+    const { files, log } = this.#deps
+    log.info({ broker: brokerName, controlsAccess, adminRequired: this.isRequired }, 'broker access control changed')
+    try {
+      files.write(this.#path, [...this.#controlled].map((name) => `${name}\n`).join(''))
+    } catch (error) {
+      const advice = 'cannot persist which brokers control access: set authenticationEnabled=true on this name server'
+      log.error({ path: this.#path, reason: errorMessage(error) }, advice)
+    }
+  }
+
+  /** Stock clients sign route lookups, whose signature is also valid for deleting that route. */
+  sawPublic({ code, fields, connection }: Call): void {
+    if (code !== RequestCode.GET_ROUTEINFO_BY_TOPIC || !this.isRequired) return
+    const signature = fields.get(AccessField.signature)
+    if (signature?.length !== SIGNATURE_LENGTH) return
+    const sender = this.#lookups.get(signature) ?? connection.remoteAddress
+    this.#lookups.delete(signature)
+    this.#lookups.set(signature, sender === connection.remoteAddress ? sender : '')
+    forgetOldest(this.#lookups, LOOKUPS_MAX)
+  }
+
+  /** The response to a request that is not an administrator's; undefined if it is. Never rejects. */
+  async refusal(call: Call, rule: AdminRule): Promise<Reply | undefined> {
+    const { throttle } = this.#deps
+    const username = call.fields.get(AccessField.accessKey) ?? ''
+    const refuse = (kind: 'failed' | 'throttled', why: string): Reply => {
+      throttle.record(kind, call, username, why)
+      return {
+        code: ResponseCode.NO_PERMISSION,
+        remark: `${requestCodeName(call.code)} needs admin credentials: ${why}`,
+      }
+    }
+    const unfit = username === '' ? 'the request is not signed' : this.#replayRisk(call, rule)
+    if (unfit !== undefined) return refuse('failed', unfit)
+    if (throttle.isThrottled(call, username)) return refuse('throttled', THROTTLED)
+    if (this.#verifying >= VERIFYING_MAX) return { code: ResponseCode.SYSTEM_BUSY, remark: 'too many admin requests' }
+    this.#verifying++
+    const why = this.#isOwnAdmin(call, username) ? undefined : await this.#askBrokers(call, rule)
+    this.#verifying--
+    // Decided only now, so that guesses sent in parallel learn no more than guesses sent one by one.
+    const verdict = throttle.verify(call, username, () => why === undefined)
+    if (verdict === 'ok') return undefined
+    return refuse(verdict, verdict === 'throttled' ? THROTTLED : (why ?? WRONG_SIGNATURE))
+  }
+
+  /**
+   * A RocketMQ signature covers the concatenated values, not their names or the request code. An unused field or body could
+   * absorb whatever another signed request has beyond the values that this one needs.
+   */
+  #replayRisk({ code, fields, body, connection }: Call, rule: AdminRule): string | undefined {
+    const entries = fields.entries()
+    const [extra] =
+      entries.find(([name, value]) => !rule.fields.includes(name) && !isSigningField(name, value, code)) ?? []
+    if (extra !== undefined) return `the field ${JSON.stringify(extra.slice(0, 64))} is not allowed in this request`
+    if (body.length > 0 && rule.hasBody !== true) return 'a body is not allowed in this request'
+    const bytes = entries.reduce((sum, [, value]) => sum + value.length, body.length)
+    if (bytes > REQUEST_BYTES_MAX) return `the request has more than ${REQUEST_BYTES_MAX} bytes`
+    const sender = this.#lookups.get(fields.get(AccessField.signature) ?? '')
+    if (sender === undefined || sender === connection.remoteAddress) return undefined
+    return 'its signature is that of a route lookup by another connection; to delete a route, also name its cluster'
+  }
+
+  #isOwnAdmin({ code, fields, body }: Call, username: string): boolean {
+    const user = this.#deps.options.initAuthenticationUser
+    if (user?.username !== username) return false
+    const signature = fields.get(AccessField.signature) ?? ''
+    return new Signatures().isSignedBy(
+      new SigningKey(user.password),
+      { code, fields: fields.toRecord(), body },
+      signature,
+    )
+  }
+
+  /** Why no broker group accepts the request; undefined if one does. */
+  async #askBrokers(call: Call, rule: AdminRule): Promise<string | undefined> {
+    const body = VerifyAdminBody.encode({
+      body: call.body.toString('base64'),
+      code: rule.brokerCode,
+      fields: new Map(call.fields.entries()),
+      remoteHost: call.connection.remoteHost,
+      signedCode: call.code,
+      version: call.version,
+    })
+    let why: string | undefined
+    for (const connections of this.#verifiers().values()) {
+      for (const connection of connections) {
+        const answer = await connection.invoke({ code: VERIFY_ADMIN, body }, VERIFY_TIMEOUT_MS).catch(() => undefined)
+        if (answer?.code === ResponseCode.SUCCESS) return undefined
+        if (answer?.code !== ResponseCode.NO_PERMISSION) continue
+        why ??= answer.remark ?? WRONG_SIGNATURE
+        break
+      }
+    }
+    if (this.#deps.options.initAuthenticationUser !== undefined) return why ?? WRONG_SIGNATURE
+    return why ?? 'no broker that can verify them is registered; wait for one, or set initAuthenticationUser here'
+  }
+
+  /** Connections of the nodes that control access, by broker group, leaders first. */
+  #verifiers(): Map<string, Origin[]> {
+    const groups = new Map<string, Origin[]>()
+    for (const [connection, { brokerName, isLeader, controlsAccess }] of this.#nodes) {
+      const others = groups.get(brokerName) ?? []
+      if (controlsAccess) groups.set(brokerName, isLeader ? [connection, ...others] : [...others, connection])
+    }
+    return groups
+  }
+}

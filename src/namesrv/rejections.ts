@@ -1,0 +1,61 @@
+/** Registrations that were rejected lately, and rival masters: logged at a limited rate, and listed for `raftmq status`. */
+import type { Clock } from '../lib/clock.ts'
+import { forgetOldest } from '../lib/forget-oldest.ts'
+import type { Log } from '../lib/log.ts'
+import { RareWarnings } from '../lib/rare-warnings.ts'
+import type { RejectedBroker } from '../remoting/bodies/namesrv.ts'
+import type { Origin } from '../remoting/route.ts'
+import { CLAIM_EXPIRY_MS } from './route-table.ts'
+
+const ENTRIES_MAX = 64
+const TEXT_LENGTH_MAX = 400
+
+interface Entry {
+  readonly rejected: RejectedBroker
+  /** The entry ends when one of these closes. */
+  readonly connections: readonly Pick<Origin, 'closed'>[]
+  readonly atMs: number
+}
+
+export class Rejections {
+  readonly #clock: Clock
+  readonly #warnings: RareWarnings
+  readonly #entries = new Map<string, Entry>()
+
+  constructor(deps: { readonly clock: Clock; readonly log: Log }) {
+    this.#clock = deps.clock
+    this.#warnings = new RareWarnings(deps)
+  }
+
+  add({ address, brokerName, reason, isRival }: RejectedBroker, ...connections: Pick<Origin, 'closed'>[]): void {
+    const rejected = {
+      address: printable(address),
+      brokerName: printable(brokerName),
+      reason: printable(reason),
+      isRival,
+    }
+    const message = isRival
+      ? 'rival masters: two live brokers with separate logs use one brokerName; stop or rename one of them'
+      : 'broker registration rejected'
+    this.#warnings.warn({ broker: rejected.brokerName, address: rejected.address, reason: rejected.reason }, message)
+    this.#entries.delete(rejected.address)
+    this.#entries.set(rejected.address, { rejected, connections, atMs: this.#clock.monotonicMs() })
+    forgetOldest(this.#entries, ENTRIES_MAX)
+  }
+
+  delete(address: string): void {
+    this.#entries.delete(address)
+  }
+
+  list(): RejectedBroker[] {
+    const sinceMs = this.#clock.monotonicMs() - CLAIM_EXPIRY_MS
+    return [...this.#entries.values()]
+      .filter(({ connections, atMs }) => atMs > sinceMs && !connections.some(({ closed }) => closed))
+      .map(({ rejected }) => rejected)
+  }
+}
+
+/** The texts come from unauthenticated requests and end up on an operator's terminal. */
+function printable(text: string): string {
+  return Buffer.from(text.slice(0, TEXT_LENGTH_MAX).replaceAll(/\p{C}/gu, '?')).toString()
+}

@@ -1,0 +1,47 @@
+/** RaftMQ's own bodies between name servers, brokers and tools. */
+import {
+  bodyOf,
+  defineBody,
+  flag,
+  integer,
+  listOf,
+  mapOf,
+  objectOf,
+  type Of,
+  required,
+  text,
+  withDefault,
+} from '../shape.ts'
+
+/** VERIFY_ADMIN: a client's request to a name server, for a broker to authenticate and authorize as if it had `code`. */
+export const VerifyAdminBody = defineBody({
+  /** Base64. */
+  body: required(text),
+  code: required(integer),
+  fields: required(mapOf(text)),
+  remoteHost: required(text),
+  /** The code with which the client sent it. */
+  signedCode: required(integer),
+  version: required(integer),
+})
+
+const RejectedBroker = objectOf({
+  address: required(text),
+  brokerName: required(text),
+  /** It is a master, and so is another live broker of that name. */
+  isRival: required(flag),
+  reason: required(text),
+})
+export type RejectedBroker = Of<typeof RejectedBroker>
+
+/** The response field `raftmqReport` of a GET_BROKER_CLUSTER_INFO with `raftmqReport=true`. Stock name servers send none. */
+export const NamesrvReport = defineBody({
+  /** Refused requests since start-up, by `AuthRefusal`. */
+  authRefusals: withDefault(mapOf(integer), new Map()),
+  rejected: withDefault(listOf(RejectedBroker), []),
+})
+export type NamesrvReport = Of<typeof NamesrvReport>
+
+/** The row `raftmq.namesrvRejections` of a broker's runtime information. */
+export const NamesrvRejections = bodyOf(listOf(objectOf({ namesrv: required(text), reason: required(text) })))
+export type NamesrvRejections = ReturnType<typeof NamesrvRejections.decode>

@@ -1,0 +1,33 @@
+/** The option `initAuthenticationUser`, shared by brokers and name servers. */
+import { type Option, option, optional, type Row } from '../lib/options.ts'
+import { UserInfo } from './bodies/auth.ts'
+
+type User = {
+  readonly username: string
+  readonly password: string
+}
+
+export function userOption(row: Pick<Row<User>, 'scope' | 'doc'>): Option<User | undefined> {
+  return optional(
+    option<User>({
+      ...row,
+      default: { username: '', password: '' },
+      allowed: '{"username":"…","password":"…"}',
+      parse(text) {
+        const { username = '', password = '' } = decoded(UserInfo, text) ?? {}
+        return username.trim() === '' || password.trim() === '' ? undefined : { username, password }
+      },
+      format: (user) => JSON.stringify(user),
+      isSecret: true,
+    }),
+  )
+}
+
+/** The JSON value of an option; undefined if it does not have the shape of `body`. */
+export function decoded<Value>(body: { decode(bytes: Buffer): Value }, text: string): Value | undefined {
+  try {
+    return body.decode(Buffer.from(text))
+  } catch {
+    return undefined
+  }
+}
