@@ -2,9 +2,10 @@
  * One record of the checkpoint file. A *whole* one says everything, a *change* says what is different since the record
  * before it. Payload, big-endian:
  *
- *     1   kind: 1 whole, 2 change
+ *     1   kind: 3 whole, 4 change; 1 and 2 are the same without the clock history, and are still read
  *     8   index of the last entry that is derived        8  where its records end in the CommitLog
  *     8   where the log starts (retention)                4  the next queue number
+ *     8   timestamp of that entry    4  clock steps, then for each: 8 offset, 8 + 8 timestamp before and after
  *     4   queues removed, then their numbers (4 each)
  *     4   queues, then for each:
  *           4  number   1  new: 1 (then 2 + n topic, 4 queueId) or 0
@@ -19,6 +20,7 @@
  * at `next`; a change names those that are new, behind what is known and no page holds.
  */
 import { present } from '../lib/assert.ts'
+import { type ClockHistory, type ClockStep, UNKNOWN_CLOCK_HISTORY } from './clock-steps.ts'
 import type { ConsumeQueue, ConsumeQueueState, Tail } from './consume-queue.ts'
 import { UNIT_BYTES } from './consume-queue-unit.ts'
 import { ByteReader, ByteWriter } from './checkpoint-bytes.ts'
@@ -32,6 +34,7 @@ export interface CheckpointMeta {
   /** Retention's start of the log: queues begin at or after it. */
   readonly logStart: number
   readonly nextQueueNumber: number
+  readonly clockHistory: ClockHistory
 }
 
 export interface CheckpointImage extends CheckpointMeta {
@@ -59,11 +62,12 @@ export function encodeCheckpoint(draft: CheckpointDraft): Buffer {
   const { isWhole, meta } = draft
   const tailBytes = Math.min(draft.unitBytes, draft.queueCount * PAGE_BYTES)
   const writer = new ByteWriter(draft.queueCount * ROW_BYTES + tailBytes + draft.keyPart.length)
-  writer.u8(isWhole ? 1 : 2)
+  writer.u8(isWhole ? 3 : 4)
   writer.i64(meta.index)
   writer.i64(meta.endOffset)
   writer.i64(meta.logStart)
   writer.u32(meta.nextQueueNumber)
+  writeClockHistory(writer, meta.clockHistory)
   writer.u32(draft.removed.length)
   for (const number of draft.removed) writer.u32(number)
   const countAt = writer.length
@@ -77,6 +81,21 @@ export function encodeCheckpoint(draft: CheckpointDraft): Buffer {
   writer.setU32(countAt, count)
   writer.bytes(draft.keyPart)
   return writer.take()
+}
+
+function writeClockHistory(writer: ByteWriter, { lastTimestampMs, steps }: ClockHistory): void {
+  writer.i64(lastTimestampMs)
+  writer.u32(steps.length)
+  for (const { offset, fromMs, toMs } of steps) for (const value of [offset, fromMs, toMs]) writer.i64(value)
+}
+
+function readClockHistory(reader: ByteReader): ClockHistory {
+  const lastTimestampMs = reader.i64()
+  const steps: ClockStep[] = []
+  for (let left = reader.u32(); left > 0; left--) {
+    steps.push({ offset: reader.i64(), fromMs: reader.i64(), toMs: reader.i64() })
+  }
+  return { lastTimestampMs, steps }
 }
 
 function writeQueue(writer: ByteWriter, queue: ConsumeQueue, isWhole: boolean): void {
@@ -135,16 +154,18 @@ export class CheckpointReader {
   add(payload: Buffer): boolean {
     const reader = new ByteReader(payload)
     const kind = reader.u8()
-    if (kind !== 1 && (kind !== 2 || this.#meta === undefined)) return false
+    const isWhole = kind === 1 || kind === 3
+    if (!isWhole && ((kind !== 2 && kind !== 4) || this.#meta === undefined)) return false
     const meta = { index: reader.i64(), endOffset: reader.i64(), logStart: reader.i64(), nextQueueNumber: reader.u32() }
-    if (kind === 1) {
+    const clockHistory = kind > 2 ? readClockHistory(reader) : UNKNOWN_CLOCK_HISTORY
+    if (isWhole) {
       this.#rows.clear()
       this.#keyParts = []
     }
     for (let left = reader.u32(); left > 0; left--) this.#rows.delete(reader.u32())
     for (let left = reader.u32(); left > 0; left--) if (!this.#readQueue(reader)) return false
     this.#keyParts.push(reader.rest())
-    this.#meta = meta
+    this.#meta = { ...meta, clockHistory }
     return true
   }
 

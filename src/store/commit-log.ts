@@ -78,6 +78,12 @@ export interface CommitLogParts {
   readonly close: (end: LogPosition | undefined) => Promise<void>
 }
 
+/**
+ * Store time pauses while the clock is up to this far behind the last entry, so that routine adjustments and failovers keep the log
+ * sorted. After a larger step it follows the clock (`clock-steps.ts`).
+ */
+const ABSORBED_STEP_MS = 1_000
+
 export class CommitLog {
   readonly #parts: CommitLogParts
 
@@ -309,13 +315,13 @@ export class CommitLog {
   #place(id: EntryId, length: number): FramePlace {
     const { outline, segments, clock, segmentBytes } = this.#parts
     const { end } = outline
+    const nowMs = Math.floor(clock.nowMs())
     assert(id.index === end.index + 1, 'entry % follows %', id.index, end.index)
     return {
       index: id.index,
       term: id.term,
       offset: end.offset,
-      // Store time never goes back, across leaders too.
-      timestampMs: Math.max(end.timestampMs, Math.floor(clock.nowMs())),
+      timestampMs: end.timestampMs - nowMs > ABSORBED_STEP_MS ? nowMs : Math.max(end.timestampMs, nowMs),
       previousCrc: end.crc,
       endsSegment: end.offset + length - segments.last.start.offset >= segmentBytes,
     }

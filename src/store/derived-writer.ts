@@ -18,6 +18,7 @@ import { RareWarnings } from '../lib/rare-warnings.ts'
 import { Alongside } from './alongside.ts'
 import { Checkpoint } from './checkpoint.ts'
 import { encodeCheckpoint, type CheckpointImage, type CheckpointMeta } from './checkpoint-codec.ts'
+import { EMPTY_CLOCK_HISTORY, withEntry } from './clock-steps.ts'
 import type { ConsumeQueue } from './consume-queue.ts'
 import { UNIT_BYTES } from './consume-queue-unit.ts'
 import { ConsumeQueues } from './consume-queues.ts'
@@ -150,8 +151,17 @@ export class DerivedWriter {
       image === undefined
         ? { index: log.startIndex, endOffset: log.startOffset, logStart: starts?.logStart ?? log.startOffset }
         : { index: image.index, endOffset: image.endOffset, logStart: image.logStart }
+    const clockHistory = image?.clockHistory ?? EMPTY_CLOCK_HISTORY
     const keys = new KeyIndex(keyFiles, blocks, image === undefined ? undefined : keyState)
-    return new DerivedWriter(need, { options, blocks, queues, pages, keys, file, position })
+    return new DerivedWriter(need, {
+      options,
+      blocks,
+      queues,
+      pages,
+      keys,
+      file,
+      position: { ...position, clockHistory },
+    })
   }
 
   get position(): Position {
@@ -166,12 +176,16 @@ export class DerivedWriter {
     return this.#waitingBytes > 4 * this.options.dirtyBytes
   }
 
-  moveTo(index: number, endOffset: number): void {
-    this.#position = { index, endOffset, logStart: this.#position.logStart }
+  /** Entry `index` was applied: it lies in `[offset, endOffset)` of the log. */
+  moveTo(index: number, offset: number, endOffset: number, timestampMs: number): void {
+    const { logStart, clockHistory } = this.#position
+    this.#position = { index, endOffset, logStart, clockHistory: withEntry(clockHistory, offset, timestampMs) }
   }
 
   moveLogStart(logStart: number): void {
-    this.#position = { ...this.#position, logStart }
+    const { lastTimestampMs, steps } = this.#position.clockHistory
+    const clockHistory = { lastTimestampMs, steps: steps.filter(({ offset }) => offset >= logStart) }
+    this.#position = { ...this.#position, logStart, clockHistory }
     this.keys.moveLogStart(logStart)
   }
 

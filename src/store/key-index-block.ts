@@ -67,8 +67,8 @@ export class OpenBlock {
   }
 
   add(hash: number, offset: number, timestampMs: number): void {
-    if (this.count === 0) this.minTimestampMs = timestampMs
-    this.maxTimestampMs = timestampMs
+    if (this.count === 0 || timestampMs < this.minTimestampMs) this.minTimestampMs = timestampMs
+    if (this.count === 0 || timestampMs > this.maxTimestampMs) this.maxTimestampMs = timestampMs
     this.hashes[this.count] = hash
     this.offsets[this.count] = offset
     this.count++

@@ -2,8 +2,8 @@
  * The key index's part of a checkpoint record. Big-endian:
  *
  *     4  the first block kept (those before were dropped with the log's start)
- *     4  blocks finished, then for each: 4 sequence, 8 + 8 first and last store time, 8 + 8 first and last offset
- *     4  the block being filled    8 + 8 its first and last store time
+ *     4  blocks finished, then for each: 4 sequence, 8 + 8 lowest and highest store time, 8 + 8 first and last offset
+ *     4  the block being filled    8 + 8 its lowest and highest store time
  *     4  place of the first entry that follows   4  entries, then each: 4 hash, 6 offset
  *
  * In a change, only what the record before does not say: entries go on from the place named.

@@ -62,7 +62,7 @@ export class KeyIndex implements KeySink {
     return this.#full.length * BLOCK_MEMORY_BYTES
   }
 
-  /** Offset and store time of the newest entry. */
+  /** Offset of the newest entry, and the highest store time in its block. */
   get last(): { readonly offset: number; readonly timestampMs: number } {
     const timestampMs =
       this.#open.count > 0 ? this.#open.maxTimestampMs : (this.#full.at(-1) ?? this.#blocks.at(-1))?.maxTimestampMs
@@ -82,24 +82,20 @@ export class KeyIndex implements KeySink {
   }
 
   /**
-   * Offsets of records that may have the key and may have been stored in [beginMs, endMs], the newest first. Both must be
-   * looked at in the record itself.
+   * Offsets of records that may have the key and lie in a block that `mayMatch`, the newest first. The caller checks the record
+   * itself.
    */
-  async *find(hash: number, beginMs: number, endMs: number): AsyncGenerator<number> {
+  async *find(hash: number, mayMatch: (block: BlockMeta) => boolean): AsyncGenerator<number> {
     const spread = spreadHash(hash)
     const inMemory = [...this.#full, this.#open]
     const onDisk = [...this.#blocks]
     // For good: while who asks reads a record, a checkpoint would give their memory to the next blocks.
     for (const { memory } of inMemory) memory?.hold()
     for (const block of inMemory.toReversed()) {
-      if (block.count === 0 || block.minTimestampMs > endMs) continue
-      if (block.maxTimestampMs < beginMs) return
-      yield* block.find(spread)
+      if (block.count > 0 && mayMatch(block.meta())) yield* block.find(spread)
     }
     for (const meta of onDisk.toReversed()) {
-      if (meta.minTimestampMs > endMs) continue
-      if (meta.maxTimestampMs < beginMs) return
-      if (meta.sequence >= this.#firstSequence) yield* await this.#findOnDisk(meta, spread)
+      if (meta.sequence >= this.#firstSequence && mayMatch(meta)) yield* await this.#findOnDisk(meta, spread)
     }
   }
 

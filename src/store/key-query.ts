@@ -1,9 +1,11 @@
 /** Messages by key (RocketMQ DefaultMessageStore.queryMessage): candidates of the key index, each looked at itself. */
 import { findProperty, KEY_SEPARATOR, PropertyName } from '../message/properties.ts'
-import { recordProperties, recordStoreTimestampMs, recordTopic } from '../message/record.ts'
+import { decodeRecord, recordProperties, recordStoreTimestampMs, recordTopic } from '../message/record.ts'
 import { javaHashCode } from '../message/tags-code.ts'
+import type { Timeline } from './clock-steps.ts'
 import { TAG_PREFIX } from './dispatcher.ts'
 import { isRot } from './errors.ts'
+import type { BlockMeta } from './key-index-block.ts'
 import type { KeyIndex } from './key-index.ts'
 
 export interface KeyQuery {
@@ -15,6 +17,8 @@ export interface KeyQuery {
   /** Store times, both included. */
   readonly beginMs: number
   readonly endMs: number
+  /** Only records from this CommitLog offset on. Default: all. */
+  readonly fromOffset?: number
 }
 
 export interface KeyResult {
@@ -36,9 +40,10 @@ const BYTES_MAX = 15 * 1024 * 1024
 export async function findByKey(
   query: KeyQuery,
   index: KeyIndex,
+  timeline: Timeline,
   recordAt: (offset: number) => Promise<Buffer | undefined>,
 ): Promise<KeyResult> {
-  const { topic, key, isTag = false, beginMs, endMs } = query
+  const { topic, key, isTag = false, beginMs, endMs, fromOffset = 0 } = query
   const maxCount = Math.min(query.maxCount, RECORDS_MAX)
   const last = index.last
   const records: Buffer[] = []
@@ -46,8 +51,12 @@ export async function findByKey(
   let candidates = 0
   let previous = -1
   let damage: unknown
-  for await (const offset of index.find(javaHashCode(`${topic}#${isTag ? TAG_PREFIX : ''}${key}`), beginMs, endMs)) {
-    if (records.length >= maxCount || ++candidates > CANDIDATES_MAX) break
+  const mayMatch = ({ minTimestampMs, maxTimestampMs, maxOffset }: BlockMeta): boolean =>
+    maxOffset >= fromOffset &&
+    maxTimestampMs >= beginMs &&
+    (minTimestampMs <= endMs || maxTimestampMs > timeline.horizonMs)
+  for await (const offset of index.find(javaHashCode(`${topic}#${isTag ? TAG_PREFIX : ''}${key}`), mayMatch)) {
+    if (offset < fromOffset || records.length >= maxCount || ++candidates > CANDIDATES_MAX) break
     // A message whose key is its unique id too has two entries, one behind the other.
     if (offset === previous) continue
     previous = offset
@@ -57,8 +66,7 @@ export async function findByKey(
       return undefined
     })
     if (record === undefined || !(isTag ? hasTag : hasKey)(record, topic, key)) continue
-    const storedMs = recordStoreTimestampMs(record, 0)
-    if (storedMs < beginMs || storedMs > endMs) continue
+    if (!isInRange(record, query, timeline)) continue
     if (bytes + record.length > BYTES_MAX && records.length > 0) break
     records.push(record)
     bytes += record.length
@@ -66,7 +74,18 @@ export async function findByKey(
   // What was asked for may be what has rotted. Of others with its key it takes nothing.
   if (records.length === 0 && damage !== undefined) throw damage
   records.reverse()
-  return { records, bytes, lastUpdateTimestampMs: last.timestampMs, lastUpdateOffset: last.offset }
+  const lastUpdateTimestampMs = timeline.latestMs(Infinity, last.timestampMs)
+  return { records, bytes, lastUpdateTimestampMs, lastUpdateOffset: last.offset }
+}
+
+/** A record stamped in the future also matches by when it was really stored: after its creation, before the clock was corrected. */
+function isInRange(record: Buffer, { beginMs, endMs }: KeyQuery, timeline: Timeline): boolean {
+  const stampedMs = recordStoreTimestampMs(record, 0)
+  if (stampedMs >= beginMs && stampedMs <= endMs) return true
+  if (stampedMs <= timeline.horizonMs) return false
+  const { offset, size, bornTimestampMs } = decodeRecord(record, 0)
+  const latestMs = timeline.latestMs(offset + size, stampedMs)
+  return latestMs >= beginMs && Math.min(bornTimestampMs, latestMs) <= endMs
 }
 
 function hasTag(record: Buffer, topic: string, tag: string): boolean {

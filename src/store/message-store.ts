@@ -9,10 +9,18 @@
 import { assert } from '../lib/assert.ts'
 import { type Clock, nextTurn, type Timer } from '../lib/clock.ts'
 import type { Log } from '../lib/log.ts'
-import { frameIndex, frameLength, frameOffset, frameRecordCount, frameRecordsStart } from '../message/entry-frame.ts'
+import {
+  frameIndex,
+  frameLength,
+  frameOffset,
+  frameRecordCount,
+  frameRecordsStart,
+  frameTimestampMs,
+} from '../message/entry-frame.ts'
 import { isLost, type LostMessage } from '../message/lost-entry.ts'
 import { recordInFrame } from '../message/record-in-frame.ts'
 import type { BadRange } from './bad-ranges.ts'
+import { type ClockStep, Timeline } from './clock-steps.ts'
 import { QueuePull, emptyResult, type PullRequest, type PullResult } from './consume-queue-pull.ts'
 import { ConsumeQueueReader, type UnitPlace, type UnitRange } from './consume-queue-reader.ts'
 import type { ConsumeQueue } from './consume-queue.ts'
@@ -71,6 +79,8 @@ export class MessageStore {
   #dispatcher: Dispatcher
   #touched: ConsumeQueue[] = []
   #round = 1
+  /** Monotonic time by which every applied entry had been stored; undefined while a batch of entries is being applied. */
+  #appliedAtMs: number | undefined
   #resets = 0
   #isSuspended = false
   #movingStart: Promise<void> = Promise.resolve()
@@ -80,6 +90,7 @@ export class MessageStore {
     this.#log = needs.log
     this.#clock = needs.clock
     this.#writer = writer
+    this.#appliedAtMs = needs.clock.monotonicMs()
     this.#reader = readerOf(writer, needs.log)
     this.#dispatcher = dispatcherOf(writer, needs)
     // A checkpoint takes its time: one period after it began, the last is younger than that, and only every second look would do.
@@ -109,6 +120,11 @@ export class MessageStore {
     return this.#writer.position.logStart
   }
 
+  /** Where store timestamps decrease in the applied log, ascending. */
+  get clockSteps(): readonly ClockStep[] {
+    return this.#writer.position.clockHistory.steps
+  }
+
   /** Room on the disk that queues have had and gave back. */
   get reusableBytes(): number {
     return this.#writer.pages.reusableBytes
@@ -130,7 +146,9 @@ export class MessageStore {
     } else if (isLost(frame)) {
       this.#dispatcher.lost(frame, this.#touched, this.#round)
     }
-    this.#writer.moveTo(index, Math.max(endOffset, frameOffset(frame, 0) + frameLength(frame, 0)))
+    const offset = frameOffset(frame, 0)
+    this.#writer.moveTo(index, offset, Math.max(endOffset, offset + frameLength(frame, 0)), frameTimestampMs(frame, 0))
+    this.#appliedAtMs = undefined
   }
 
   /** Queues that got messages since the last call: their waiting pulls can be answered. Ends a batch of entries. */
@@ -138,6 +156,7 @@ export class MessageStore {
     const touched = this.#touched
     this.#touched = []
     this.#round++
+    this.#appliedAtMs ??= this.#clock.monotonicMs()
     this.#writer.checkpointIfDue(false)
     return touched
   }
@@ -190,18 +209,20 @@ export class MessageStore {
 
   /** Records with a key (or unique id), in the order of the log: of all that match, the newest `maxCount`. */
   byKey(query: KeyQuery): Promise<KeyResult> {
-    return findByKey(query, this.#writer.keys, (offset) => this.recordAt(offset))
+    return findByKey(query, this.#writer.keys, this.#timeline(query.beginMs), (offset) => this.recordAt(offset))
   }
 
-  /** The queueOffset for a time (`time-index.ts`); 0 for a queue that does not exist. */
+  /** The queueOffset for a time (`time-index.ts`), at least `from`; 0 for a queue that does not exist. */
   async queueOffsetByTime(
     topic: string,
     queueId: number,
     timestampMs: number,
     boundary: TimeBoundary,
+    from = 0,
   ): Promise<number> {
     const queue = this.#writer.queues.queue(topic, queueId)
-    return queue === undefined ? 0 : this.#times.queueOffset(queue, timestampMs, boundary)
+    if (queue === undefined) return 0
+    return this.#times.queueOffset(queue, { timestampMs, boundary, timeline: this.#timeline(timestampMs) }, from)
   }
 
   /** Store time of a message; undefined when the queue has none there. */
@@ -217,12 +238,13 @@ export class MessageStore {
   }
 
   /**
-   * Whether a queue has its first message still, and that came lately: a group that never committed begins with it (RocketMQ
+   * Whether a queue was never written, or still has its first message and that is recent: a group that never committed begins with it (RocketMQ
    * checkInMemByConsumeOffset, which asks this machine's page cache instead).
    */
   async isYoung(topic: string, queueId: number): Promise<boolean> {
     const queue = this.#writer.queues.queue(topic, queueId)
-    if (queue?.min !== 0 || queue.next === 0) return false
+    if (queue === undefined || queue.next === 0) return true
+    if (queue.min !== 0) return false
     const { youngBytes, youngMs } = this.#writer.options
     if (this.endOffset - queue.minUnitOffset <= youngBytes) return true
     // One from a time to come is no younger: the clock of who stored it was ahead.
@@ -324,6 +346,12 @@ export class MessageStore {
     await raiseStarts({ writer, reader: this.#reader, turn: () => nextTurn(this.#clock) }, offset)
     writer.moveLogStart(offset)
     this.#dispatcher.logStart = offset
+  }
+
+  #timeline(askedMs: number): Timeline {
+    const [nowMs, monotonicMs] = [this.#clock.nowMs(), this.#clock.monotonicMs()]
+    const appliedMs = nowMs - (monotonicMs - (this.#appliedAtMs ?? monotonicMs))
+    return new Timeline(this.#writer.position.clockHistory, { nowMs, appliedMs, askedMs })
   }
 
   get #times(): StoredTimes {

@@ -5,6 +5,7 @@
  * The keys are RocketMQ's (MessageStoreConfig; DefaultMessageStore.CleanCommitLogService): `fileReservedTime`,
  * `deleteWhen`, `diskMaxUsedSpaceRatio`, and the ratio at which expiry is no longer asked.
  */
+import { CLOCK_SKEW_MS, type ClockStep } from './clock-steps.ts'
 
 export interface RetentionOptions {
   /** `fileReservedTime`. */
@@ -64,6 +65,33 @@ export function retentionOffset(input: RetentionInput, options: RetentionOptions
   return offset
 }
 
+/**
+ * `segments` with the time from which each one ages. A segment whose last timestamp is in the future, or lower than an earlier
+ * plausible one, was finished under a wrong clock: it ages from the next segment that was not, or else from `nowMs`.
+ */
+export function datedSegments(
+  segments: RetentionInput['segments'],
+  steps: readonly ClockStep[],
+  nowMs: number,
+): RetentionInput['segments'] {
+  const isPlausible = (timestampMs: number): boolean => timestampMs <= nowMs + CLOCK_SKEW_MS
+  const dated: RetentionInput['segments'][number][] = []
+  const dateUpTo = (count: number, lastTimestampMs: number): void => {
+    for (const { endOffset } of segments.slice(dated.length, count)) dated.push({ endOffset, lastTimestampMs })
+  }
+  let highestMs = -Infinity
+  for (const [at, { endOffset, lastTimestampMs }] of segments.entries()) {
+    for (const { offset, fromMs } of steps) {
+      if (offset < endOffset && isPlausible(fromMs)) highestMs = Math.max(highestMs, fromMs)
+    }
+    if (!isPlausible(lastTimestampMs) || lastTimestampMs < highestMs) continue
+    highestMs = lastTimestampMs
+    dateUpTo(at + 1, lastTimestampMs)
+  }
+  dateUpTo(segments.length, nowMs)
+  return dated
+}
+
 /** By less than this clocks are put right all the time. */
 const JUMP_MS = 60_000
 const BELIEVED_AFTER_MS = 24 * 3_600_000
@@ -83,6 +111,19 @@ export class RetentionClock {
     this.#wallMs = now.wallMs
     this.#monotonicMs = now.monotonicMs
     this.#inStepMs = now.monotonicMs
+  }
+
+  /**
+   * For a node whose log ends at `logEndMs` (0: it is empty). A wall clock by which the whole log has expired may be wrong, and is
+   * treated as a jump.
+   */
+  static atStart(
+    now: { readonly wallMs: number; readonly monotonicMs: number },
+    logEndMs: number,
+    reservedMs: number,
+  ): RetentionClock {
+    const isSuspect = logEndMs > 0 && now.wallMs - logEndMs > Math.max(reservedMs, BELIEVED_AFTER_MS)
+    return new RetentionClock(isSuspect ? { ...now, wallMs: logEndMs } : now)
   }
 
   /** Asked every now and then, or it does not know since when the wall clock is ahead. */

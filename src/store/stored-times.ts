@@ -4,7 +4,7 @@ import { recordStoreTimestampMs } from '../message/record.ts'
 import type { ConsumeQueueReader } from './consume-queue-reader.ts'
 import type { ConsumeQueue } from './consume-queue.ts'
 import { isRot } from './errors.ts'
-import { searchQueueByTime, type TimeBoundary } from './time-index.ts'
+import { searchQueueByTime, type TimeQuery } from './time-index.ts'
 
 export interface StoredTimesNeeds {
   readonly units: Pick<ConsumeQueueReader, 'unit' | 'timeOfPage'>
@@ -19,13 +19,16 @@ export class StoredTimes {
     this.#need = need
   }
 
-  /** The queueOffset for a time (`time-index.ts`). */
-  async queueOffset(queue: ConsumeQueue, timestampMs: number, boundary: TimeBoundary): Promise<number> {
-    const { min, next } = queue
+  /** The queueOffset for a time (`time-index.ts`), among the messages from queueOffset `from` on. */
+  async queueOffset(queue: ConsumeQueue, query: TimeQuery, from: number): Promise<number> {
+    const { next } = queue
+    const min = Math.min(next, Math.max(queue.min, from))
     const timeOf = (queueOffset: number): Promise<number | undefined> => this.of(queue, queueOffset)
     const timeOfPage = async (pageIndex: number, first: number): Promise<number | undefined> =>
       (await this.#need.units.timeOfPage(queue, pageIndex)) ?? timeOf(first)
-    const found = await searchQueueByTime({ min, next, timeOf, timeOfPage }, timestampMs, boundary)
+    const offsetOf = async (queueOffset: number): Promise<number | undefined> =>
+      (await this.#need.units.unit(queue, queueOffset))?.offset
+    const found = await searchQueueByTime({ min, next, timeOf, timeOfPage, offsetOf }, query)
     return Math.max(found, queue.min)
   }
 

@@ -189,6 +189,21 @@ describe('a delayed message', () => {
     expect(Object.fromEntries(harness.stats.sums('TOPIC_PUT_NUMS'))).toEqual({ SCHEDULE_TOPIC_XXXX: 1, T: 1 })
   })
 
+  test.each([
+    [-8 * 3_600_000, 0],
+    [0, 8 * 3_600_000],
+  ])('is not delivered early when the clock is off by %i ms at the send, then by %i ms', async (duringMs, afterMs) => {
+    const harness = scheduled()
+    await wait(harness, 200)
+    harness.clock.jumpWall(duringMs)
+    await send(harness, 'm', 2)
+    harness.clock.jumpWall(afterMs - duringMs)
+    await wait(harness, 4_700)
+    expect(delivered(harness)).toEqual([])
+    await wait(harness, 500)
+    expect(delivered(harness)).toEqual(['m'])
+  })
+
   test('does not wait longer than its delay because the wall clock went back', async () => {
     const harness = scheduled()
     await send(harness, 'm', 2)

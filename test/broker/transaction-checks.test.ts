@@ -73,11 +73,11 @@ describe('a half that nobody ended', () => {
     const world = begin()
     await heartbeat(world)
     const half = await sendHalf(world)
-    const sentMs = world.clock.nowMs()
+    const [{ offset } = { offset: -1 }] = world.log.messages('RMQ_SYS_TRANS_HALF_TOPIC', 0)
     await wait(world, 31_000)
     const byKey = vi.spyOn(world.store, 'byKey')
     expect((await world.ask(37, endHeader(half, COMMIT))).code).toBe(0)
-    expect(byKey.mock.calls.map(([query]) => query.beginMs)).toEqual([sentMs])
+    expect(byKey.mock.calls.map(([query]) => [query.beginMs, query.fromOffset])).toEqual([[0, offset]])
     expect(texts(world, 'T', 1)).toEqual(['paid'])
   })
 

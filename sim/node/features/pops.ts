@@ -3,7 +3,7 @@
  * over; what was acknowledged within it never comes again, once that was answered; what was not comes again until it is.
  *
  * While a wall clock was set, invisible times are shifted: what is verified then is that all is popped in the end, and that
- * nothing comes again early by the clock of whoever leads. Nothing is where elections stood on logs in doubt:
+ * nothing comes again early both in real time and by the clock of whoever leads. Nothing is where elections stood on logs in doubt:
  * there acknowledgements may be lost with what they were for.
  */
 import type { ReceivedMessage } from '../../../src/client/core/received-message.ts'
@@ -40,6 +40,8 @@ export class Pops implements Feature {
   readonly #producer: Producer
   readonly #sends: Sends
   readonly #ledger = new PopLedger()
+  /** When each pop was requested, in real time, by message id and pop time. */
+  readonly #askedMs = new Map<string, number>()
   #count = 0
   #isOver = false
   /** Everything that is popped is acknowledged. */
@@ -94,12 +96,17 @@ export class Pops implements Feature {
     }
   }
 
-  /** What comes again is stored again, when its time is over by the clock of whoever leads then. */
+  /** What comes again is stored again, when its time is over in real time, or by the clock of whoever leads then. */
   #expectDue(id: string, { storeTimestampMs, properties }: ReceivedMessage): void {
     const firstMs = properties.get(PropertyName.FIRST_POP_TIME)
     if (firstMs === undefined) return
     const earlyMs = Number(firstMs) + INVISIBLE_MS - storeTimestampMs
-    if (earlyMs > 0) throw new Violation('early', `${id} comes again ${earlyMs} ms early by the leader's own clock`)
+    if (earlyMs <= 0) return
+    const { isTimeShifted, scheduler } = this.#need.cluster
+    // Where the answer to the first pop was lost, that pop was at least after the send.
+    const poppedMs = this.#askedMs.get(`${id} ${firstMs}`) ?? this.#sends.all.get(id)?.beganMs ?? 0
+    if (isTimeShifted && scheduler.nowMs + 1 >= poppedMs + INVISIBLE_MS) return
+    throw new Violation('early', `${id} comes again ${earlyMs} ms early by the leader's own clock`)
   }
 
   /** Acknowledges soon, late, or never; or keeps it for longer first. */
@@ -113,6 +120,7 @@ export class Pops implements Feature {
     cluster.guard(() => {
       id = idOf(popped.message.body)
       this.#ledger.popped(id, askedMs, hold)
+      this.#askedMs.set(`${id} ${popped.popTimeMs}`, askedMs)
       this.#expectDue(id, popped.message)
       cluster.note(`${id} is popped from ${popped.message.storedTopic}, held until ${Math.round(hold.untilMs)}`)
     })

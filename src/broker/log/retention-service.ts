@@ -11,6 +11,7 @@ import type { CommitLog } from '../../store/commit-log.ts'
 import type { DataFolder } from '../../store/folder.ts'
 import type { MessageStore } from '../../store/message-store.ts'
 import {
+  datedSegments,
   isUrgent,
   RetentionClock,
   type RetentionInput,
@@ -45,7 +46,7 @@ import { StayingSegments } from './staying-segments.ts'
 export interface RetentionServiceNeeds {
   readonly state: {
     readonly log: Pick<CommitLog, 'start' | 'end' | 'flushed' | 'segments' | 'dropBefore' | 'isDiskFull'>
-    readonly store: Pick<MessageStore, 'logStart' | 'endOffset' | 'moveLogStart' | 'reusableBytes'>
+    readonly store: Pick<MessageStore, 'logStart' | 'endOffset' | 'moveLogStart' | 'reusableBytes' | 'clockSteps'>
     readonly folder: Pick<DataFolder, 'space'>
     readonly reserve: Pick<RoomReserve, 'isGiven' | 'grow' | 'give' | 'lend'>
   }
@@ -105,7 +106,8 @@ export class RetentionService {
     const { clock, peers, state } = need
     this.#staying = new StayingSegments({ clock, log: need.logger })
     this.#sendRoom = new SendRoom(() => state.log.end.offset)
-    this.#time = new RetentionClock({ wallMs: clock.nowMs(), monotonicMs: clock.monotonicMs() })
+    const now = { wallMs: clock.nowMs(), monotonicMs: clock.monotonicMs() }
+    this.#time = RetentionClock.atStart(now, state.log.end.timestampMs, need.options().reservedMs)
     this.#mover = new LogStartMover({
       ...need,
       canSpare: (peer) => this.#disksSeen !== undefined && canSpare(this.#disksSeen, peer),
@@ -210,9 +212,10 @@ export class RetentionService {
 
   #found(diskUsedRatio: number): Omit<RetentionInput, 'heldOffset'> {
     const { state, clock, options } = this.#need
+    const nowMs = this.#nowMs()
     return {
-      segments: state.log.segments(),
-      nowMs: this.#nowMs(),
+      segments: datedSegments(state.log.segments(), state.store.clockSteps, nowMs),
+      nowMs,
       agedOffset: this.#seen.endSeenBy(clock.monotonicMs() - options().reservedMs),
       hour: new Date(clock.nowMs()).getHours(),
       diskUsedRatio,

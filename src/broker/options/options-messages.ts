@@ -108,7 +108,7 @@ export const messageOptions = {
   enableRetryTopicV2: boolean({
     default: false,
     scope: 'group',
-    doc: 'What was popped and not acknowledged goes to %RETRY%group+topic instead of %RETRY%group_topic; both are read.',
+    doc: 'Always write POP retries to %RETRY%group+topic. When false they go to %RETRY%group_topic, unless another group shares that name. Both are read.',
   }),
   popInflightMessageThreshold: integer({
     default: 10_000,

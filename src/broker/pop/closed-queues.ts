@@ -42,7 +42,9 @@ export class ClosedQueues {
     const { ordered, leadership, clock, log } = this.#need
     if (this.#isOpening || !leadership.isReady) return
     const nowMs = clock.nowMs()
-    const overdue = this.#seen.over([...ordered.unfinished()]).filter((pop) => ordered.opensMs(pop) > nowMs)
+    // A negative time was set by a corrected clock on a pop stamped in the future: that queue opens by itself.
+    const unfinished = [...ordered.unfinished()].filter(({ invisibleMs }) => invisibleMs >= 0)
+    const overdue = this.#seen.over(unfinished).filter((pop) => ordered.opensMs(pop) > nowMs)
     if (overdue.length === 0) return
     this.#isOpening = true
     Promise.all(overdue.map((pop) => this.#open(pop, nowMs)))

@@ -19,7 +19,7 @@ import { PopProposer } from './proposer.ts'
 import { PopRevival } from './revival.ts'
 
 export interface PopServicesNeeds {
-  readonly tables: Pick<NodeTables, 'checkpoints' | 'offsets' | 'topics'>
+  readonly tables: Pick<NodeTables, 'checkpoints' | 'offsets' | 'topics' | 'groups'>
   readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'isYoung'>
   readonly rotten: Pick<RottenMessages, 'behind'>
   readonly answers: PopsNeeds['answers']
@@ -52,12 +52,12 @@ export class PopServices {
   readonly #closed: ClosedQueues
 
   constructor(need: PopServicesNeeds) {
-    const { checkpoints, offsets, topics } = need.tables
+    const { checkpoints, offsets, topics, groups } = need.tables
     const { acks } = this
     this.popHold = new PopHold({ clock: need.clock, options: HOLD })
     this.proposer = new PopProposer({ ...need, maxPending: MAX_PENDING_CHANGES })
     const claims = new Claims<string>(need.leadership)
-    this.pops = new Pops({ ...need, checkpoints, offsets, topics, proposer: this.proposer, claims })
+    this.pops = new Pops({ ...need, checkpoints, offsets, topics, groups, proposer: this.proposer, claims })
     this.#revival = new PopRevival({ ...need, checkpoints, acks, claims: new Claims<string>(need.leadership) })
     const { popHold, proposer } = this
     this.#closed = new ClosedQueues({ ...need, ordered: checkpoints.ordered, proposer, popHold })

@@ -11,6 +11,7 @@ import type { PullRequest } from '../../store/consume-queue-pull.ts'
 import type { MessageStore } from '../../store/message-store.ts'
 import type { Claims } from '../log/claims.ts'
 import type { ConsumerOffsets } from '../tables/consumer-offsets.ts'
+import type { SubscriptionGroups } from '../tables/subscription-groups.ts'
 import type { Topics } from '../tables/topics.ts'
 import type { RottenMessages } from '../log/rotten-messages.ts'
 import { type PopCheckpoints, popChanges } from './checkpoints.ts'
@@ -18,11 +19,13 @@ import { orderChanges } from './ordered-pops.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'
 import type { PopProposer } from './proposer.ts'
 import type { PoppedQueue } from './receipt.ts'
+import { ownRetries } from './retry-topics.ts'
 
 export interface PopsNeeds {
   readonly checkpoints: PopCheckpoints
   readonly offsets: Pick<ConsumerOffsets, 'get'>
   readonly topics: Pick<Topics, 'get'>
+  readonly groups: Pick<SubscriptionGroups, 'has'>
   readonly proposer: PopProposer
   /** Queues that a pop takes from now, by `queueKey`. */
   readonly claims: Claims<string>
@@ -230,7 +233,7 @@ export class Pops {
         // One message always goes.
         maxBytes: answers.isBackedUp ? 1 : Math.min(room.bytes, options.maxTransferBytesOnMessageInMemory),
         ...(isOwn && request.tagsCodes !== undefined ? { tagsCodes: request.tagsCodes } : {}),
-        ...(isOwn && request.accept !== undefined ? { accept: request.accept } : {}),
+        accept: ownRetries(this.#need.groups, queue, isOwn ? request.accept : undefined),
       }
       const read = store.pull(pull)
       const result = read instanceof Promise ? await read.catch((error: unknown) => rotten.behind(pull, error)) : read

@@ -1,41 +1,72 @@
 /**
- * Topics over which messages come again to a group. They end with it, and with the topic that the messages are of: who has the
- * name next would find there what is gone.
+ * Retry topics of consumer groups. RocketMQ's V1 name for POP retries, `%RETRY%<group>_<topic>`, is ambiguous: `%RETRY%a_b_c` is that
+ * of group `a` and topic `b_c`, of group `a_b` and topic `c`, and the send-back topic of group `a_b_c`. Stock clients before 5.2 and
+ * mqadmin know no other name, so it stays the default, under two rules:
+ *
+ * - A retry is written under the unambiguous V2 name, `%RETRY%<group>+<topic>`, if another existing group has the same V1 name.
+ * - A group reads only its own records from a V1 topic. That covers older data, and groups created after the retry was written.
  */
-import { popRetryTopics } from '../../message/pop-retries.ts'
-import { RETRY_TOPIC_PREFIX, retryTopic } from '../../message/topic-name.ts'
+import { popRetryTopic, popRetryTopics } from '../../message/pop-retries.ts'
+import { findProperty, PropertyName } from '../../message/properties.ts'
+import { recordProperties } from '../../message/record.ts'
+import { isRetryTopic, RETRY_TOPIC_PREFIX, retryTopic } from '../../message/topic-name.ts'
 import type { SubscriptionGroups } from '../tables/subscription-groups.ts'
 import type { Topics } from '../tables/topics.ts'
 
-interface Tables {
-  readonly topics: Topics
-  readonly groups: SubscriptionGroups
+export interface RetryTables {
+  readonly topics: Pick<Topics, 'has' | 'all'>
+  readonly groups: Pick<SubscriptionGroups, 'has' | 'all'>
 }
 
-/** Of what groups popped of the topic (RocketMQ clearRetryTopicWhenDeleteTopic). */
-export function retriesOfTopic(tables: Tables, topic: string): string[] {
-  return poppedAgain(
-    tables,
-    Array.from(tables.groups.all(), ({ groupName }) => ({ topic, group: groupName })),
-  )
-}
+type RecordFilter = (record: Buffer) => boolean
 
-/** Of what the group handed back, or popped. */
-export function retriesOfGroup(tables: Tables, group: string): string[] {
-  const popped = Array.from(tables.topics.all(), ({ topicName }) => ({ topic: topicName, group }))
-  const own = retryTopic(group)
-  return [...(tables.topics.has(own) ? [own] : []), ...poppedAgain(tables, popped)]
+/** Whether an existing group other than `group` keeps its retries under `name` too. */
+export function isSharedRetryTopic({ topics, groups }: RetryTables, name: string, group: string): boolean {
+  const rest = name.slice(RETRY_TOPIC_PREFIX.length)
+  if (rest !== group && groups.has(rest)) return true
+  for (let at = rest.indexOf('_'); at >= 0; at = rest.indexOf('_', at + 1)) {
+    const other = rest.slice(0, at)
+    if (other !== group && groups.has(other) && topics.has(rest.slice(at + 1))) return true
+  }
+  return false
 }
 
 /**
- * Those that are there. What group `a` popped of `b` comes again where group `a_b` hands back its own: if there is such a group,
- * that stays.
+ * `filter`, narrowed to the records of `group` where `topic` is one of its retry topics and the name is ambiguous. A POP retry names
+ * its group in ORIGIN_GROUP; any other record belongs to the group whose send-back topic this is.
  */
-function poppedAgain(
-  { topics, groups }: Tables,
-  places: readonly { readonly topic: string; readonly group: string }[],
-): string[] {
-  return places
-    .flatMap(({ topic, group }) => popRetryTopics(topic, group))
-    .filter((name) => topics.has(name) && !groups.has(name.slice(RETRY_TOPIC_PREFIX.length)))
+export function ownRetries(
+  groups: Pick<SubscriptionGroups, 'has'>,
+  { topic, group }: { readonly topic: string; readonly group: string },
+  filter?: RecordFilter,
+): RecordFilter | undefined {
+  if (!isRetryTopic(topic) || !topic.includes('_') || topic.includes('+')) return filter
+  const isPopTopicOf = (name: string): boolean => topic.startsWith(popRetryTopic('', name, false))
+  const sendBackGroup = topic.slice(RETRY_TOPIC_PREFIX.length)
+  // Tools may inspect the retry topic of another group.
+  if (sendBackGroup !== group && !isPopTopicOf(group)) return filter
+  return (record) => {
+    const origin = findProperty(recordProperties(record, 0), PropertyName.ORIGIN_GROUP)
+    const isPopRetry = origin !== undefined && isPopTopicOf(origin)
+    const isOwn = isPopRetry ? origin === group : sendBackGroup === group || !groups.has(sendBackGroup)
+    return isOwn && (filter?.(record) ?? true)
+  }
+}
+
+/** The retry topics to delete with `topic` (RocketMQ clearRetryTopicWhenDeleteTopic). */
+export function retriesOfTopic(tables: RetryTables, topic: string): string[] {
+  return [...tables.groups.all()].flatMap(({ groupName }) =>
+    exclusive(tables, groupName, popRetryTopics(topic, groupName)),
+  )
+}
+
+/** The retry topics to delete with `group`. */
+export function retriesOfGroup(tables: RetryTables, group: string): string[] {
+  const popped = [...tables.topics.all()].flatMap(({ topicName }) => popRetryTopics(topicName, group))
+  return exclusive(tables, group, [retryTopic(group), ...popped])
+}
+
+/** Those of `names` that exist and cannot hold the retries of another group. */
+function exclusive(tables: RetryTables, group: string, names: readonly string[]): string[] {
+  return names.filter((name) => tables.topics.has(name) && !isSharedRetryTopic(tables, name, group))
 }

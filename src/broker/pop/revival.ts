@@ -23,10 +23,12 @@ import { topicConfig } from '../tables/topics.ts'
 import type { RottenMessages } from '../log/rotten-messages.ts'
 import { type AcksInFlight, messageKey } from './acks-in-flight.ts'
 import { type Checkpoint, type PopCheckpoints, popCommands } from './checkpoints.ts'
+import { isSharedRetryTopic, type RetryTables } from './retry-topics.ts'
 import { SeenPops } from './seen-pops.ts'
 
 export interface PopRevivalNeeds {
   readonly checkpoints: PopCheckpoints
+  readonly tables: RetryTables
   /** What this leader has proposed to let come again, by `messageKey`. */
   readonly claims: Claims<string>
   /** Acknowledgements on their way: their messages are left alone. */
@@ -140,13 +142,14 @@ export class PopRevival {
 
   /** The message as it comes again; undefined when it left the log, or is lost: then its checkpoint just ends. */
   async #draft({ topic, group, queueId, popTimeMs }: Checkpoint, offset: number): Promise<RecordDraft | undefined> {
-    const { store, rotten, options, autoCreate } = this.#need
+    const { store, rotten, options, autoCreate, tables } = this.#need
     const pull: PullRequest = { topic, queueId, queueOffset: offset, maxCount: 1, maxBytes: 1 }
     const read = await Promise.resolve(store.pull(pull)).catch((error: unknown) => rotten.behind(pull, error))
     const record = read.status === 'found' ? read.slices[0] : undefined
     if (record === undefined) return undefined
     const message = decodeRecord(record, 0)
-    const retry = isRetryTopic(topic) ? topic : popRetryTopic(topic, group, options.enableRetryTopicV2)
+    const isV2 = options.enableRetryTopicV2 || isSharedRetryTopic(tables, popRetryTopic(topic, group, false), group)
+    const retry = isRetryTopic(topic) ? topic : popRetryTopic(topic, group, isV2)
     await autoCreate.topic(topicConfig(retry, { readQueueNums: 1, writeQueueNums: 1 }))
     return draftFrom(message, {
       topic: retry,
@@ -165,9 +168,10 @@ function propertiesOf(
 ): Buffer {
   let properties = removeProperty(own, PropertyName.POP_CK)
   const notes = [
+    // First, because it decides who receives the message (`retry-topics.ts`).
+    { name: PropertyName.ORIGIN_GROUP, value: group, isFirst: false },
     { name: PropertyName.RETRY_TOPIC, value: topic, isFirst: true },
     { name: PropertyName.FIRST_POP_TIME, value: String(popTimeMs), isFirst: true },
-    { name: PropertyName.ORIGIN_GROUP, value: group, isFirst: false },
   ]
   for (const { name, value, isFirst } of notes) {
     if (!isFirst || findProperty(own, name) === undefined) properties = noteProperty(properties, name, value)

@@ -1,6 +1,6 @@
 /**
- * Finds the popped messages that were not acknowledged in time, by the wall clock. If that was far ahead when they were
- * popped, by a year, say, they would wait for a year: their time counts from when this leader sees them first.
+ * Finds popped messages whose invisible time is over. The wall clock is used for the age of a pop when this leader first sees it, and
+ * the monotonic clock from then on, so a clock jump neither hides a message for longer nor redelivers it early.
  */
 import type { Clock } from '../../lib/clock.ts'
 
@@ -10,13 +10,10 @@ interface WaitingPop {
   readonly invisibleMs: number
 }
 
-/** No clock is so far ahead that is not plainly wrong. */
-const WRONG_MS = 86_400_000
-
 export class SeenPops {
   readonly #clock: Pick<Clock, 'nowMs' | 'monotonicMs'>
-  /** Those that were popped by a clock that was wrong, and since when this leader knows them (monotonic). */
-  #fromAhead = new Map<string, number>()
+  /** When each pop was first seen (monotonic), and how old it was then. */
+  #seen = new Map<string, { readonly sinceMs: number; readonly ageMs: number }>()
 
   constructor(clock: Pick<Clock, 'nowMs' | 'monotonicMs'>) {
     this.#clock = clock
@@ -25,13 +22,14 @@ export class SeenPops {
   /** Those of `all` whose time is over. What is not among them is forgotten. */
   over<Waiting extends WaitingPop>(all: readonly Waiting[]): readonly Waiting[] {
     const [nowMs, monotonicMs] = [this.#clock.nowMs(), this.#clock.monotonicMs()]
-    const known = this.#fromAhead
-    this.#fromAhead = new Map()
+    const known = this.#seen
+    this.#seen = new Map()
     return all.filter(({ key, popTimeMs, invisibleMs }) => {
-      if (popTimeMs - nowMs < WRONG_MS) return popTimeMs + invisibleMs <= nowMs
-      const sinceMs = known.get(key) ?? monotonicMs
-      this.#fromAhead.set(key, sinceMs)
-      return monotonicMs - sinceMs >= invisibleMs
+      const seen = known.get(key) ?? { sinceMs: monotonicMs, ageMs: nowMs - popTimeMs }
+      this.#seen.set(key, seen)
+      // The wall clock may have been ahead at first sight, and corrected since.
+      const watchedMs = monotonicMs - seen.sinceMs
+      return Math.max(watchedMs, Math.min(seen.ageMs + watchedMs, nowMs - popTimeMs)) >= invisibleMs
     })
   }
 }

@@ -59,6 +59,9 @@ export function consumerOffset(need: ConsumerOffsetNeeds): Route<unknown>[] {
       throw refusal('BROKER_NOT_FOUND', 'Not found, do not set to zero, maybe this group boot first')
     }
     need.resets.begins(topic, consumerGroup, queueId)
+    // After QUERY_NOT_FOUND the stock client asks for the end of the queue, and skips what arrived in between.
+    const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+    if (min === max) return { code: ResponseCode.SUCCESS, header: { offset: max } }
     // A queue that is young is consumed from its start.
     if (await store.isYoung(topic, queueId)) return { code: ResponseCode.SUCCESS, header: { offset: 0 } }
     throw refusal('BROKER_NOT_FOUND', 'Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first')

@@ -22,14 +22,17 @@ import type { PullResets } from '../clients/pull-resets.ts'
 import type { PopHold } from '../pop/hold.ts'
 import type { PopRequest, PopResult, Pops } from '../pop/pops.ts'
 import { messageOffsetInfo, ORDER_REVIVE_QID, orderCountInfo, startOffsetInfo } from '../pop/receipt.ts'
+import { ownRetries } from '../pop/retry-topics.ts'
 import { CarriedFilters } from '../clients/carried-filters.ts'
 import { parseSubscription } from '../clients/subscription.ts'
+import type { SubscriptionGroups } from '../tables/subscription-groups.ts'
 import { isReadable, type TopicConfig, type Topics } from '../tables/topics.ts'
 import { fail, type Recover } from './failure.ts'
 import { waitingTime } from './waiting-time.ts'
 
 export interface PopMessageNeeds {
   readonly topics: Topics
+  readonly groups: Pick<SubscriptionGroups, 'has'>
   readonly autoCreate: AutoCreate
   readonly offsets: ConsumerOffsets
   readonly forbidden: Pick<GroupForbidden, 'isReadForbidden'>
@@ -196,7 +199,8 @@ export function popMessage(need: PopMessageNeeds): Route<unknown>[] {
       const from = Math.max(min, offsets.get(queue.topic, consumerGroup, queue.queueId) ?? min)
       rest += Math.max(0, max - from)
       if (left <= 0) continue
-      const result = await store.pull({ queueOffset: from, maxCount: left, maxBytes, ...queue })
+      const accept = ownRetries(need.groups, { topic: queue.topic, group: consumerGroup })
+      const result = await store.pull({ queueOffset: from, maxCount: left, maxBytes, accept, ...queue })
       // As with a pop: one message always goes, of the first queue that has any.
       const isFit = result.bytes <= maxBytes || slices.length === 0
       if (isFit) slices.push(...result.slices)

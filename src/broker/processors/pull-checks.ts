@@ -15,6 +15,7 @@ import {
 import { refusal } from '../errors.ts'
 import type { Leadership } from '../group/leadership.ts'
 import type { BrokerIdentity } from '../identity.ts'
+import { ownRetries } from '../pop/retry-topics.ts'
 import type { AutoCreate } from '../tables/auto-create.ts'
 import type { GroupForbidden } from '../tables/group-forbidden.ts'
 import { type SubscriptionGroup, type SubscriptionGroups, subscriptionGroup } from '../tables/subscription-groups.ts'
@@ -42,7 +43,7 @@ export interface CheckedPull {
   readonly group: SubscriptionGroup
   /** Undefined: messages with any tag. */
   readonly tagsCodes: ReadonlySet<number> | undefined
-  /** SQL92: looks at the record. */
+  /** Looks at the record: an SQL92 filter, or the owner of a retry. */
   readonly accept: ((record: Buffer) => boolean) | undefined
 }
 
@@ -75,7 +76,8 @@ export function pullChecks(need: PullChecksNeeds): (header: PullMessageRequestHe
       )
     }
     const { tagsCodes, filter } = subscriptionOf(header, group, call.language)
-    return { topic, group, tagsCodes, accept: filter?.accepts }
+    const accept = ownRetries(groups, { topic: header.topic, group: header.consumerGroup }, filter?.accepts)
+    return { topic, group, tagsCodes, accept }
   }
 
   /** A pull does not wait for its group to be made: until it is, it has the settings it will be made with. */

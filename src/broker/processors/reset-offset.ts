@@ -2,7 +2,6 @@
  * Administrators move a group: 222 to another place, 314 to where another group is (RocketMQ AdminBrokerProcessor
  * resetOffset, resetOffsetInner, cloneGroupOffset; Broker2Client.resetOffset).
  */
-import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { ResetOffsetBody } from '../../remoting/bodies/queue.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
@@ -37,13 +36,9 @@ export interface ResetOffsetNeeds extends ToldOffsetsNeeds {
   readonly clients: Pick<Clients, 'consumers' | 'consumerGroup'>
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'readBarrier'>
-  readonly store: Pick<MessageStore, 'queueBounds' | 'queueOffsetByTime' | 'timeOfQueueOffset'>
-  readonly clock: Pick<Clock, 'nowMs'>
+  readonly store: Pick<MessageStore, 'queueBounds' | 'queueOffsetByTime'>
   readonly options: { readonly useServerSideResetOffset: boolean; readonly slaveReadEnable: boolean }
 }
-
-/** Who says "now" has a clock of his own. */
-const NOW_MS = 60_000
 
 export function resetOffset(need: ResetOffsetNeeds): Route<unknown>[] {
   const { topics, groups, offsets, clients, store, identity, options } = need
@@ -99,26 +94,11 @@ export function resetOffset(need: ResetOffsetNeeds): Route<unknown>[] {
   async function byTime(header: ResetOffsetRequestHeader, queueId: number): Promise<number> {
     const { topic, group, timestamp } = header
     const end = store.queueBounds(topic, queueId)?.max ?? 0
-    const isEnd = timestamp < 0 || (await isNowBefore(header, queueId, end))
-    const wanted = isEnd ? end : await store.queueOffsetByTime(topic, queueId, timestamp, 'lower')
+    const wanted = timestamp < 0 ? end : await store.queueOffsetByTime(topic, queueId, timestamp, 'lower')
     if (options.useServerSideResetOffset) return wanted
     const consumed = need.commits.pending(topic, group, queueId) ?? offsets.get(topic, group, queueId)
     if (consumed === undefined) throw refusal('BROKER_REFUSED', `THe consumer group <${group}> not exist`)
     return header.isForce === true ? wanted : Math.min(wanted, consumed)
-  }
-
-  /**
-   * Whether this moment is asked for, and the last message of the queue, which ends at `end`, has a time yet to come: a clock was ahead
-   * when it was stored, or before. All that is there would come again to a group that is to pass over it.
-   */
-  async function isNowBefore(
-    { topic, timestamp }: ResetOffsetRequestHeader,
-    queueId: number,
-    end: number,
-  ): Promise<boolean> {
-    const nowMs = need.clock.nowMs()
-    if (end === 0 || Math.abs(timestamp - nowMs) > NOW_MS) return false
-    return ((await store.timeOfQueueOffset(topic, queueId, end - 1)) ?? 0) - nowMs > NOW_MS
   }
 
   /** What consumers said before and is not in the log yet must not come behind it, nor where they were sent before. */

@@ -5,7 +5,7 @@
  */
 import type { Random } from '../../lib/prng.ts'
 import { encodeOffsetMessageId } from '../../message/message-id.ts'
-import { findProperty, PropertyName, replaceProperty } from '../../message/properties.ts'
+import { findProperty, PropertyName, removeProperty, replaceProperty } from '../../message/properties.ts'
 import { draftFrom } from '../../message/real-place.ts'
 import { oneMoreTime } from '../../message/reconsume-times.ts'
 import { decodeRecord, type RecordDraft, type StoredMessage } from '../../message/record.ts'
@@ -120,7 +120,8 @@ export function sendBack(need: SendBackNeeds): Route<unknown>[] {
 
 /** The message remembers where it came from first. */
 function propertiesOf(message: StoredMessage, delayLevel: number): Buffer {
-  let { properties } = message
+  // It would assign the message to the group of an earlier POP retry (`pop/retry-topics.ts`).
+  let properties = removeProperty(message.properties, PropertyName.ORIGIN_GROUP)
   if (findProperty(properties, PropertyName.RETRY_TOPIC) === undefined) {
     properties = replaceProperty(properties, PropertyName.RETRY_TOPIC, message.topic)
   }

@@ -182,8 +182,8 @@ export function sendDrafts(need: SendDraftsNeeds): SendDrafts {
     if (sent.body.length > options.maxMessageSize) throw tooLarge()
     let properties = header.properties ?? ''
     if (properties.length > 0 && properties.charCodeAt(properties.length - 1) !== 2) properties += '\u0002'
-    const isSpecial = place.isDiverted || SPECIAL.test(properties)
-    if (isSpecial) properties = readSpecial(properties, place)
+    const isSpecial = place.isDiverted || isRetryTopic(topic.topicName) || SPECIAL.test(properties)
+    if (isSpecial) properties = readSpecial(properties, topic, place)
     let uniqueKey = lastProperty(properties, PropertyName.UNIQ_KEY)
     if (uniqueKey === undefined) {
       uniqueKey = need.uniqueId()
@@ -217,9 +217,15 @@ export function sendDrafts(need: SendDraftsNeeds): SendDrafts {
   }
 
   /** What RocketMQ's hooks do with properties that ask for more than storing. */
-  function readSpecial(text: string, place: { readonly sysFlag: number; readonly isDiverted: boolean }): string {
+  function readSpecial(
+    text: string,
+    topic: TopicConfig,
+    place: { readonly sysFlag: number; readonly isDiverted: boolean },
+  ): string {
     const properties = parseProperties(text)
     properties.delete(PropertyName.POP_CK)
+    // Only the broker assigns a record of a retry topic to another group (`pop/retry-topics.ts`).
+    if (isRetryTopic(topic.topicName)) properties.delete(PropertyName.ORIGIN_GROUP)
     if (properties.has(PropertyName.INNER_NUM) && (place.sysFlag & SysFlag.innerBatch) === 0) throw tooLarge()
     if (place.isDiverted) properties.set(PropertyName.DELAY, '-1')
     return propertyText(properties)

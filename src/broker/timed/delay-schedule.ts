@@ -145,8 +145,8 @@ export class DelaySchedule {
   #nextOf(level: Level): number | undefined {
     const { store, offsets, clock } = this.#need
     const bounds = store.queueBounds(SystemTopic.schedule, delayQueueId(level.level))
+    level.seen.look(bounds?.max ?? 0, clock.monotonicMs())
     if (bounds === undefined) return undefined
-    level.seen.look(bounds.max, clock.monotonicMs())
     const from = Math.max(offsets.get(level.level), bounds.min)
     return from < bounds.max ? from : undefined
   }
@@ -205,11 +205,13 @@ export class DelaySchedule {
     return due
   }
 
-  /** A wall clock that went back must not keep a message for longer than its delay, counted from when it was seen. */
+  /** The age by the wall clock counts only within the bounds that the monotonic clock has observed. */
   #leftMs({ level, seen }: Level, { queueOffset, storeTimestampMs }: StoredMessage): number {
     const { clock, levels } = this.#need
     const delayMs = levels.delayMs(level)
-    return Math.min(delayMs - seen.ageMs(queueOffset, clock.monotonicMs()), storeTimestampMs + delayMs - clock.nowMs())
+    const monotonicMs = clock.monotonicMs()
+    const ageMs = Math.min(clock.nowMs() - storeTimestampMs, seen.maxAgeMs(queueOffset, monotonicMs))
+    return delayMs - Math.max(ageMs, seen.ageMs(queueOffset, monotonicMs))
   }
 
   /** The message for its topic; undefined when that was deleted meanwhile. */

@@ -210,11 +210,13 @@ export class TransactionChecks {
     const isLast = checkTimesOf(half) >= options.transactionCheckMax
     if (isLast && this.#asked.has(half.queueOffset)) return 'discard'
     const ownMs = immunityMs(half)
-    const isImmune = ownMs === undefined ? bornMs >= 0 && bornMs <= options.transactionTimeOut : bornMs <= ownMs
+    // The age by the wall clocks is too low where the producer's was ahead or this one is behind.
+    const seenMs = this.#seen.ageMs(half.queueOffset, clock.monotonicMs())
+    const isImmune =
+      ownMs === undefined ? bornMs >= 0 && bornMs <= options.transactionTimeOut : Math.max(bornMs, seenMs) <= ownMs
     // Nobody was asked where nobody is there, and it does not count: RocketMQ gives up what its producer slept through.
     if (this.#producersOf(half).length > 0 && (isLast || !isImmune)) return isLast ? 'askAgain' : 'check'
     if (this.#agedMs - half.bornTimestampMs > options.fileReservedTime * 3_600_000) return 'discard'
-    const seenMs = this.#seen.ageMs(half.queueOffset, clock.monotonicMs())
     return Math.max(seenMs, startMs - half.storeTimestampMs) > RENEW_AFTER_MS ? 'renew' : 'wait'
   }
 

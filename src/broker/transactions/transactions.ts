@@ -118,8 +118,8 @@ export class Transactions {
     const key = findProperty(half.properties, PropertyName.UNIQ_KEY)
     if (key === undefined) return undefined
     // What it became lies behind it: nothing older is looked through, which may be days of the index.
-    const times = { beginMs: half.storeTimestampMs, endMs: Number.MAX_SAFE_INTEGER }
-    const { records } = await store.byKey({ topic: SystemTopic.transactionHalf, key, maxCount: 64, ...times })
+    const range = { beginMs: 0, endMs: Number.MAX_SAFE_INTEGER, fromOffset: half.offset }
+    const { records } = await store.byKey({ topic: SystemTopic.transactionHalf, key, maxCount: 64, ...range })
     return records
       .map((record) => decodeRecord(record, 0))
       .findLast((other) => originOf(other) === originOf(half) && halves.isPending(other.queueOffset))

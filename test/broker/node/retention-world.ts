@@ -114,6 +114,7 @@ export function begin({ expired = 0, held = 40, voters = ['n0', 'n1'], maxSegmen
         dropBefore: (offset) => Promise.resolve(void (world.log = offset)),
       },
       store: {
+        clockSteps: [],
         get logStart() {
           return world.store
         },

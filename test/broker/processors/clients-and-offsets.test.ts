@@ -337,9 +337,9 @@ describe('a consumer offset', () => {
     expect((await harness.ask(15, { ...commit, topic: 'Nope' })).code).toBe(17)
   })
 
-  test('never committed is 0 where the queue is young, else QUERY_NOT_FOUND', async () => {
+  test('never committed is the start of a queue that is empty or young, else QUERY_NOT_FOUND', async () => {
     const harness = withTopic()
-    expect((await harness.ask(14, commit)).code).toBe(22)
+    expect((await harness.ask(14, commit)).fields).toEqual({ offset: 0 })
     await harness.ask(10, sendHeader('T', { queueId: 1 }), 'x')
     expect((await harness.ask(14, commit)).fields).toEqual({ offset: 0 })
     expect((await harness.ask(14, { ...commit, setZeroIfNotFound: false })).code).toBe(22)
@@ -347,6 +347,8 @@ describe('a consumer offset', () => {
     expect((await harness.ask(14, commit)).code).toBe(22)
     harness.store.isOld = false
     harness.log.lowest.set('T@1', 1)
+    expect((await harness.ask(14, commit)).fields).toEqual({ offset: 1 })
+    await harness.ask(10, sendHeader('T', { queueId: 1 }), 'y')
     expect((await harness.ask(14, commit)).code).toBe(22)
   })
 

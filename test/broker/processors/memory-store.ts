@@ -99,7 +99,7 @@ export class MemoryStore {
 
   isYoung(topic: string, queueId: number): Promise<boolean> {
     const bounds = this.#log.bounds(topic, queueId)
-    return Promise.resolve(!this.isOld && bounds !== undefined && bounds.min === 0 && bounds.max > 0)
+    return Promise.resolve(bounds === undefined || bounds.max === 0 || (!this.isOld && bounds.min === 0))
   }
 
   earliestTime(topic: string, queueId: number): Promise<number | undefined> {

@@ -57,14 +57,16 @@ describe('resetting a group', () => {
     expect(harness.offsets.get('T', 'CG', 0)).toBe(1)
   })
 
-  test('to this moment passes over all that is there, also where a clock was a year ahead when it was stored', async () => {
+  test('to 30 s ago is not treated as now where a clock was a year ahead', async () => {
     const harness = await withMessages(1)
     const yearMs = 365 * 86_400_000
+    harness.clock.advance(60_000)
+    await harness.ask(10, sendHeader('T'), 'recent')
     harness.clock.jumpWall(yearMs)
-    for (let sent = 0; sent < 2; sent++) await harness.ask(10, sendHeader('T'), 'early')
+    await harness.ask(10, sendHeader('T'), 'outlier')
     harness.clock.jumpWall(-yearMs)
-    await harness.ask(222, { ...reset, timestamp: harness.clock.nowMs() - 20 })
-    expect(harness.offsets.get('T', 'CG', 0)).toBe(3)
+    await harness.ask(222, { ...reset, timestamp: harness.clock.nowMs() - 30_000 })
+    expect(harness.offsets.get('T', 'CG', 0)).toBe(1)
   })
 
   test('to an offset of one queue leaves the others, and keeps within the queue', async () => {

@@ -207,11 +207,20 @@ test('what was acknowledged while its leader stood still does not come again: th
   expect(harness.log.messages('%RETRY%CG_T', 0).map(({ body }) => body.toString())).toEqual(['m0', 'm0'])
 })
 
-test('what was popped by a clock that was a year ahead comes again after its time, once that clock is right', async () => {
+test.each([
+  [365 * 86_400_000, 0],
+  [8 * 3_600_000, 0],
+  [60_000, 0],
+  [0, 8 * 3_600_000],
+  [0, -8 * 3_600_000],
+  [-8 * 3_600_000, 0],
+])('a message popped with the clock off by %i ms, then by %i ms, is redelivered on time', async (duringMs, afterMs) => {
   const harness = await withMessages(1)
-  harness.clock.jumpWall(365 * 86_400_000)
+  harness.clock.jumpWall(duringMs)
   await harness.ask(200_050, popHeader())
-  harness.clock.jumpWall(-365 * 86_400_000)
+  harness.clock.advance(200)
+  await harness.turn(10)
+  harness.clock.jumpWall(afterMs - duringMs)
   harness.clock.advance(9_000)
   await harness.turn(10)
   expect(harness.log.messages('%RETRY%CG_T', 0)).toEqual([])

@@ -20,7 +20,15 @@ const unknownAttribute: Difference = {
   here: 'code=1',
 }
 
+const emptyQueue: Difference = {
+  documented: 'A group without an offset in an empty queue gets the queue’s start',
+  stock: 'code=22 offset=-',
+  here: 'code=0 offset=0',
+}
+
 export const differences: Readonly<Record<string, Difference>> = {
+  'the offset in a queue that is none': emptyQueue,
+  'the offset in an unknown topic': emptyQueue,
   'a send to a topic that can only be read': {
     documented: 'A topic without write permission takes no sends (code 16)',
     stock: 'code=0 queueId=0 queueOffset=0 transactionId=U1',

@@ -7,6 +7,7 @@ import { KeyIndex } from '../../../src/store/key-index.ts'
 import { BLOCK_ENTRIES, spreadHash } from '../../../src/store/key-index-block.ts'
 import { decodeKeyParts } from '../../../src/store/key-index-state.ts'
 import { findByKey } from '../../../src/store/key-query.ts'
+import { EMPTY_CLOCK_HISTORY, Timeline } from '../../../src/store/clock-steps.ts'
 import { PageFiles } from '../../../src/store/page-files.ts'
 import { draft } from '../../message/drafts.ts'
 import { CrashDisk } from './crash-disk.ts'
@@ -25,9 +26,10 @@ async function save(index: KeyIndex, parts: Buffer[], isWhole: boolean): Promise
   await cut.saved()
 }
 
-async function offsets(index: KeyIndex, key: string, beginMs = 0, endMs = Infinity): Promise<number[]> {
+async function offsets(index: KeyIndex, key: string, beginMs = 0): Promise<number[]> {
   const found: number[] = []
-  for await (const offset of index.find(javaHashCode(key), beginMs, endMs)) found.push(offset)
+  for await (const offset of index.find(javaHashCode(key), (block) => block.maxTimestampMs >= beginMs))
+    found.push(offset)
   return found
 }
 
@@ -65,7 +67,7 @@ describe('the key index', () => {
     }
     fill(4, 'wanted')
     const found: number[] = []
-    for await (const one of index.find(javaHashCode('wanted'), 0, Infinity)) {
+    for await (const one of index.find(javaHashCode('wanted'), () => true)) {
       found.push(one)
       await save(index, [], true)
       fill(4, 'other')
@@ -98,7 +100,8 @@ describe('the key index', () => {
     writeRecord(sent, record, 0, { queueOffset: 0, offset: 0, storeTimestampMs: 5 })
     for (const offset of [0, 1, 2]) index.add(javaHashCode('a#k'), offset, 5)
     const query = { topic: 'a', key: 'k', maxCount: 64, beginMs: 0, endMs: Infinity }
-    expect((await findByKey(query, index, () => Promise.resolve(record))).records).toHaveLength(2)
+    const timeline = new Timeline(EMPTY_CLOCK_HISTORY, { nowMs: 5, appliedMs: 5, askedMs: 0 })
+    expect((await findByKey(query, index, timeline, () => Promise.resolve(record))).records).toHaveLength(2)
   })
 
   test.prop([fc.integer(), fc.integer()])('hashes are spread one to one', (a, b) => {

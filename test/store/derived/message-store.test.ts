@@ -187,7 +187,7 @@ describe('the message store', () => {
     while (world.log.endOffset + 500 < YOUNG) world.send({ topic: 'b', queueId: 0, bodyBytes: 60 })
     world.log.coldBelow = world.log.endOffset
     expect(await world.store.isYoung('a', 0)).toBe(true)
-    expect(await world.store.isYoung('a', 1)).toBe(false)
+    expect(await world.store.isYoung('a', 1)).toBe(true)
     while (world.log.endOffset <= YOUNG + first) world.send({ topic: 'b', queueId: 0, bodyBytes: 60 })
     expect(await world.store.isYoung('a', 0)).toBe(false)
     await world.moveStart(0.9)

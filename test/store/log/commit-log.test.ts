@@ -60,17 +60,20 @@ describe('appending', () => {
     expect(appended.timestampMs).toBe(node.clock.nowMs())
   })
 
-  test('never lets store time go back when the clock does', async () => {
+  test('pauses store time for a small clock step back, and follows a larger one', async () => {
     const node = await openNode(new FaultyFileSystem())
     node.log.appendEmpty({ index: 1, term: 1 })
     const before = node.log.end.timestampMs
-    node.clock.jumpWall(-60_000)
+    node.clock.jumpWall(-1_000)
     node.log.appendEmpty({ index: 2, term: 1 })
     expect(node.log.end.timestampMs).toBe(before)
+    node.clock.jumpWall(-1)
+    node.log.appendEmpty({ index: 3, term: 1 })
+    expect(node.log.end.timestampMs).toBe(before - 1_001)
     await closeNode(node)
   })
 
-  test('goes on from the store time of another leader, after a restart too', async () => {
+  test('does not inherit the store time of a leader whose clock was ahead, after a restart too', async () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
     const future = node.clock.nowMs() + 1_000_000
@@ -80,7 +83,7 @@ describe('appending', () => {
     const again = await openNode(disk)
     again.log.appendEmpty({ index: 2, term: 2 })
     const [, last] = await readAll(again.log)
-    expect(frameTimestampMs(last ?? Buffer.alloc(0), 0)).toBe(future + 1)
+    expect(frameTimestampMs(last ?? Buffer.alloc(0), 0)).toBe(again.clock.nowMs())
   })
 
   test('gives followers the same bytes in the same segments, whatever their own segment size', async () => {

@@ -1,0 +1,69 @@
+/**
+ * Store timestamps follow the leader's wall clock, so they decrease where a clock was set back or a leader with a slower clock took
+ * over. This module records those positions. Between two of them the log is sorted by time.
+ *
+ * The log alone cannot tell which side of a step had the wrong clock. A timestamp is therefore distrusted only while it lies in the
+ * future; the message is then dated to the moment the clock was corrected, the latest at which it can have been stored.
+ */
+
+/** The entry at CommitLog `offset` is stamped `toMs`, and the entry before it `fromMs`, which is later. */
+export interface ClockStep {
+  readonly offset: number
+  readonly fromMs: number
+  readonly toMs: number
+}
+
+export interface ClockHistory {
+  /** Timestamp of the last applied entry. */
+  readonly lastTimestampMs: number
+  /** Ascending by offset. */
+  readonly steps: readonly ClockStep[]
+}
+
+export const EMPTY_CLOCK_HISTORY: ClockHistory = { lastTimestampMs: 0, steps: [] }
+/** For checkpoints written before steps were recorded: the log is sorted up to there, and the next entry counts as a step. */
+export const UNKNOWN_CLOCK_HISTORY: ClockHistory = { lastTimestampMs: Number.MAX_SAFE_INTEGER, steps: [] }
+
+/** A timestamp this far ahead of the local clock is ordinary skew between machines. */
+export const CLOCK_SKEW_MS = 5_000
+/** Beyond this the smallest step is forgotten, which makes searches near it inexact by its size. */
+const STEPS_MAX = 256
+
+/** Returns `history` after the entry at `offset`. */
+export function withEntry(history: ClockHistory, offset: number, timestampMs: number): ClockHistory {
+  const { lastTimestampMs, steps } = history
+  // Placeholders for lost entries have no timestamp.
+  if (timestampMs === lastTimestampMs || timestampMs === 0) return history
+  if (timestampMs > lastTimestampMs) return { lastTimestampMs: timestampMs, steps }
+  const all = [...steps, { offset, fromMs: lastTimestampMs, toMs: timestampMs }]
+  const smallest = all.length > STEPS_MAX ? all.reduce((a, b) => (sizeMs(b) < sizeMs(a) ? b : a)) : undefined
+  return { lastTimestampMs: timestampMs, steps: all.filter((step) => step !== smallest) }
+}
+
+function sizeMs({ fromMs, toMs }: ClockStep): number {
+  return fromMs - toMs
+}
+
+/** The steps of the log as one query sees them. */
+export class Timeline {
+  /** Each step ends a sorted run of the log; the last one stands for the end of the log. */
+  readonly steps: readonly ClockStep[]
+  /** Later timestamps were written by a clock that was ahead. */
+  readonly horizonMs: number
+
+  /**
+   * `appliedMs`: when the last entry was applied, by the current clock. `askedMs`: the time that is looked for. If that is in the
+   * future too, the local clock may be the wrong one, and all timestamps are taken literally.
+   */
+  constructor(history: ClockHistory, times: { nowMs: number; appliedMs: number; askedMs: number }) {
+    const { nowMs, appliedMs, askedMs } = times
+    this.steps = [...history.steps, { offset: Infinity, fromMs: history.lastTimestampMs, toMs: appliedMs }]
+    this.horizonMs = askedMs > nowMs + CLOCK_SKEW_MS ? Infinity : Math.max(nowMs, askedMs) + CLOCK_SKEW_MS
+  }
+
+  /** The latest time at which a record can have been stored that is stamped `timestampMs` and ends at or before `offset`. */
+  latestMs(offset: number, timestampMs: number): number {
+    if (timestampMs <= this.horizonMs) return timestampMs
+    return this.steps.find((step) => step.offset >= offset && step.toMs <= this.horizonMs)?.toMs ?? timestampMs
+  }
+}
