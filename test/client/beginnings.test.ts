@@ -32,6 +32,16 @@ test('a consumer that wants the last messages gets the first one of a topic that
   expect(await first.promise).toBe('the very first')
 })
 
+test('a new group gets a message sent after its consumer started and before the queue was assigned', async () => {
+  const fake = await clusterWithTopic()
+  fake.put('T', 0, 'old')
+  const consumer = opened(new PushConsumer({ namesrv: fake.namesrv, group: 'G', closeTimeoutMs: 100 }))
+  const first = deferred<string>()
+  await consumer.subscribe('T').run((message) => first.resolve(message.body.toString()))
+  fake.put('T', 0, 'new')
+  expect(await first.promise).toBe('new')
+})
+
 test('a group that begins at the end keeps that place though its first member dies at once', async () => {
   const fake = await clusterWithTopic()
   fake.put('T', 0, 'old')

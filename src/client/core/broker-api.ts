@@ -4,7 +4,7 @@ import type { RemotingCommand } from '../../remoting/command.ts'
 import type { HeaderRecord } from '../../remoting/fields.ts'
 import { clientErrors } from './errors.ts'
 import type { BrokerAnswer, ClientError } from './errors.ts'
-import { field, integerOf, listOf, parseBody, textOf } from './java-json.ts'
+import { field, integerOf, listOf, parseBody, rowsOf, textOf } from './java-json.ts'
 import type { MessageQueue } from './message-queue.ts'
 import type { SubscriptionData } from './subscription.ts'
 import { parseTopicRoute } from './topic-route.ts'
@@ -183,6 +183,24 @@ export async function maxOffset(
 ): Promise<number> {
   const header = { topic: queue.topic, queueId: queue.queueId, bname: queue.brokerName }
   return offsetOf(succeeded(await invoke(address, { code: RequestCode.GET_MAX_OFFSET, header }, options)))
+}
+
+/** GET_TOPIC_STATS_INFO: queueId → next queueOffset, for all queues of the topic at one broker. */
+export async function queueEnds(
+  invoke: Invoke,
+  address: string,
+  topic: string,
+  options?: InvokeOptions,
+): Promise<Map<number, number>> {
+  const answer = succeeded(
+    await invoke(address, { code: RequestCode.GET_TOPIC_STATS_INFO, header: { topic } }, options),
+  )
+  const ends = new Map<number, number>()
+  for (const [queue, stats] of rowsOf(field(parseBody(answer.body), 'offsetTable'))) {
+    const [queueId, end] = [integerOf(field(queue, 'queueId')), integerOf(field(stats, 'maxOffset'))]
+    if (queueId !== undefined && end !== undefined) ends.set(queueId, end)
+  }
+  return ends
 }
 
 export async function minOffset(
