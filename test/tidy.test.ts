@@ -49,6 +49,7 @@ const nodeParts = [
       'src/cli/',
       'src/lib/private-files.ts',
       'src/store/node-file-system.ts',
+      'src/message/zstd.ts',
       'src/namesrv/text-files.ts',
       'src/remoting/tls/certificate-files.ts',
       'src/client/',

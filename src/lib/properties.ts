@@ -32,6 +32,16 @@ export function parseProperties(text: string, source: string): Properties {
   return { source, entries: [...byKey.values()] }
 }
 
+/** Several times a broker's whole configuration. */
+const REMOTE_TEXT_LENGTH_MAX = 131_072
+
+/** As `parseProperties`, for a text from the network. @throws an `Error` also for one that is too long. */
+export function parseRemoteProperties(text: string, source: string): Properties {
+  if (text.length <= REMOTE_TEXT_LENGTH_MAX) return parseProperties(text, source)
+  const message = `${source} has ${text.length} characters, more than ${REMOTE_TEXT_LENGTH_MAX}`
+  throw Object.assign(new Error(message), { code: 'OPTIONS_INVALID' })
+}
+
 /** `values` as a file would say them. */
 export function propertiesOf(values: Readonly<Record<string, string | number | boolean>>, source: string): Properties {
   return {

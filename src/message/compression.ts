@@ -6,8 +6,9 @@ import nodeModule from 'node:module'
 import zlib from 'node:zlib'
 import { errorCode, errorMessage } from '../lib/errors.ts'
 import { messageErrors } from './errors.ts'
+import { LZ4_BLOCK_BYTES_MAX, lz4Frames } from './lz4-frames.ts'
 import { COMPRESSION_MASK, SysFlag } from './sys-flag.ts'
-import { canCompressZstd, compressZstd, restoreZstd } from './zstd.ts'
+import { compressZstd, loadZstd, restoreZstd } from './zstd.ts'
 
 export type CompressionType = 'lz4' | 'zstd' | 'zlib'
 
@@ -22,18 +23,15 @@ const codecs: Readonly<Record<CompressionType, Codec>> = {
     sysFlag: SysFlag.compressionLz4,
     compress: (body) => lz4().compressFrameSync(asBuffer(body)),
     restore(body, maxBytes) {
-      const most = lz4FrameBytesMax(body)
-      if (most > maxBytes + LZ4_BLOCK_BYTES_MAX) throw new Error(`up to ${most} bytes, more than ${maxBytes}`)
-      return lz4().decompressFrameSync(asBuffer(body))
+      const { frames, bytesMax } = lz4Frames(asBuffer(body))
+      if (bytesMax > maxBytes + LZ4_BLOCK_BYTES_MAX) throw new Error(`up to ${bytesMax} bytes, more than ${maxBytes}`)
+      const parts = frames.map((frame) => lz4().decompressFrameSync(frame))
+      return (parts.length === 1 ? parts[0] : undefined) ?? Buffer.concat(parts)
     },
   },
   zstd: {
     sysFlag: SysFlag.compressionZstd,
-    compress(body, level) {
-      const compressed = compressZstd(body, level)
-      if (compressed === undefined) throw unsupported('this Node version cannot compress with zstd')
-      return compressed
-    },
+    compress: compressZstd,
     restore: restoreZstd,
   },
   zlib: {
@@ -79,10 +77,9 @@ export const compressionTypes: readonly string[] = Object.keys(codecs)
 
 /** Whether bodies can be compressed with `type` here. */
 export function isCompressionSupported(type: CompressionType): boolean {
-  if (type === 'zstd') return canCompressZstd
   if (type === 'zlib') return true
   try {
-    return lz4() !== undefined
+    return (type === 'zstd' ? loadZstd() : lz4()) !== undefined
   } catch {
     return false
   }
@@ -119,32 +116,6 @@ function isLz4(library: unknown): library is Lz4 {
     'compressFrameSync' in library &&
     'decompressFrameSync' in library
   )
-}
-
-const LZ4_MAGIC = 0x184d2204
-const LZ4_BLOCK_BYTES_MAX = 4 * 1024 * 1024
-const LZ4_BLOCK_BYTES: Readonly<Record<number, number>> = { 4: 65_536, 5: 262_144, 6: 1_048_576, 7: 4_194_304 }
-
-/**
- * The most that an lz4 frame can restore to, from the number and size of its blocks: a few bytes must not claim memory
- * without bound. Frame: magic, flags, block size, [content size], [dictionary id], checksum; blocks; end mark.
- */
-function lz4FrameBytesMax(frame: Uint8Array): number {
-  const bytes = asBuffer(frame)
-  if (bytes.length < 7 || bytes.readUInt32LE(0) !== LZ4_MAGIC) throw new Error('no lz4 frame')
-  const flags = bytes.readUInt8(4)
-  const blockBytes = LZ4_BLOCK_BYTES[(bytes.readUInt8(5) >> 4) & 7]
-  if (blockBytes === undefined) throw new Error('lz4 block size')
-  let at = 7 + ((flags & 0x08) === 0 ? 0 : 8) + ((flags & 0x01) === 0 ? 0 : 4)
-  let most = 0
-  while (at + 4 <= bytes.length) {
-    const length = bytes.readUInt32LE(at)
-    if (length === 0) break
-    const stored = length & 0x7fffffff
-    most += length > 0x7fffffff ? stored : Math.min(blockBytes, stored * 255)
-    at += 4 + stored + ((flags & 0x10) === 0 ? 0 : 4)
-  }
-  return most
 }
 
 function asBuffer(bytes: Uint8Array): Buffer {

@@ -23,7 +23,7 @@ export const messageErrors = defineErrors({
     retriable: false,
   },
   MESSAGE_COMPRESSION_UNSUPPORTED: {
-    doc: 'The compression type is unknown, or this Node version cannot compress with it (ZSTD needs 22.15 or later; it is restored everywhere), or the package for LZ4 cannot be loaded.',
+    doc: 'The compression type is unknown, or its package (lz4-napi, @bokuweb/zstd-wasm) cannot be loaded, as in a bundle that lacks it.',
     retriable: false,
   },
 })

@@ -1,68 +1,122 @@
-/** ZSTD by Node itself where it brings it (22.15 and later); elsewhere bodies are restored by `fzstd`, and not made. */
-import zlib from 'node:zlib'
-import { Decompress } from 'fzstd'
-
-interface NodeZstd {
-  zstdCompressSync(body: Uint8Array, options: { params: Record<number, number> }): Buffer
-  zstdDecompressSync(body: Uint8Array, options: { maxOutputLength: number }): Buffer
-}
-
-/** ZSTD_c_compressionLevel. */
-const LEVEL = 100
-/** What the library itself takes (ZSTD_WINDOWLOG_LIMIT_DEFAULT): a few bytes must not claim memory without bound. */
-const WINDOW_BYTES_MAX = 2 ** 27
-const MAGIC = 0xfd2fb528
-
-/** The types are those of Node 20, which do not know the two functions. */
-const library: object = zlib
-const ofNode = hasZstd(library) ? library : undefined
-
-export const canCompressZstd = ofNode !== undefined
-
-/** Undefined where this Node has none. */
-export function compressZstd(body: Uint8Array, level: number): Buffer | undefined {
-  return ofNode?.zstdCompressSync(body, { params: { [LEVEL]: level } })
-}
-
-/** Throws for what is damaged, or restores to over `maxBytes`. */
-export function restoreZstd(body: Uint8Array, maxBytes: number): Buffer {
-  return ofNode?.zstdDecompressSync(body, { maxOutputLength: maxBytes }) ?? restoreZstdByScript(body, maxBytes)
-}
-
-/** The same without Node's help. */
-export function restoreZstdByScript(body: Uint8Array, maxBytes: number): Buffer {
-  const windowBytes = windowBytesOf(body)
-  if (windowBytes > WINDOW_BYTES_MAX) throw new Error(`a window of ${windowBytes} bytes`)
-  const blocks: Uint8Array[] = []
-  let bytes = 0
-  const stream = new Decompress((block) => {
-    bytes += block.length
-    if (bytes > maxBytes) throw new Error(`more than ${maxBytes} bytes`)
-    // Its buffer is written again with the next one.
-    blocks.push(block.slice())
-  })
-  stream.push(body, true)
-  return Buffer.concat(blocks, bytes)
-}
-
 /**
- * The memory that a frame asks for (RFC 8878, 3.1.1.1): magic, descriptor, then the window as exponent and mantissa, or, in
- * a frame of a single segment, [dictionary id] and the size of the content.
+ * ZSTD by the reference implementation, compiled to WebAssembly by `@bokuweb/zstd-wasm`: the same code on every Node version.
+ *
+ * Bodies are decompressed in one step into a buffer of our choosing. That mode allocates no window, so neither the window size nor
+ * the content size that a frame declares costs memory, and it reads concatenated and skippable frames as the Java client does.
+ *
+ * The package's JavaScript is not used: it initialises asynchronously, and allocates whatever size a frame declares. The module's
+ * export names are minified, which is why its version is pinned.
  */
-function windowBytesOf(body: Uint8Array): number {
-  const bytes = Buffer.from(body.buffer, body.byteOffset, body.byteLength)
-  if (bytes.length < 9 || bytes.readUInt32LE(0) !== MAGIC) throw new Error('no zstd frame')
-  const descriptor = bytes.readUInt8(4)
-  if ((descriptor & 0x20) === 0) {
-    const window = bytes.readUInt8(5)
-    return 2 ** (10 + (window >> 3)) * (1 + (window & 7) / 8)
-  }
-  const at = 5 + ([0, 1, 2, 4][descriptor & 3] ?? 0)
-  const length = [1, 2, 4, 8][descriptor >> 6] ?? 1
-  if (bytes.length < at + length) throw new Error('no zstd frame')
-  return length === 8 ? Number(bytes.readBigUInt64LE(at)) : bytes.readUIntLE(at, length) + (length === 2 ? 256 : 0)
+import { readFileSync } from 'node:fs'
+import nodeModule from 'node:module'
+import { dirname, join } from 'node:path'
+import { errorMessage } from '../lib/errors.ts'
+import { messageErrors } from './errors.ts'
+
+interface Exports {
+  readonly f: { readonly buffer: ArrayBuffer; grow(pages: number): number }
+  readonly g: () => void
+  readonly i: (bytes: number) => number
+  readonly m: (target: number, capacity: number, source: number, bytes: number, level: number) => number
+  readonly r: (target: number, capacity: number, source: number, bytes: number) => number
+  readonly s: (bytes: number) => number
+  readonly t: (pointer: number) => void
 }
 
-function hasZstd(of: object): of is NodeZstd {
-  return 'zstdCompressSync' in of && 'zstdDecompressSync' in of
+/** Node's type declarations leave this global to the DOM library. */
+declare const WebAssembly: {
+  Module: new (bytes: Uint8Array) => object
+  Instance: new (module: object, imports: object) => { readonly exports: Exports }
+}
+
+const PAGE_BYTES = 65_536
+/** ZSTD_error_dstSize_tooSmall; the library returns errors negated. */
+const TARGET_TOO_SMALL = -70
+const FIRST_CAPACITY_MIN = 262_144
+/** WebAssembly memory never shrinks, so an instance that has grown beyond this is dropped. */
+const KEPT_MEMORY_BYTES_MAX = 33_554_432
+
+let compiled: object | undefined
+let idle: Zstd | undefined
+
+function unexpected(): never {
+  throw new Error('the zstd library aborted')
+}
+
+class Zstd {
+  readonly #exports: Exports
+
+  constructor() {
+    const resizeHeap = (bytes: number): boolean => {
+      const memory = this.#exports.f
+      memory.grow(Math.ceil(((bytes >>> 0) - memory.buffer.byteLength) / PAGE_BYTES))
+      return true
+    }
+    const imports = { a: { a: unexpected, b: unexpected, c: unexpected, d: unexpected, e: resizeHeap } }
+    this.#exports = new WebAssembly.Instance(loadZstd(), imports).exports
+    const { g: initialise } = this.#exports
+    initialise()
+  }
+
+  get memoryBytes(): number {
+    return this.#exports.f.buffer.byteLength
+  }
+
+  /** Compresses with a `level`, decompresses without. Undefined: the output does not fit into `capacity`. */
+  convert(input: Uint8Array, capacity: number, level?: number): Buffer | undefined {
+    const { f: memory, m: compress, r: decompress, s: malloc, t: free } = this.#exports
+    const source = malloc(input.length + capacity)
+    if (source === 0) throw new Error('out of memory')
+    const target = source + input.length
+    new Uint8Array(memory.buffer).set(input, source)
+    const bytes =
+      level === undefined
+        ? decompress(target, capacity, source, input.length)
+        : compress(target, capacity, source, input.length, level)
+    const output = bytes < 0 ? undefined : Buffer.from(new Uint8Array(memory.buffer, target, bytes))
+    free(source)
+    if (bytes < 0 && bytes !== TARGET_TOO_SMALL) throw new Error(`zstd error ${-bytes}`)
+    return output
+  }
+
+  compressBound(bytes: number): number {
+    return this.#exports.i(bytes)
+  }
+}
+
+/** Compiles the library on first use. Throws `MESSAGE_COMPRESSION_UNSUPPORTED`, as in a bundle that lacks the package. */
+export function loadZstd(): object {
+  try {
+    if (compiled !== undefined) return compiled
+    const main = nodeModule.createRequire(import.meta.url).resolve('@bokuweb/zstd-wasm')
+    compiled = new WebAssembly.Module(readFileSync(join(dirname(main), 'zstd.wasm')))
+    return compiled
+  } catch (error) {
+    const why = `zstd needs the package @bokuweb/zstd-wasm, which cannot be loaded: ${errorMessage(error)}`
+    throw messageErrors.create('MESSAGE_COMPRESSION_UNSUPPORTED', why)
+  }
+}
+
+export function compressZstd(body: Uint8Array, level: number): Buffer {
+  const compressed = withLibrary((zstd) => zstd.convert(body, zstd.compressBound(body.length), level))
+  if (compressed === undefined) throw new Error('zstd exceeded its own bound')
+  return compressed
+}
+
+/** Throws if `body` is corrupt or decompresses to more than `maxBytes`. */
+export function restoreZstd(body: Uint8Array, maxBytes: number): Buffer {
+  for (let capacity = Math.max(FIRST_CAPACITY_MIN, body.length * 8); ; capacity *= 4) {
+    const restored = withLibrary((zstd) => zstd.convert(body, Math.min(capacity, maxBytes)))
+    if (restored !== undefined) return restored
+    if (capacity >= maxBytes) throw new Error(`more than ${maxBytes} bytes`)
+  }
+}
+
+/** An instance that threw is not used again: a trap may have left its heap inconsistent. */
+function withLibrary<Result>(use: (zstd: Zstd) => Result): Result {
+  const zstd = idle ?? new Zstd()
+  idle = undefined
+  const result = use(zstd)
+  if (zstd.memoryBytes <= KEPT_MEMORY_BYTES_MAX) idle = zstd
+  return result
 }

@@ -1,7 +1,7 @@
 /** The options in force, which code 318 changes while the name server runs (RocketMQ Configuration). */
 import { editProperties } from '../lib/edited-properties.ts'
 import { errorMessage } from '../lib/errors.ts'
-import { formatProperties, parseProperties } from '../lib/properties.ts'
+import { formatProperties, parseRemoteProperties } from '../lib/properties.ts'
 import { namesrvErrors } from './errors.ts'
 import {
   changeNamesrvOptions,
@@ -42,7 +42,7 @@ export class LiveOptions {
    * then nothing changed.
    */
   change(text: string): void {
-    const changes = parseProperties(text, 'the request')
+    const changes = parseRemoteProperties(text, 'the request')
     const blackList = new Set([...neverChanged, ...this.#options.configBlackList.split(';')])
     if (changes.entries.some(({ key }) => blackList.has(key))) {
       throw namesrvErrors.create('NAMESRV_REFUSED', 'Can not update config in black list.')

@@ -81,6 +81,7 @@ export class Namesrv {
       log,
       ...(need.sockets === undefined ? {} : { sockets: need.sockets }),
       limits: { idleMs: options.serverChannelMaxIdleTimeSeconds * 1000 },
+      bufferBytesMax: options.maxConnectionBufferBytes,
       connectionsMax: clientsTaken(need.openFilesMax),
     })
   }

@@ -106,6 +106,11 @@ export const namesrvOptionTable = {
     doc: 'Source addresses from which brokers may register without a node identity: stock brokers during a migration.',
   }),
   ...clusterSecretOptions,
+  maxConnectionBufferBytes: integer({
+    default: 33_554_432,
+    min: 20_971_520,
+    doc: 'Memory for incomplete frames and unsent responses over all connections. Above it the most demanding connections are closed.',
+  }),
   ...tlsOptions,
 } as const
 

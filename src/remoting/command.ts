@@ -8,14 +8,17 @@
  *
  * All integers are big-endian. Bodies and ROCKETMQ fields are views of the frame.
  */
+import { errorMessage } from '../lib/errors.ts'
 import { languageCode, SerializeType } from './codes.ts'
 import { remotingErrors } from './errors.ts'
 import { Fields, noFields, readLength } from './fields.ts'
-import { isTooDeep, JSON_DEPTH_MAX } from './json-dialect.ts'
 import { JsonHeaderReader } from './json-header-reader.ts'
+import { checkJsonLimits, JsonValuesMax } from './json-limits.ts'
 
 const HEADER_WORD_BYTES = 4
 const BINARY_FIXED_BYTES = 21
+/** The longest legitimate field is a message's properties: 32 KiB, or six times that if every byte is escaped. */
+const HEADER_BYTES_MAX = 1_048_576
 
 const RESPONSE_FLAG = 1
 const ONEWAY_FLAG = 2
@@ -73,6 +76,9 @@ export function decodeCommand(bytes: Buffer, start = 0, end: number = bytes.leng
   const bodyStart = start + HEADER_WORD_BYTES + (word & 0xffffff)
   if (bodyStart > end) {
     throw malformed(`the header says ${word & 0xffffff} bytes in a frame of ${end - start}`)
+  }
+  if ((word & 0xffffff) > HEADER_BYTES_MAX) {
+    throw malformed(`a header of ${word & 0xffffff} bytes is over the limit of ${HEADER_BYTES_MAX}`)
   }
   const body = bodyStart === end ? noBody : bytes.subarray(bodyStart, end)
   const type = word >>> 24
@@ -145,9 +151,10 @@ function parseUnusual(bytes: Buffer, start: number, end: number, body: Buffer): 
 function parseJson(text: string): Readonly<Record<string, unknown>> {
   let header: unknown
   try {
+    checkJsonLimits(text, JsonValuesMax.header)
     header = JSON.parse(text)
   } catch (error) {
-    throw malformed('the JSON header cannot be parsed', error)
+    throw malformed(`the JSON header cannot be parsed: ${errorMessage(error)}`, error)
   }
   if (!isRecord(header)) throw malformed('the JSON header is no object')
   return header
@@ -177,7 +184,6 @@ function textsOf(value: Readonly<Record<string, unknown>>): Record<string, strin
   const texts: [string, string][] = []
   for (const [name, item] of Object.entries(value)) {
     if (item === null || item === undefined) continue
-    if (isTooDeep(item)) throw malformed(`a field of the header is nested deeper than ${JSON_DEPTH_MAX}`)
     texts.push([name, typeof item === 'string' ? item : JSON.stringify(item)])
   }
   return Object.fromEntries(texts)

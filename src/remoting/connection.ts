@@ -15,17 +15,16 @@ import { ResponseCode, type SerializeType } from './codes.ts'
 import { decodeCommand, Flag, type RemotingCommand } from './command.ts'
 import { isBadFrame, remotingErrors } from './errors.ts'
 import type { HeaderRecord } from './fields.ts'
-import { FrameSplitter } from './frame.ts'
 import type { Body } from './frame-writer.ts'
 import { IncomingCall } from './incoming-call.ts'
+import { Intake, type Pool } from './intake.ts'
 import { Invocations, type OnResponse } from './invocations.ts'
 import type { ConnectionLimits } from './limits.ts'
 import { Outgoing } from './outgoing.ts'
 import { ReaderPatience } from './reader-patience.ts'
 import { type SharedLoad, RequestsInFlight } from './requests-in-flight.ts'
-import type { Origin, Reply, Router } from './route.ts'
+import { CALL_OVERHEAD_BYTES, type Origin, type Reply, type Router } from './route.ts'
 import { plainHost, type StreamSocket } from './sockets.ts'
-import type { UnfinishedFrames } from './unfinished-frames.ts'
 
 export interface Request {
   /** A RequestCode. */
@@ -47,6 +46,8 @@ export interface ConnectionNeeds {
   readonly router: Router
   readonly limits: ConnectionLimits
   readonly shared: SharedLoad
+  /** Of an accepted connection. It is charged to `unauthenticated`, if there is one, until `authenticated()` is called. */
+  readonly pools?: { readonly regular: Pool; readonly unauthenticated: Pool | undefined }
   readonly clock: Clock
   readonly log: Log
   /** `sweep` is wanted by then. */
@@ -78,14 +79,14 @@ export class Connection implements Origin {
   readonly #clock: Clock
   readonly #log: Log
   readonly #warnings: RareWarnings
-  readonly #splitter: FrameSplitter
+  readonly #intake: Intake
+  readonly #regularPool: Pool | undefined
   readonly #outgoing: Outgoing
   readonly #invocations: Invocations
   readonly #patience: ReaderPatience
   readonly #requests: RequestsInFlight
-  readonly #unfinished: UnfinishedFrames
   readonly #closeListeners = new Set<CloseListener>()
-  #readingPaused = false
+  #awaitsAuthentication: boolean
   /** The socket ends when what is in flight is answered. */
   #draining = false
   #ended = false
@@ -96,7 +97,8 @@ export class Connection implements Origin {
     this.#router = need.router
     this.#limits = need.limits
     this.#requests = new RequestsInFlight(need.limits, need.shared)
-    this.#unfinished = need.shared.unfinished
+    this.#regularPool = need.pools?.regular
+    this.#awaitsAuthentication = need.pools?.unauthenticated !== undefined
     this.#clock = need.clock
     this.#log = need.log
     this.#warnings = need.warnings
@@ -109,10 +111,16 @@ export class Connection implements Origin {
     this.remotePort = need.socket.remotePort ?? 0
     this.remoteAddress = need.peer ?? `${this.remoteHost}:${this.remotePort}`
     this.localAddress = `${plainHost(need.socket.localAddress)}:${need.socket.localPort ?? 0}`
-    this.#splitter = new FrameSplitter({
-      maxBytes: need.limits.frameBytesMax,
+    this.#intake = new Intake({
+      socket: need.socket,
+      remoteHost: this.remoteHost,
+      frameBytesMax: need.limits.frameBytesMax,
       blocks: need.shared.blocks,
+      pool: need.pools?.unauthenticated ?? need.pools?.regular,
+      clock: need.clock,
       onFrame: (frame, block) => this.#receive(frame, block),
+      otherBytes: () => this.#heldBytes(),
+      evict: () => this.#cut('the budget for connection buffers is exhausted', {}, this.#warnings),
     })
     need.socket.setNoDelay(true)
     need.socket.on('data', (chunk: Buffer) => this.#read(chunk))
@@ -145,6 +153,11 @@ export class Connection implements Origin {
   get hasRoom(): boolean {
     const { invocationsMax, outgoingBytesRequestMax } = this.#limits
     return this.#invocations.size < invocationsMax && this.outgoingBytes <= outgoingBytesRequestMax
+  }
+
+  authenticated(): void {
+    this.#awaitsAuthentication = false
+    this.#intake.moveTo(this.#regularPool)
   }
 
   /** Calls `listener` once when the connection is gone; at once when it is gone already. */
@@ -211,8 +224,7 @@ export class Connection implements Origin {
     if (this.#closed) return
     this.#activity.heard()
     try {
-      this.#splitter.push(chunk)
-      this.#unfinished.held(this.#giveUpFrame, this.#splitter.assemblyBytes)
+      this.#intake.push(chunk)
     } catch (error) {
       // What a handler throws is our own bug and must end the node.
       if (!isBadFrame(error)) throw error
@@ -220,7 +232,12 @@ export class Connection implements Origin {
     }
   }
 
-  readonly #giveUpFrame = (): void => this.#cut('too much is unfinished', {}, this.#warnings)
+  /** Unauthenticated peers also pay for their unanswered requests, so that they cannot make the server busy for others. */
+  #heldBytes(): number {
+    const unsent = this.#socket.writableLength
+    if (!this.#awaitsAuthentication) return unsent
+    return unsent + this.#requests.bytes + this.#requests.count * CALL_OVERHEAD_BYTES
+  }
 
   /** Takes one frame from the splitter. False: read no further. */
   #receive(frame: Buffer, block: Block | undefined): boolean {
@@ -271,32 +288,20 @@ export class Connection implements Origin {
   #balance(): void {
     if (this.#closed) return
     const outgoing = this.outgoingBytes
-    this.#requests.leaving(outgoing)
     if (outgoing > this.#limits.outgoingBytesHardMax) {
       return this.#cut('too many bytes wait for the peer', { outgoingBytes: outgoing })
     }
     const slow = outgoing > this.#limits.outgoingBytesSoftMax
     this.#patience.sees(slow)
-    if (slow || this.#requests.isFull || this.#ended) this.#pauseReading()
-    else this.#resumeReading()
-  }
-
-  #pauseReading(): void {
-    if (this.#readingPaused) return
-    this.#readingPaused = true
-    this.#socket.pause()
-  }
-
-  #resumeReading(): void {
-    if (!this.#readingPaused) return
-    this.#readingPaused = false
-    this.#socket.resume()
+    // Only a socket that will emit 'drain' may be blocked for its backlog: nothing else would unblock it.
+    const isBacklogged = this.#socket.writableNeedDrain && this.#socket.writableLength > 0 && this.#intake.isMemoryTight
+    this.#intake.block(slow || isBacklogged || this.#requests.isFull || this.#ended)
   }
 
   #endWhenDrained(): void {
     if (this.#closed || this.#ended || this.#requests.count > 0 || !this.#outgoing.isFlushed) return
     this.#ended = true
-    this.#pauseReading()
+    this.#intake.block(true)
     // end() flushes what the socket holds; 'close' then finishes here.
     this.#socket.end(() => this.#finish('drained'))
   }
@@ -329,7 +334,7 @@ export class Connection implements Origin {
     if (this.#closed) return
     this.#closed = true
     this.#requests.clear()
-    this.#unfinished.gone(this.#giveUpFrame)
+    this.#intake.close()
     this.#outgoing.close()
     this.#socket.destroy()
     this.#log.debug({ peer: this.remoteAddress, reason }, 'connection gone')

@@ -6,10 +6,12 @@
  */
 import { remotingErrors } from './errors.ts'
 import { type JsonHead, type JsonPair, jsonText } from './json-header.ts'
+import { JsonValuesMax } from './json-limits.ts'
 
 /** Field values by name; `undefined` fields are not sent. */
 export type HeaderRecord = Readonly<Record<string, string | number | boolean | undefined>>
 
+const FIELDS_MAX = JsonValuesMax.header
 const noBytes = Buffer.alloc(0)
 
 /** Where the pairs are in a frame, checked to be whole. */
@@ -69,8 +71,10 @@ export class Fields {
 export const noFields: Fields = Fields.ofRecord({})
 
 function checkPairs(bytes: Buffer, start: number, end: number): void {
-  let at = start
-  while (at < end) {
+  for (let at = start, count = 1; at < end; count++) {
+    if (count > FIELDS_MAX) {
+      throw remotingErrors.create('REMOTING_FRAME_MALFORMED', `the header has more than ${FIELDS_MAX} fields`)
+    }
     if (end - at < 2) throw broken()
     at += 2 + (((bytes[at] ?? 0) << 8) | (bytes[at + 1] ?? 0))
     if (end - at < 4) throw broken()

@@ -35,6 +35,7 @@ const ASSEMBLY_BYTES_MIN = 1024
 const BLOCK_BYTES_MIN = 4096
 
 const nothing = Buffer.alloc(0)
+const always = (): boolean => true
 
 export class FrameSplitter {
   readonly #need: FrameSplitterNeeds
@@ -56,12 +57,36 @@ export class FrameSplitter {
     return this.#assembly.length
   }
 
+  /** Declared length of the incomplete frame; 0 between frames. */
+  get pendingFrameBytes(): number {
+    return this.#lengthBytes === LENGTH_BYTES ? this.#length : 0
+  }
+
+  /** What the incomplete frame still lacks. */
+  get missingBytes(): number {
+    return this.pendingFrameBytes - this.#heldBytes
+  }
+
   /** Throws REMOTING_FRAME_TOO_LARGE or REMOTING_FRAME_MALFORMED; the stream cannot be read on after that. */
   push(chunk: Buffer): void {
+    this.pushWhile(chunk, always)
+  }
+
+  /** As `push`, but asks `mayContinue` between two frames. Returns the number of bytes taken. */
+  pushWhile(chunk: Buffer, mayContinue: () => boolean): number {
     let at = 0
     while (!this.#stopped && at < chunk.length) {
+      if (at > 0 && this.#lengthBytes === 0 && !mayContinue()) break
       at = this.#lengthBytes < LENGTH_BYTES ? this.#takeLength(chunk, at) : this.#takeRest(chunk, at)
     }
+    return at
+  }
+
+  /** Drops the incomplete frame and all further input. */
+  stop(): void {
+    this.#stopped = true
+    this.#block?.letGo()
+    this.#forget()
   }
 
   /** Returns where in `chunk` it goes on, as the next one does. */

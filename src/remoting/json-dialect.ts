@@ -8,20 +8,7 @@
  * In memory such maps are `Map`s.
  */
 import { remotingErrors } from './errors.ts'
-
-/** Deeper nesting than this is refused. */
-export const JSON_DEPTH_MAX = 64
-
-/**
- * Whether `value`, as `JSON.parse` makes it, is nested deeper than that. To be asked of whatever is kept or written as it came:
- * `JSON.parse` follows any depth, and most of what goes over its result again ends with the stack.
- */
-export function isTooDeep(value: unknown, levels = JSON_DEPTH_MAX): boolean {
-  if (typeof value !== 'object' || value === null) return false
-  if (levels === 0) return true
-  const inner = value instanceof Map ? [...value.values()] : Object.values(value)
-  return inner.some((one) => isTooDeep(one, levels - 1))
-}
+import { checkJsonLimits, JsonValuesMax, stringEnd } from './json-limits.ts'
 
 export interface JsonOptions {
   /** Quotes every key and sorts those of maps, for readers that know no dialect (RocketMQ: clients from 4.9.4 on). */
@@ -71,9 +58,10 @@ function sorted(map: ReadonlyMap<unknown, unknown>): [key: unknown, value: unkno
 
 /**
  * Reads standard JSON and the dialect. An object whose keys are not all strings or numbers becomes a `Map`.
- * Throws REMOTING_BODY_INVALID.
+ * Throws REMOTING_BODY_INVALID, also for a text beyond the limits of `checkJsonLimits`.
  */
-export function parseJson(text: string): unknown {
+export function parseJson(text: string, valuesMax: number = JsonValuesMax.response): unknown {
+  checkJsonLimits(text, valuesMax)
   try {
     return JSON.parse(text)
   } catch {
@@ -84,11 +72,13 @@ export function parseJson(text: string): unknown {
 const numberText = /-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?/y
 const wordText = /[A-Za-z_$][A-Za-z0-9_$]*/y
 const spaceText = /\s*/y
+/** Escapes are decoded one by one, at about the cost of a value. */
+const ESCAPES_MAX = 262_144
 
 class DialectParser {
   readonly #text: string
   #at = 0
-  #depth = 0
+  #escapes = 0
 
   constructor(text: string) {
     this.#text = text
@@ -104,9 +94,9 @@ class DialectParser {
   #value(): unknown {
     this.#skipSpace()
     const char = this.#text[this.#at]
-    if (char === '{') return this.#nested(() => this.#object())
-    if (char === '[') return this.#nested(() => this.#array())
-    if (char === '"' || char === "'") return this.#string(char)
+    if (char === '{') return this.#object()
+    if (char === '[') return this.#array()
+    if (char === '"' || char === "'") return this.#string()
     const number = this.#match(numberText)
     if (number !== undefined) return Number(number)
     return this.#word()
@@ -120,13 +110,6 @@ class DialectParser {
     if (word === 'null' || word === 'undefined' || word === 'NaN') return null
     this.#at = start
     throw this.#unexpected()
-  }
-
-  #nested(read: () => unknown): unknown {
-    if (++this.#depth > JSON_DEPTH_MAX) throw this.#invalid(`nested deeper than ${JSON_DEPTH_MAX}`)
-    const value = read()
-    this.#depth--
-    return value
   }
 
   #array(): unknown[] {
@@ -162,15 +145,26 @@ class DialectParser {
     return this.#match(wordText) ?? this.#value()
   }
 
-  #string(quote: string): string {
+  #string(): string {
+    const start = this.#at
+    const end = stringEnd(this.#text, start)
+    this.#at = end + 1
+    if (end >= this.#text.length) throw this.#invalid('a string does not end')
+    const raw = this.#text.slice(start + 1, end)
+    if (!raw.includes('\\')) return raw
     let text = ''
-    this.#at++
-    for (;;) {
-      const char = this.#text[this.#at++]
-      if (char === undefined) throw this.#invalid('a string does not end')
-      if (char === quote) return text
-      text += char === '\\' ? this.#escape() : char
+    for (this.#at = start + 1; this.#at < end; ) {
+      const next = raw.indexOf('\\', this.#at - start - 1)
+      const plainEnd = next < 0 ? end : start + 1 + next
+      text += this.#text.slice(this.#at, plainEnd)
+      this.#at = plainEnd
+      if (next < 0) break
+      if (++this.#escapes > ESCAPES_MAX) throw this.#invalid(`more than ${ESCAPES_MAX} escapes`)
+      this.#at++
+      text += this.#escape()
     }
+    this.#at = end + 1
+    return text
   }
 
   #escape(): string {
@@ -216,7 +210,8 @@ class DialectParser {
   }
 
   #skipSpace(): void {
-    this.#match(spaceText)
+    const char = this.#text.charCodeAt(this.#at)
+    if (char <= 0x20 || char > 0x7e) this.#match(spaceText)
   }
 
   #take(char: string): boolean {

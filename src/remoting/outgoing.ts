@@ -22,6 +22,8 @@ export interface OutgoingNeeds {
 
 /** Written bytes above this leave before the turn's end. */
 const FLUSH_BYTES = 131_072
+/** Remarks quote the offending input, which may be megabytes long. */
+const REMARK_LENGTH_MAX = 32_768
 
 export class Outgoing {
   readonly #socket: StreamSocket
@@ -73,7 +75,7 @@ export class Outgoing {
       version: PROTOCOL_VERSION,
       flag: Flag.RESPONSE,
     }
-    this.#writer.write(head, reply.header, reply.remark, reply.body)
+    this.#writer.write(head, reply.header, reply.remark?.slice(0, REMARK_LENGTH_MAX), reply.body)
     this.#wrote(reply.loan)
   }
 

@@ -1,37 +1,25 @@
 /** What the peer's requests on one connection hold until they are answered, also of what all connections may hold. */
 import type { Blocks } from '../lib/blocks.ts'
 import type { ConnectionLimits } from './limits.ts'
-import { UnfinishedFrames } from './unfinished-frames.ts'
 
 export interface SharedLimits {
   /** Bytes of requests in flight over many connections; who is over it gets SYSTEM_BUSY. */
   readonly requestBytesInFlightMax?: number | undefined
-  readonly unfinishedBytesMax?: number | undefined
 }
 
 /** What many connections hold together. */
 export class SharedLoad {
   readonly bytesMax: number
-  readonly unfinished: UnfinishedFrames
   /** For large frames; undefined where nobody would let go of them. */
   readonly blocks: Blocks | undefined
   /** Of requests in flight. */
   bytes = 0
-  /** Of answers that wait to leave, where a connection has many. */
-  leavingBytes = 0
 
-  constructor(
-    { requestBytesInFlightMax = 67_108_864, unfinishedBytesMax = 1_073_741_824 }: SharedLimits,
-    blocks?: Blocks,
-  ) {
+  constructor({ requestBytesInFlightMax = 67_108_864 }: SharedLimits, blocks?: Blocks) {
     this.blocks = blocks
     this.bytesMax = requestBytesInFlightMax
-    this.unfinished = new UnfinishedFrames(unfinishedBytesMax)
   }
 }
-
-/** What waits at most connections now and then. The system tells when more has left. */
-const FEW_BYTES = 65_536
 
 export class RequestsInFlight {
   readonly #limits: ConnectionLimits
@@ -40,8 +28,6 @@ export class RequestsInFlight {
   #bytes = 0
   /** Of one-way requests, whose work goes on: nobody waits for an answer to them. */
   #heldBytes = 0
-  /** Of answers that wait to leave, if they are many. */
-  #leavingBytes = 0
 
   constructor(limits: ConnectionLimits, shared: SharedLoad) {
     this.#limits = limits
@@ -51,6 +37,11 @@ export class RequestsInFlight {
   /** Requests not answered yet. */
   get count(): number {
     return this.#count
+  }
+
+  /** Bytes of those, and of one-way requests that are still being handled. */
+  get bytes(): number {
+    return this.#bytes + this.#heldBytes
   }
 
   /** No more are to be read. */
@@ -83,16 +74,8 @@ export class RequestsInFlight {
     this.#shared.bytes += bytes
   }
 
-  /** So many bytes wait to leave now. */
-  leaving(bytes: number): void {
-    const many = bytes > FEW_BYTES ? bytes : 0
-    this.#shared.leavingBytes += many - this.#leavingBytes
-    this.#leavingBytes = many
-  }
-
   /** The connection is gone: everything is given back. */
   clear(): void {
-    this.leaving(0)
     this.#shared.bytes -= this.#bytes + this.#heldBytes
     this.#heldBytes = 0
     this.#bytes = 0

@@ -38,6 +38,8 @@ export interface Origin {
   /** When something last came by its connection, monotonic. */
   readonly heardMs: number
   readonly closed: boolean
+  /** Reports that the client has proved its identity, which lifts the limits for unauthenticated connections. */
+  authenticated?(): void
   /** Calls `listener` once when the client is gone; at once when it is gone already. */
   onClose(listener: () => void): void
   invoke(request: Request, timeoutMs: number): Promise<RemotingCommand>
@@ -67,6 +69,15 @@ export interface Call {
    * requests that are many and large; it need not be said.
    */
   letGo?(): void
+}
+
+/** Heap memory of an unanswered request, beyond its frame. */
+export const CALL_OVERHEAD_BYTES = 2_048
+
+/** Roughly the memory that `call` occupies for as long as something refers to it. */
+export function retainedBytes({ fields, body }: Pick<Call, 'fields' | 'body'>): number {
+  const headerBytes = fields.entries().reduce((sum, [name, value]) => sum + name.length + value.length, 0)
+  return CALL_OVERHEAD_BYTES + Math.max(fields.bytes.length, body.length > 0 ? body.buffer.byteLength : 0) + headerBytes
 }
 
 export interface Route<Header> {

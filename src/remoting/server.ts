@@ -4,10 +4,12 @@ import { awake, type Clock, sleep } from '../lib/clock.ts'
 import { errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 import { RareWarnings } from '../lib/rare-warnings.ts'
-import { Connection } from './connection.ts'
+import { BufferBudget } from './buffer-budget.ts'
+import { Connection, type ConnectionNeeds } from './connection.ts'
 import { Crowd } from './crowd.ts'
 import { remotingErrors } from './errors.ts'
 import { type ConnectionLimits, defaultConnectionLimits } from './limits.ts'
+import { ReadScheduler } from './read-scheduler.ts'
 import { SharedLoad } from './requests-in-flight.ts'
 import type { Router } from './route.ts'
 import { type Listener, nodeSockets, plainHost, type Sockets, type StreamSocket } from './sockets.ts'
@@ -29,15 +31,15 @@ export interface ServerNeeds {
   readonly connectionsMax?: number
   /** Bytes of unanswered requests over all connections; above, requests are answered SYSTEM_BUSY. */
   readonly requestBytesInFlightMax?: number
-  /** Bytes of frames that are not whole over all connections; above, who began a large one first is cut off. */
-  readonly unfinishedBytesMax?: number
-  /** Bytes of answers that wait to leave over all connections, see `isBackedUp`. */
-  readonly leavingBytesMax?: number
+  /** Bytes of incomplete frames, unread input and unsent responses over all connections: see `BufferBudget`. */
+  readonly bufferBytesMax?: number
+  /** A separate budget for connections until `Origin.authenticated` is called. Undefined: the server does not authenticate. */
+  readonly unauthenticatedBufferBytesMax?: number | undefined
   readonly onConnection?: (connection: Connection) => void
 }
 
 export const CONNECTIONS_MAX = 10_000
-const LEAVING_BYTES_MAX = 268_435_456
+const BUFFER_BYTES_MAX = 100_663_296
 /** Memory of requests that is kept for the next ones: what one client may have on its way. */
 const SPARE_BYTES = 8_388_608
 /** A client that was refused goes elsewhere within this. */
@@ -47,6 +49,7 @@ export class RemotingServer {
   readonly #need: ServerNeeds
   readonly #limits: ConnectionLimits
   readonly #shared: SharedLoad
+  readonly #pools: NonNullable<ConnectionNeeds['pools']>
   readonly #connections = new Set<Connection>()
   readonly #crowd = new Crowd()
   readonly #sweeper: Sweeper
@@ -60,6 +63,14 @@ export class RemotingServer {
     this.#need = need
     this.#limits = { ...defaultConnectionLimits, ...need.limits }
     this.#shared = new SharedLoad(need, new Blocks(SPARE_BYTES))
+    const { clock, bufferBytesMax = BUFFER_BYTES_MAX, unauthenticatedBufferBytesMax: smallBytesMax } = need
+    this.#pools = {
+      regular: { budget: new BufferBudget(bufferBytesMax, clock), scheduler: new ReadScheduler(clock, false) },
+      unauthenticated:
+        smallBytesMax === undefined
+          ? undefined
+          : { budget: new BufferBudget(smallBytesMax, clock), scheduler: new ReadScheduler(clock, true) },
+    }
     this.#sweeper = new Sweeper(need.clock, () => this.#connections)
     this.#warnings = new RareWarnings(need)
   }
@@ -109,7 +120,7 @@ export class RemotingServer {
    * faster than the network takes them: thousands of readers would fill the memory.
    */
   get isBackedUp(): boolean {
-    return this.#shared.leavingBytes > (this.#need.leavingBytesMax ?? LEAVING_BYTES_MAX)
+    return this.#pools.regular.budget.isTight
   }
 
   /**
@@ -157,6 +168,7 @@ export class RemotingServer {
       router,
       limits: this.#limits,
       shared: this.#shared,
+      pools: this.#pools,
       clock,
       log,
       onDeadline: this.#sweeper.onDeadline,

@@ -5,7 +5,8 @@
  */
 import { errorMessage } from '../lib/errors.ts'
 import { remotingErrors } from './errors.ts'
-import { isTooDeep, JSON_DEPTH_MAX, type JsonOptions, parseJson, toJson } from './json-dialect.ts'
+import { type JsonOptions, parseJson, toJson } from './json-dialect.ts'
+import { JsonValuesMax } from './json-limits.ts'
 
 export interface Shape<Value> {
   /** `value` as parsed JSON; `path` says where in the body. Throws REMOTING_BODY_INVALID. */
@@ -99,13 +100,7 @@ export function enumOf(...names: readonly string[]): Shape<string> {
 }
 
 /** Whatever JSON is there, handed through. */
-export const anything: Shape<unknown> = {
-  read(value, path) {
-    if (isTooDeep(value)) throw invalid(path, `is nested deeper than ${JSON_DEPTH_MAX}`)
-    return value
-  },
-  write: (value) => value,
-}
+export const anything: Shape<unknown> = { read: (value) => value, write: (value) => value }
 
 export function listOf<Value>(item: Shape<Value>): Shape<readonly Value[]> {
   return {
@@ -139,6 +134,8 @@ export function integerMapOf<Value>(item: Shape<Value>): Shape<ReadonlyMap<numbe
   }
 }
 
+const KEY_VALUES_MAX = 16
+
 /** A map whose keys are objects. They are equal by content, not by identity, so they come as pairs. */
 export function pairsOf<Key, Value>(
   keys: Shape<Key>,
@@ -148,7 +145,7 @@ export function pairsOf<Key, Value>(
     read: (value, path) =>
       members(value, path).map(([key, one]) => {
         // A standard JSON writer puts the key object's JSON into a string.
-        const parsed = typeof key === 'string' ? parseJson(key) : key
+        const parsed = typeof key === 'string' ? parseJson(key, KEY_VALUES_MAX) : key
         return [keys.read(parsed, `key of ${path}`), item.read(one, `${path}[…]`)]
       }),
     write: (value) => new Map(value.map(([key, one]) => [keys.write(key), item.write(one)])),
@@ -164,8 +161,11 @@ export function objectOf<const Table extends Members>(
     read(value, path) {
       if (!isRecord(value)) throw invalid(path, 'is no object')
       const object: Record<string, unknown> = {}
+      let otherCases: ReadonlyMap<string, unknown> | undefined
       for (const [name, member] of rows) {
-        const one = Object.hasOwn(value, name) ? value[name] : inOtherCase(value, name)
+        const one = Object.hasOwn(value, name)
+          ? value[name]
+          : (otherCases ??= inOtherCase(value, table)).get(name.toLowerCase())
         const place = `${path}.${name}`
         object[name] = one === undefined || one === null ? member.absent(place) : member.read(one, place)
       }
@@ -193,20 +193,28 @@ export function defineBody<const Table extends Members>(
   return { ...bodyOf(objectOf(table)), members: table }
 }
 
-export function bodyOf<Value>(shape: Shape<Value>): Body<Value> {
+/** As `defineBody`, with the tighter limit for what clients send to a broker. */
+export function defineRequestBody<const Table extends Members>(
+  table: Table,
+  valuesMax: number = JsonValuesMax.request,
+): Body<ObjectOf<Table>> & { readonly members: Table } {
+  return { ...bodyOf(objectOf(table), valuesMax), members: table }
+}
+
+export function bodyOf<Value>(shape: Shape<Value>, valuesMax: number = JsonValuesMax.response): Body<Value> {
   return {
     ...methodsOf(shape),
     decode(body) {
       if (body.length === 0) throw invalid('the body', 'is empty')
-      return shape.read(parseBody(body), 'the body')
+      return shape.read(parseBody(body, valuesMax), 'the body')
     },
     encode: (value, options) => Buffer.from(toJson(shape.write(value), options)),
   }
 }
 
-function parseBody(body: Buffer): unknown {
+function parseBody(body: Buffer, valuesMax: number): unknown {
   try {
-    return parseJson(body.toString('utf8'))
+    return parseJson(body.toString('utf8'), valuesMax)
   } catch (error) {
     throw remotingErrors.create('REMOTING_BODY_INVALID', `the body cannot be read: ${errorMessage(error)}`, error)
   }
@@ -222,11 +230,11 @@ function members(value: unknown, path: string): [key: unknown, value: unknown][]
   return Object.entries(value)
 }
 
-/** A member whose name is written in another case: fastjson takes it, and a client for .NET begins all with capitals. */
-function inOtherCase(value: Readonly<Record<string, unknown>>, name: string): unknown {
-  const isSame = (said: string): boolean => said.length === name.length && said.toLowerCase() === name.toLowerCase()
-  const said = Object.keys(value).find((key) => isSame(key))
-  return said === undefined ? undefined : value[said]
+/** Undeclared members by their lower-case names: fastjson ignores case, and a client for .NET capitalises every name. */
+function inOtherCase(value: Readonly<Record<string, unknown>>, table: Members): ReadonlyMap<string, unknown> {
+  const found = new Map<string, unknown>()
+  for (const key of Object.keys(value)) if (!Object.hasOwn(table, key)) found.set(key.toLowerCase(), value[key])
+  return found
 }
 
 function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {

@@ -91,6 +91,26 @@ describe('a consumer in order', () => {
     expect(fake.committed('G', 'T', 0)).toBe(2)
   })
 
+  test.each(['handler', 'loop'])(
+    'a body that cannot be decompressed goes to the dead letters from a %s',
+    async (way) => {
+      const fake = await clusterWith()
+      fake.put('T', 0, 'not zstd', '', { sysFlag: 0x201 })
+      fake.put('T', 0, 'good')
+      const handled: string[] = []
+      const consumer = orderedConsumer(fake)
+      const readOne = async (): Promise<void> => {
+        for await (const message of consumer) if (handled.push(message.body.toString()) > 0) return
+      }
+      if (way === 'loop') {
+        await expect(readOne()).rejects.toMatchObject({ code: 'MESSAGE_BAD_COMPRESSION' })
+        await readOne()
+      } else await consumer.run((message) => void handled.push(message.body.toString()))
+      await until('the good one', () => handled.includes('good'))
+      expect(fake.bodies('%DLQ%G')).toEqual(['not zstd'])
+    },
+  )
+
   test('gives it up at once when the handler says so', async () => {
     const fake = await clusterWith('bad', 'good')
     const handled: string[] = []

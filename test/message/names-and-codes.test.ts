@@ -3,8 +3,7 @@ import { describe, expect } from 'vitest'
 import { seededRandom } from '../../src/lib/prng.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { decodeBatch, encodeBatch } from '../../src/message/batch.ts'
-import { compressBody, compressionSysFlag, isCompressionSupported, restoreBody } from '../../src/message/compression.ts'
-import { restoreZstdByScript } from '../../src/message/zstd.ts'
+import { compressBody, compressionSysFlag, restoreBody } from '../../src/message/compression.ts'
 import { decodeOffsetMessageId, encodeOffsetMessageId, uniqueIds } from '../../src/message/message-id.ts'
 import { javaHashCode, javaHashCodeOfBytes, tagsCode } from '../../src/message/tags-code.ts'
 import {
@@ -17,6 +16,9 @@ import {
 } from '../../src/message/topic-name.ts'
 import { host } from './drafts.ts'
 import { thrown } from '../support/error-code.ts'
+
+const zstd = (body: Buffer, maxBytes = 2 ** 26): Buffer => restoreBody(body, compressionSysFlag('zstd'), maxBytes)
+const hex = (digits: string): Buffer => Buffer.from(digits, 'hex')
 
 describe('tags code', () => {
   test("is Java's String.hashCode", () => {
@@ -152,7 +154,7 @@ describe('compression', () => {
     expect(compressionSysFlag('zstd')).toBe(0x201)
   })
 
-  test.each(['zlib', 'lz4'] as const)('a %s body that restores to more than the limit is refused', (type) => {
+  test.each(['zlib', 'lz4', 'zstd'] as const)('a %s body that restores to more than the limit is refused', (type) => {
     const bomb = compressBody(Buffer.alloc(32 * 1024 * 1024), type)
     expect(thrown(() => restoreBody(bomb, compressionSysFlag(type), 1_000_000))).toBe('MESSAGE_BAD_COMPRESSION')
   })
@@ -171,24 +173,50 @@ describe('compression', () => {
     'KLUv/WQ4Sd0AAJh0aGUgc2FtZSBhZ2FpbiBhbmQgAQBFFNtnGG+GfXE=',
   ].map((frame) => Buffer.from(frame, 'base64'))
 
-  test('zstd is restored on every Node, and made where Node has it', () => {
-    for (const frame of zstdFrames) {
-      expect(restoreBody(frame, compressionSysFlag('zstd'), 1_000_000)).toEqual(text)
-      expect(restoreZstdByScript(frame, 1_000_000)).toEqual(text)
+  test('zstd frames are decompressed up to the limit, whether or not they declare their size', () => {
+    for (const frame of [...zstdFrames, compressBody(text, 'zstd')]) {
+      expect(zstd(frame, text.length)).toEqual(text)
+      expect(thrown(() => zstd(frame, text.length - 1))).toBe('MESSAGE_BAD_COMPRESSION')
     }
-    if (isCompressionSupported('zstd')) {
-      expect(restoreZstdByScript(compressBody(text, 'zstd'), 1_000_000)).toEqual(text)
-    } else expect(thrown(() => compressBody(text, 'zstd'))).toBe('MESSAGE_COMPRESSION_UNSUPPORTED')
   })
 
-  test('a zstd body that restores to more than the limit, or asks for a huge window, is refused', () => {
-    for (const frame of zstdFrames) {
-      expect(thrown(() => restoreBody(frame, compressionSysFlag('zstd'), 1_000))).toBe('MESSAGE_BAD_COMPRESSION')
-      expect(() => restoreZstdByScript(frame, 1_000)).toThrow('more than 1000 bytes')
-    }
-    const greedy = Buffer.from(zstdFrames[0] ?? [])
-    greedy.writeUInt8(0xa0, 5)
-    expect(() => restoreZstdByScript(greedy, 1_000_000)).toThrow('a window of 1073741824 bytes')
+  test('what a zstd frame declares costs no memory', () => {
+    const before = process.memoryUsage.rss()
+    // A second frame that declares a 1 GB window.
+    const greedy = hex('28b52ffd00000b00004128b52ffd00a00a0000410a0000410b000041')
+    expect(zstd(greedy).toString()).toBe('AAAA')
+    expect(thrown(() => zstd(hex('28b52ffda0000000400b000041')))).toBe('MESSAGE_BAD_COMPRESSION')
+    // A 128 MB window and 20,000 one-byte blocks.
+    expect(zstd(hex(`28b52ffd0088${'0a000041'.repeat(19_999)}0b000041`))).toHaveLength(20_000)
+    expect(process.memoryUsage.rss() - before).toBeLessThan(100e6)
+  })
+
+  test.each(['lz4', 'zstd'] as const)(
+    '%s: frames are concatenated and skippable ones skipped, under one limit',
+    (type) => {
+      const frame = compressBody(text, type)
+      const restore = (parts: Buffer[], maxBytes = 1e6) =>
+        restoreBody(Buffer.concat(parts), compressionSysFlag(type), maxBytes)
+      const skippable = hex('532a4d1803000000010203')
+      expect(restore([skippable, frame, skippable, frame])).toEqual(Buffer.concat([text, text]))
+      for (const parts of [
+        [frame, frame.subarray(0, -1)],
+        [frame, hex('532a4d18ffffffff')],
+        Array<Buffer>(10_000).fill(frame),
+      ]) {
+        expect(thrown(() => restore(parts))).toBe('MESSAGE_BAD_COMPRESSION')
+      }
+    },
+  )
+
+  test.prop([
+    fc.constantFrom('zlib' as const, 'lz4' as const, 'zstd' as const),
+    fc.array(fc.tuple(fc.nat(), fc.nat(255))),
+  ])('a mutated body is decompressed or rejected with a code', (type, changes) => {
+    const body = Buffer.from(compressBody(text, type))
+    for (const [at, byte] of changes) body[at % body.length] = byte
+    const code = thrown(() => restoreBody(body, compressionSysFlag(type), 100_000))
+    expect([undefined, 'MESSAGE_BAD_COMPRESSION']).toContain(code)
   })
 
   test('an unknown type is refused', () => {

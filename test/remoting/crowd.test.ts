@@ -83,14 +83,11 @@ test('a server that one machine fills with connections takes those of others, an
 })
 
 test('a server says that its answers back up, until they are read or their client is gone', async () => {
-  const { server, connect } = await start({ leavingBytesMax: 5_000_000 })
+  const { server, connect } = await start({ bufferBytesMax: 10_000_000 })
   const ask = encodeFrame({ form: 0, code: MANY_BYTES, language: 0, version: 0, opaque: 1, flag: 0 }, {})
   const sockets = ['10.0.0.7', '10.0.0.8', '10.0.0.9'].map(connect)
-  for (const socket of sockets) for (let times = 0; times < 3; times++) socket.push(ask)
+  for (const socket of sockets) socket.push(Buffer.concat([ask, ask, ask]))
   await expect.poll(() => server.isBackedUp).toBe(true)
-  sockets[0]?.destroy()
-  await expect.poll(() => server.connections.size).toBe(2)
-  expect(server.isBackedUp).toBe(true)
-  sockets[1]?.destroy()
+  for (const socket of sockets.slice(1)) socket.destroy()
   await expect.poll(() => server.isBackedUp).toBe(false)
 })

@@ -1,7 +1,8 @@
 import { fc, it } from '@fast-check/vitest'
 import { describe, expect, test } from 'vitest'
 import { errorCode } from '../../src/lib/errors.ts'
-import { JSON_DEPTH_MAX, parseJson, toJson } from '../../src/remoting/json-dialect.ts'
+import { parseJson, toJson } from '../../src/remoting/json-dialect.ts'
+import { JSON_DEPTH_MAX } from '../../src/remoting/json-limits.ts'
 
 const queue = { brokerName: 'b', queueId: 0, topic: 't' }
 
@@ -79,7 +80,7 @@ describe('the dialect', () => {
   test('is refused when it is nested too deep, not followed until the stack ends', () => {
     expect(parseJson(deep(JSON_DEPTH_MAX))).toBeDefined()
     expect(() => parseJson(deep(JSON_DEPTH_MAX + 1))).toThrow('nested deeper than 64')
-    expect(() => parseJson('['.repeat(1_000_000))).toThrow('no JSON')
+    expect(() => parseJson('['.repeat(1_000_000))).toThrow('nested deeper than 64')
   })
 
   it.prop(

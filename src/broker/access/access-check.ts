@@ -6,7 +6,7 @@ import { randomBytes } from 'node:crypto'
 import { errorCode } from '../../lib/errors.ts'
 import { type AuthRefusal, type AuthThrottle, THROTTLED, WRONG_SIGNATURE } from '../../remoting/auth-throttle.ts'
 import { RaftmqCode, ResponseCode, Version } from '../../remoting/codes.ts'
-import type { Call, Reply } from '../../remoting/route.ts'
+import type { Call, Origin, Reply } from '../../remoting/route.ts'
 import { AccessField, Signatures, SigningKey } from '../../remoting/signature.ts'
 import type { User } from '../tables/users.ts'
 import { type AskedRight, askedRights } from './asked-rights.ts'
@@ -31,6 +31,7 @@ export interface AccessOptions {
 
 export type CheckedCall = UsersCall &
   Pick<Call, 'version' | 'body'> & {
+    readonly connection: Pick<Origin, 'authenticated'>
     /** The code that was signed, if a name server has its request checked under the `code` of an equivalent one. */
     readonly signedCode?: number
   }
@@ -85,7 +86,11 @@ export class AccessCheck {
 
   #byPlainAcl(call: CheckedCall): Refusal | undefined {
     const acl = this.#need.plainAcl?.current
-    if (acl === undefined || acl.isAllowlisted(call)) return undefined
+    if (acl === undefined) return undefined
+    if (acl.isAllowlisted(call)) {
+      call.connection.authenticated?.()
+      return undefined
+    }
     if (usernameOf(call) === '') return ['failed', 'No accessKey is configured']
     const refused = this.#verify(call, acl.accountOf(call)?.key, true)
     return refused ?? denial(acl.forbiddenBecause(call, () => this.#asked(call)))
@@ -103,6 +108,7 @@ export class AccessCheck {
       if (!isFlagUnsigned || !Object.hasOwn(fields, UNSIGNED_FIELD)) return false
       return covers(Object.fromEntries(Object.entries(fields).filter(([name]) => name !== UNSIGNED_FIELD)))
     })
+    if (outcome === 'ok') call.connection.authenticated?.()
     return outcome === 'ok' ? undefined : [outcome, outcome === 'failed' ? WRONG_SIGNATURE : THROTTLED]
   }
 

@@ -7,7 +7,7 @@ import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
-import { Router, type Call, type Route } from '../../remoting/route.ts'
+import { retainedBytes, Router, type Call, type Route } from '../../remoting/route.ts'
 import { encodeForwardAnswer, readForward } from './forward-codec.ts'
 import { FORWARD_METHOD, Forwarding, type ForwardingOptions } from './forwarding.ts'
 import { ForwardedOrigin } from './forwarded-origin.ts'
@@ -37,6 +37,8 @@ export interface FrontDoorNeeds {
 const WAITING_MAX = 4096
 /** What the leader has decided is here in less, unless this node is cut off. */
 const BEHIND_MS = 300
+/** Of refused requests that wait for a second check. They stay in memory even if their connection closes. */
+const HELD_BYTES_MAX = 8_388_608
 
 export class FrontDoor {
   /** For the server: every request enters here. */
@@ -50,6 +52,7 @@ export class FrontDoor {
   /** Calls that only this node can answer, from before it has recovered. */
   #waiting: Call[] = []
   readonly #late: LateCalls
+  #heldBytes = 0
   #closed = false
 
   constructor(need: FrontDoorNeeds) {
@@ -135,7 +138,7 @@ export class FrontDoor {
     if (call.connection instanceof ForwardedOrigin && call.connection.isChecked) return false
     const refusal = access.refusal(call, this.#need.leadership.isReady)
     if (refusal === undefined) return false
-    if (this.#need.leadership.isReady) call.respond(refusal)
+    if (this.#need.leadership.isReady || this.#heldBytes > HELD_BYTES_MAX) call.respond(refusal)
     else this.#refuseUnlessNew(call, access)
     return true
   }
@@ -143,7 +146,10 @@ export class FrontDoor {
   /** Who was let in a moment ago, or while this node was down, may not be in its tables yet. */
   #refuseUnlessNew(call: Call, access: Pick<AccessCheck, 'refusal'>): void {
     call.hold()
+    const bytes = retainedBytes(call)
+    this.#heldBytes += bytes
     this.#need.clock.after(BEHIND_MS, () => {
+      this.#heldBytes -= bytes
       const refusal = this.#closed ? stopping : access.refusal(call)
       if (refusal === undefined) this.#handleHere(call)
       else call.respond(refusal)

@@ -11,7 +11,7 @@
  */
 import type { Clock } from '../../lib/clock.ts'
 import { LanguageCode, RequestCode, ResponseCode, UNREADABLE_OFFSET } from '../../remoting/codes.ts'
-import type { Call, Reply } from '../../remoting/route.ts'
+import { type Call, type Reply, retainedBytes } from '../../remoting/route.ts'
 
 const unsaid: ReadonlyMap<number, Reply> = new Map<number, Reply>([
   [RequestCode.QUERY_CONSUMER_OFFSET, { code: ResponseCode.SUCCESS, header: { offset: UNREADABLE_OFFSET } }],
@@ -33,11 +33,14 @@ const misreadInGo: ReadonlySet<number> = new Set([
 
 /** Go's clients wait for three seconds, and keep what they have when they heard nothing. */
 const GIVEN_UP_MS = 3_200
+/** Real requests of these kinds are small. Holding large ones would let anyone fill the memory. */
+const DELAYED_BYTES_MAX = 16_384
 
 /** A client's request, answered so that its client does not misread it. */
 export function withoutMisreading(call: Call, clock: Pick<Clock, 'after'>): Call {
   const instead = unsaid.get(call.code)
-  const isLate = call.language === LanguageCode.GO && misreadInGo.has(call.code)
+  const isLate =
+    call.language === LanguageCode.GO && misreadInGo.has(call.code) && retainedBytes(call) <= DELAYED_BYTES_MAX
   if (instead === undefined && !isLate) return call
   const { code, version, language, fields, body, oneway, connection } = call
   return {

@@ -42,6 +42,7 @@ export class MetricsServer {
   readonly #server: Server
   /** With the end of its patience, unless an answer is being put together. */
   readonly #connections = new Map<StreamSocket, Timer>()
+  readonly #answering = new WeakSet<object>()
   readonly #crowd = new Crowd()
   #listener: Listener | undefined
   #told: Told | undefined
@@ -56,6 +57,16 @@ export class MetricsServer {
     const { createServer } = getBuiltinModule('node:http')
     this.#server = createServer({ keepAliveTimeout: 0 }, (request, response) => {
       const { socket } = request
+      // Scrapers do not pipeline. One chunk holds thousands of requests, each of which would be answered with all metrics.
+      if (this.#answering.has(socket) || socket.destroyed) {
+        socket.destroy()
+        return
+      }
+      this.#answering.add(socket)
+      response.once('finish', () => this.#answering.delete(socket))
+      // No request has a body, and reading one would cost time for as long as it lasts.
+      const { 'content-length': length = '0', 'transfer-encoding': encoding } = request.headers
+      if (length !== '0' || encoding !== undefined) response.setHeader('connection', 'close')
       this.#connections.get(socket)?.cancel()
       void this.#answerTo(request).then(({ status, text }) => {
         response.writeHead(status, { 'content-type': CONTENT_TYPE })

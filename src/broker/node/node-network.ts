@@ -114,6 +114,9 @@ export class NodeNetwork {
       sockets,
       limits: { idleMs: options.serverChannelMaxIdleTimeSeconds * 1000 },
       connectionsMax,
+      bufferBytesMax: options.maxConnectionBufferBytes,
+      unauthenticatedBufferBytesMax:
+        options.authenticationEnabled || options.aclEnable ? options.maxUnauthenticatedBufferBytes : undefined,
       // What waits for the log is these same bytes; a little more for everything else.
       requestBytesInFlightMax:
         options.maxInFlightBytes + OTHER_REQUESTS_BYTES + options.maxParkedPulls * PARKED_PULL_BYTES,

@@ -7,7 +7,7 @@ import type { Clock } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Option, OptionTable } from '../../lib/options.ts'
-import { formatProperties, parseProperties } from '../../lib/properties.ts'
+import { formatProperties, parseRemoteProperties } from '../../lib/properties.ts'
 import { refusal } from '../errors.ts'
 import { type Mode, modeOf } from '../group/group-mode.ts'
 import { brokerOptionTable } from './options-table.ts'
@@ -144,9 +144,9 @@ function whyNot(key: string): string {
   return isHonoured ? `${key} cannot be changed while the broker runs` : brokerKeys.whyNot(key)
 }
 
-function parse(text: string): ReturnType<typeof parseProperties> {
+function parse(text: string): ReturnType<typeof parseRemoteProperties> {
   try {
-    return parseProperties(text, 'request')
+    return parseRemoteProperties(text, 'request')
   } catch (error) {
     throw refusal('BROKER_INVALID_PARAMETER', `the configuration cannot be read: ${String(error)}`)
   }

@@ -19,6 +19,16 @@ export const messageOptions = {
     min: 64 * KiB,
     doc: 'Bytes of requests taken and not yet decided; above it sends are answered "system busy".',
   }),
+  maxConnectionBufferBytes: integer({
+    default: 96 * MiB,
+    min: 20 * MiB,
+    doc: 'Memory for incomplete frames and unsent responses over all client connections. Above half of it large frames wait and pulls return less; above all of it the most demanding connections are closed.',
+  }),
+  maxUnauthenticatedBufferBytes: integer({
+    default: 32 * MiB,
+    min: MiB,
+    doc: 'With authentication enabled: a separate budget for connections that have not yet sent a correctly signed request. It must exceed the largest first request of a client.',
+  }),
   maxWaitingSends: integer({
     default: 200_000,
     min: 1,

@@ -1,7 +1,7 @@
 /** Configurations travel as the text of a `.properties` file. */
-import { parseProperties } from '../../lib/properties.ts'
+import { parseRemoteProperties } from '../../lib/properties.ts'
 
 export function readConfig(body: Buffer): ReadonlyMap<string, string> {
-  const { entries } = parseProperties(body.toString(), 'the answer')
+  const { entries } = parseRemoteProperties(body.toString(), 'the answer')
   return new Map(entries.map(({ key, value }) => [key, value]))
 }

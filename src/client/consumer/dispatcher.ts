@@ -98,6 +98,15 @@ export class Dispatcher {
     })
   }
 
+  /** For iteration: the loop was left with `delivery` in hand. It comes again, unless it would only end the next loop, too. */
+  async abandoned(delivery: Delivery): Promise<void> {
+    if (!delivery.message.isBodyCorrupt) return delivery.release()
+    const againInMs = await this.#needs.failures.of(delivery, new Context(this.#terms, delivery.deliveries, delivery))
+    if (againInMs === undefined) delivery.settle()
+    else delivery.release()
+    this.offer(delivery.feed)
+  }
+
   /** Whoever waits for the next message is told that there is none. */
   waitNoMore(): void {
     this.#waiting?.(undefined)

@@ -35,6 +35,8 @@ export class Failures {
   /** Never rejects. */
   async of(delivery: Delivery, context: Context): Promise<AgainInMs> {
     const { ordered, maxReconsumeTimes } = this.#needs
+    // No retry can succeed, and an ordered queue would wait for one for ever.
+    if (delivery.message.isBodyCorrupt) return this.#away(delivery, TO_DEAD_LETTERS, HANDLE_AGAIN_MS)
     if (!ordered) return this.#away(delivery, context.delayLevel, HANDLE_AGAIN_MS)
     const pauseMs = Math.max(PAUSE_MS.shortest, Math.min(context.retryPauseMs, PAUSE_MS.longest))
     if (context.verdict === 'rollback') return pauseMs

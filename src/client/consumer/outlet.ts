@@ -52,12 +52,13 @@ export class Outlet {
       return: async () => {
         if (!isLeft) this.#dispatcher.waitNoMore()
         isLeft = true
-        if (inHand !== undefined) {
-          this.#observed.givenBack(inHand.message)
-          inHand.release()
-        }
+        const delivery = inHand
         inHand = undefined
         this.#use = 'none'
+        if (delivery !== undefined) {
+          this.#observed.givenBack(delivery.message)
+          await this.#dispatcher.abandoned(delivery)
+        }
         return { done: true, value: undefined }
       },
     }

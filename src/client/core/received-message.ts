@@ -19,6 +19,7 @@ import {
   recordTopic,
   recordBody,
 } from '../../message/record.ts'
+import { errorCode, toError } from '../../lib/errors.ts'
 import { restoreBody } from '../../message/compression.ts'
 import { isRetryTopic } from '../../message/topic-name.ts'
 import { clientErrors } from './errors.ts'
@@ -26,6 +27,8 @@ import type { Namespace } from './namespace.ts'
 
 /** Bytes a compressed body may grow to: far above the 4 MiB a broker takes. */
 const RESTORED_BYTES_MAX = 64 * 1024 * 1024
+/** Larger decompressed bodies are cached weakly: a batch of tiny messages could otherwise pin gigabytes. */
+const PINNED_BYTES_MAX = 1024 * 1024
 
 /** Properties that RocketMQ uses itself. */
 const ownNames: ReadonlySet<string> = new Set(Object.values(PropertyName))
@@ -45,7 +48,8 @@ export class ReceivedMessage {
   readonly queueOffset: number
   /** The record's size, as stored. */
   readonly bytes: number
-  #body: Buffer | undefined
+  #body: Buffer | WeakRef<Buffer> | undefined
+  #corruption: Error | undefined
   #properties: ReadonlyMap<string, string> | undefined
   #topic: string | undefined
 
@@ -74,10 +78,28 @@ export class ReceivedMessage {
     return recordQueueId(this.#record, this.#at)
   }
 
-  /** The body, restored when it was compressed. A view of the pull's bytes: copy what you keep for long. */
+  /**
+   * The body, decompressed if necessary. A view of the pull's bytes: copy what you keep for long. Throws
+   * `MESSAGE_BAD_COMPRESSION` if it is corrupt or decompresses to more than 64 MiB.
+   */
   get body(): Buffer {
-    this.#body ??= restoreBody(recordBody(this.#record, this.#at), this.sysFlag, RESTORED_BYTES_MAX)
-    return this.#body
+    const cached = this.#body instanceof WeakRef ? this.#body.deref() : this.#body
+    if (cached !== undefined) return cached
+    if (this.#corruption !== undefined) throw this.#corruption
+    const stored = recordBody(this.#record, this.#at)
+    try {
+      const body = restoreBody(stored, this.sysFlag, RESTORED_BYTES_MAX)
+      this.#body = body === stored || body.length <= PINNED_BYTES_MAX ? body : new WeakRef(body)
+      return body
+    } catch (error) {
+      if (errorCode(error) === 'MESSAGE_BAD_COMPRESSION') this.#corruption = toError(error)
+      throw error
+    }
+  }
+
+  /** Whether reading `body` has failed with `MESSAGE_BAD_COMPRESSION`, as it will on every delivery. */
+  get isBodyCorrupt(): boolean {
+    return this.#corruption !== undefined
   }
 
   /** Size of the body as stored. */

@@ -124,8 +124,7 @@ export function resolveProducerOptions(options: ProducerOptions): ResolvedProduc
   checkGroupName(group)
   checkOneOf('compression', resolved.compression, compressionTypes)
   if (!isCompressionSupported(resolved.compression)) {
-    const lacks =
-      resolved.compression === 'lz4' ? 'the package lz4-napi cannot be loaded' : 'this Node version has none'
+    const lacks = `the package ${resolved.compression === 'lz4' ? 'lz4-napi' : '@bokuweb/zstd-wasm'} cannot be loaded`
     throw clientErrors.create('CLIENT_OPTION', `compression: ${resolved.compression}: ${lacks}`)
   }
   return { ...resolved, group }

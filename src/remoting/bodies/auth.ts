@@ -1,8 +1,19 @@
 /** Users and rights (ACL v2). */
-import { bodyOf, defineBody, listOf, objectOf, type Of, optional, required, text, withDefault } from '../shape.ts'
+import {
+  bodyOf,
+  defineBody,
+  defineRequestBody,
+  listOf,
+  objectOf,
+  type Of,
+  optional,
+  required,
+  text,
+  withDefault,
+} from '../shape.ts'
 
 /** 3001, 3002 and the answer to 3004. */
-export const UserInfo = defineBody({
+export const UserInfo = defineRequestBody({
   password: optional(text),
   userStatus: optional(text),
   userType: optional(text),
@@ -33,7 +44,7 @@ const PolicyInfo = objectOf({
 })
 
 /** 3006, 3007 and the answer to 3009. */
-export const AclInfo = defineBody({
+export const AclInfo = defineRequestBody({
   policies: withDefault(listOf(PolicyInfo), []),
   subject: optional(text),
 })

@@ -2,6 +2,7 @@
 import {
   decimal,
   defineBody,
+  defineRequestBody,
   enumOf,
   flag,
   integer,
@@ -54,7 +55,7 @@ const ConsumerData = objectOf({
 export type ConsumerData = Of<typeof ConsumerData>
 
 /** 34. A fingerprint other than 0 asks for the second form of heartbeats. */
-export const HeartbeatData = defineBody({
+export const HeartbeatData = defineRequestBody({
   clientID: required(text),
   consumerDataSet: withDefault(listOf(ConsumerData), []),
   heartbeatFingerprint: withDefault(integer, 0),
@@ -64,7 +65,7 @@ export const HeartbeatData = defineBody({
 export type HeartbeatData = Of<typeof HeartbeatData>
 
 /** 46. */
-export const CheckClientRequestBody = defineBody({
+export const CheckClientRequestBody = defineRequestBody({
   clientId: required(text),
   group: required(text),
   namespace: optional(text),

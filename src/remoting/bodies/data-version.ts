@@ -1,7 +1,7 @@
-import { defineBody, integer, type Of, withDefault } from '../shape.ts'
+import { defineRequestBody, integer, type Of, withDefault } from '../shape.ts'
 
 /** RocketMQ DataVersion. `stateVersion` is the term of the leader that made the change. */
-export const DataVersion = defineBody({
+export const DataVersion = defineRequestBody({
   counter: withDefault(integer, 0),
   stateVersion: withDefault(integer, 0),
   timestamp: withDefault(integer, 0),

@@ -2,6 +2,7 @@
 import {
   anything,
   defineBody,
+  defineRequestBody,
   flag,
   integer,
   listOf,
@@ -29,7 +30,7 @@ const SimpleSubscriptionData = objectOf({
 })
 
 /** RocketMQ SubscriptionGroupConfig; 200 and the answer to 352. */
-export const SubscriptionGroupConfig = defineBody({
+export const SubscriptionGroupConfig = defineRequestBody({
   attributes: withDefault(mapOf(text), new Map()),
   brokerId: withDefault(integer, 0),
   consumeBroadcastEnable: withDefault(flag, true),
@@ -61,7 +62,9 @@ export const SubscriptionGroupWrapper = defineBody({
 export type SubscriptionGroupWrapper = Of<typeof SubscriptionGroupWrapper>
 
 /** 225. */
-export const SubscriptionGroupList = defineBody({ groupConfigList: withDefault(listOf(SubscriptionGroupConfig), []) })
+export const SubscriptionGroupList = defineRequestBody({
+  groupConfigList: withDefault(listOf(SubscriptionGroupConfig), []),
+})
 export type SubscriptionGroupList = Of<typeof SubscriptionGroupList>
 
 /** Answers 300. */

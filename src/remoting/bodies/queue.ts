@@ -2,6 +2,7 @@
 import {
   decimal,
   defineBody,
+  defineRequestBody,
   flag,
   integer,
   integerMapOf,
@@ -62,7 +63,7 @@ export const ConsumeStatsList = defineBody({
 export type ConsumeStatsList = Of<typeof ConsumeStatsList>
 
 /** 41 and 42. */
-export const LockBatchRequestBody = defineBody({
+export const LockBatchRequestBody = defineRequestBody({
   clientId: required(text),
   consumerGroup: required(text),
   mqSet: withDefault(listOf(MessageQueue), []),
@@ -129,7 +130,7 @@ export const QueryConsumeTimeSpanBody = defineBody({ consumeTimeSpanSet: withDef
 export type QueryConsumeTimeSpanBody = Of<typeof QueryConsumeTimeSpanBody>
 
 /** 400. `messageModel` is BROADCASTING or CLUSTERING, `strategyName` AVG or AVG_BY_CIRCLE. */
-export const QueryAssignmentRequestBody = defineBody({
+export const QueryAssignmentRequestBody = defineRequestBody({
   clientId: required(text),
   consumerGroup: required(text),
   messageModel: withDefault(text, 'CLUSTERING'),
@@ -151,7 +152,7 @@ export const QueryAssignmentResponseBody = defineBody({
 export type QueryAssignmentResponseBody = Of<typeof QueryAssignmentResponseBody>
 
 /** 401. */
-export const SetMessageRequestModeRequestBody = defineBody({
+export const SetMessageRequestModeRequestBody = defineRequestBody({
   consumerGroup: required(text),
   mode: withDefault(text, 'PULL'),
   popShareQueueNum: withDefault(integer, 0),
@@ -178,7 +179,7 @@ const BatchAck = objectOf({
   t: required(text),
 })
 
-export const BatchAckMessageRequestBody = defineBody({
+export const BatchAckMessageRequestBody = defineRequestBody({
   acks: withDefault(listOf(BatchAck), []),
   brokerName: optional(text),
 })

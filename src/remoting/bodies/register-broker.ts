@@ -10,8 +10,9 @@ import { crc32, deflateSync, inflateSync } from 'node:zlib'
 import { errorMessage } from '../../lib/errors.ts'
 import { Version } from '../codes.ts'
 import { remotingErrors } from '../errors.ts'
-import { parseJson, toJson } from '../json-dialect.ts'
-import { bodyOf, defineBody, listOf, mapOf, type Of, text, withDefault } from '../shape.ts'
+import { toJson } from '../json-dialect.ts'
+import { checkJsonLimits, JsonValuesMax } from '../json-limits.ts'
+import { bodyOf, defineRequestBody, listOf, mapOf, type Of, text, withDefault } from '../shape.ts'
 import { DataVersion, noDataVersion } from './data-version.ts'
 import { TopicConfig, TopicConfigWrapper, TopicQueueMappingInfo } from './topic.ts'
 
@@ -23,18 +24,26 @@ const noTopics: TopicConfigWrapper = {
   topicQueueMappingInfoMap: new Map(),
 }
 
-export const RegisterBrokerBody = defineBody({
-  filterServerList: withDefault(listOf(text), []),
-  topicConfigSerializeWrapper: withDefault(TopicConfigWrapper, noTopics),
-})
+export const RegisterBrokerBody = defineRequestBody(
+  {
+    filterServerList: withDefault(listOf(text), []),
+    topicConfigSerializeWrapper: withDefault(TopicConfigWrapper, noTopics),
+  },
+  JsonValuesMax.registration,
+)
 export type RegisterBrokerBody = Of<typeof RegisterBrokerBody>
 
 /** What a registration without a body says. */
 export const noRegisterBrokerBody: RegisterBrokerBody = { filterServerList: [], topicConfigSerializeWrapper: noTopics }
 
 /** Unpacked size above which a compressed body is refused. */
-const UNPACKED_BYTES_MAX = 67_108_864
-const filterServers = bodyOf(listOf(text))
+const UNPACKED_BYTES_MAX = 16_777_216
+/** What one part counts towards the limit on values, besides those of its JSON. */
+const VALUES_PER_PART = 8
+/** A failed parse costs as much as a hundred values, so only the first few unreadable attribute maps are tolerated. */
+const UNREADABLE_ATTRIBUTES_MAX = 1_000
+const ATTRIBUTES_MAX = 32
+const filterServers = bodyOf(listOf(text), JsonValuesMax.request)
 const attributes = mapOf(text)
 
 /** The `bodyCrc32` header of a body (RocketMQ UtilAll.crc32). */
@@ -47,8 +56,12 @@ export function decodeCompressed(body: Buffer, version: number): RegisterBrokerB
   const parts = new Parts(inflate(body))
   const dataVersion = DataVersion.decode(parts.next())
   const topicConfigTable = new Map<string, TopicConfig>()
+  let unreadable = 0
+  const onUnreadable = (): void => {
+    if (++unreadable > UNREADABLE_ATTRIBUTES_MAX) throw invalid('has too many topics with unreadable attributes')
+  }
   for (let left = parts.count(); left > 0; left--) {
-    const config = parseTopicConfig(parts.next().toString('utf8'))
+    const config = parseTopicConfig(parts.next().toString('utf8'), onUnreadable)
     topicConfigTable.set(config.topicName, config)
   }
   const filterServerList = filterServers.decode(parts.next())
@@ -71,21 +84,25 @@ export function encodeCompressed(body: RegisterBrokerBody): Buffer {
   return deflateSync(Buffer.concat(pieces), { level: 9 })
 }
 
-function parseTopicConfig(line: string): TopicConfig {
-  const [topicName = '', readQueueNums, writeQueueNums, perm, topicFilterType, ...rest] = line.split(' ')
+function parseTopicConfig(line: string, onUnreadable: () => void): TopicConfig {
+  const fields = line.split(' ', 5)
+  const [topicName = '', readQueueNums, writeQueueNums, perm, topicFilterType] = fields
   if (topicFilterType === undefined) throw cutOff()
+  const found = attributesOf(line.slice(fields.join(' ').length + 1), onUnreadable)
   return TopicConfig.read(
-    { topicName, readQueueNums, writeQueueNums, perm, topicFilterType, attributes: attributesOf(rest.join(' ')) },
+    { topicName, readQueueNums, writeQueueNums, perm, topicFilterType, attributes: found },
     `topic ${topicName}`,
   )
 }
 
 /** Attributes that cannot be read are left out, as RocketMQ TopicConfig.decode leaves them. */
-function attributesOf(json: string): unknown {
+function attributesOf(json: string, onUnreadable: () => void): unknown {
   if (json === '') return undefined
   try {
-    return attributes.write(attributes.read(parseJson(json), 'attributes'))
+    checkJsonLimits(json, ATTRIBUTES_MAX)
+    return attributes.write(attributes.read(JSON.parse(json), 'attributes'))
   } catch {
+    onUnreadable()
     return undefined
   }
 }
@@ -106,6 +123,7 @@ function inflate(body: Buffer): Buffer {
 class Parts {
   readonly #bytes: Buffer
   #at = 0
+  #values = 0
 
   constructor(bytes: Buffer) {
     this.#bytes = bytes
@@ -123,12 +141,20 @@ class Parts {
     const length = this.count()
     if (this.#bytes.length - this.#at < length) throw cutOff()
     this.#at += length
-    return this.#bytes.subarray(this.#at - length, this.#at)
+    const part = this.#bytes.subarray(this.#at - length, this.#at)
+    // The parts share the limit of an uncompressed body.
+    this.#values += VALUES_PER_PART + checkJsonLimits(part.toString('latin1'), JsonValuesMax.registration)
+    if (this.#values > JsonValuesMax.registration) throw invalid(`has more than ${JsonValuesMax.registration} values`)
+    return part
   }
 }
 
 function cutOff(): Error {
-  return remotingErrors.create('REMOTING_BODY_INVALID', 'the unpacked body is cut off')
+  return invalid('is cut off')
+}
+
+function invalid(what: string): Error {
+  return remotingErrors.create('REMOTING_BODY_INVALID', `the unpacked body ${what}`)
 }
 
 function int32(value: number): Buffer {

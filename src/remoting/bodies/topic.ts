@@ -2,6 +2,7 @@
 import {
   anything,
   defineBody,
+  defineRequestBody,
   flag,
   integer,
   integerMapOf,
@@ -51,7 +52,7 @@ export const TopicConfigWrapper = defineBody({
 export type TopicConfigWrapper = Of<typeof TopicConfigWrapper>
 
 /** 18. */
-export const CreateTopicListRequestBody = defineBody({ topicConfigList: withDefault(listOf(TopicConfig), []) })
+export const CreateTopicListRequestBody = defineRequestBody({ topicConfigList: withDefault(listOf(TopicConfig), []) })
 export type CreateTopicListRequestBody = Of<typeof CreateTopicListRequestBody>
 
 /** Answers 351. */

@@ -36,6 +36,8 @@ export interface ListeningByTls {
 const HANDSHAKE = 0x16
 /** From the first byte on. */
 const HANDSHAKE_MS = 10_000
+/** Each blocks the event loop for a millisecond or more, and thousands may arrive at once. */
+const HANDSHAKES_PER_TURN = 16
 /** Some connect to see who is there, and say nothing for as long as a connection may be idle. */
 const SILENT_MS = defaultConnectionLimits.idleMs
 
@@ -71,6 +73,9 @@ class Door {
   readonly #deadlines = new Map<StreamSocket, Timer>()
   readonly #server: Server
   readonly #warnings: RareWarnings
+  /** Connections whose handshake has not been started yet. */
+  readonly #handshakes: StreamSocket[] = []
+  #handshakesInTurn = 0
   #certificates: Certificates
   #isClosed = false
 
@@ -125,14 +130,31 @@ class Door {
   #begin(socket: StreamSocket, isTls: boolean): void {
     if (isTls) {
       this.#endAfter(HANDSHAKE_MS, socket)
-      this.#renew()
-      this.#server.emit('connection', socket)
+      this.#handshakes.push(socket)
+      if (this.#handshakesInTurn < HANDSHAKES_PER_TURN) this.#startHandshakes()
       return
     }
     this.#passed(endsOf(socket), socket)
     if (this.#how.isPlainTaken) return this.#need.accept(socket)
     this.#warnings.warn({ peer: plainHost(socket.remoteAddress) }, 'connection refused: the peer does not speak TLS')
     socket.destroy()
+  }
+
+  #startHandshakes(): void {
+    const isFirst = this.#handshakesInTurn === 0
+    while (this.#handshakesInTurn < HANDSHAKES_PER_TURN) {
+      const socket = this.#handshakes.shift()
+      if (socket === undefined) break
+      if (socket.destroyed) continue
+      this.#handshakesInTurn++
+      this.#renew()
+      this.#server.emit('connection', socket)
+    }
+    if (!isFirst || this.#handshakesInTurn === 0) return
+    this.#how.clock.after(1, () => {
+      this.#handshakesInTurn = 0
+      this.#startHandshakes()
+    })
   }
 
   #secured(socket: TLSSocket): void {

@@ -4,29 +4,37 @@ import { connect, type Socket } from 'node:net'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
+import { BufferBudget } from '../../src/remoting/buffer-budget.ts'
 import { RemotingClient } from '../../src/remoting/client.ts'
 import { EmptyHeader } from '../../src/remoting/header.ts'
 import { route, Router } from '../../src/remoting/route.ts'
-import { RemotingServer } from '../../src/remoting/server.ts'
-import { UnfinishedFrames } from '../../src/remoting/unfinished-frames.ts'
+import { RemotingServer, type ServerNeeds } from '../../src/remoting/server.ts'
 import { RecordedLog } from '../support/recorded-log.ts'
 
 const ECHO = 1000
 const MiB = 1024 * 1024
 
 /** A server that lets frames that are not whole hold 5 MiB, a client of it, and a peer that ends none. */
-async function start() {
+async function start(limits: Partial<ServerNeeds> = { bufferBytesMax: 5 * MiB }) {
   const log = new RecordedLog()
-  const routes = [route({ code: ECHO, request: EmptyHeader, handle: (_, { body }) => ({ code: body.length }) })]
+  const routes = [
+    route({
+      code: ECHO,
+      request: EmptyHeader,
+      handle(_, { body, connection }) {
+        connection.authenticated?.()
+        return { code: body.length }
+      },
+    }),
+  ]
   const router = new Router({ routes, log })
-  const limits = { unfinishedBytesMax: 5 * MiB }
   const server = new RemotingServer({ host: '127.0.0.1', port: 0, router, clock: systemClock, log, ...limits })
   await server.listen()
   onTestFinished(() => server.close())
   const client = new RemotingClient({ clock: systemClock, log: silentLog })
   onTestFinished(() => client.close())
   const ask = async (bytes: number): Promise<number> =>
-    (await client.invoke(`127.0.0.1:${server.port}`, { code: ECHO, body: Buffer.alloc(bytes) }, 5_000)).code
+    (await client.invoke(`127.0.0.1:${server.port}`, { code: ECHO, body: Buffer.alloc(bytes) }, 20_000)).code
   /** Says that it sends 3 MiB, and sends a little less. */
   const begin = async (): Promise<Socket> => {
     const socket = connect(server.port, '127.0.0.1').on('error', () => undefined)
@@ -46,7 +54,7 @@ test('peers that begin large frames and do not end them take no more memory than
   await Promise.race(peers.map((peer) => new Promise((gone) => peer.once('close', gone))))
   expect(peers.filter(({ destroyed }) => destroyed)).toHaveLength(1)
   expect(await ask(1_000)).toBe(1_000)
-  expect(log.texts).toEqual(['connection closed: too much is unfinished'])
+  expect(log.texts).toEqual(['connection closed: the budget for connection buffers is exhausted'])
   for (const peer of peers) peer.destroy()
   await vi.waitFor(() => expect(server.connections.size).toBe(1))
   expect(await ask(3 * MiB)).toBe(3 * MiB)
@@ -61,19 +69,45 @@ test('a peer that does not end its frame gives way to the large requests of othe
   await gone
 })
 
-test('whose frame was begun first is given up, and a frame behind a whole one was begun later', () => {
-  const givenUp: string[] = []
-  const [a, b, c] = [() => void givenUp.push('a'), () => void givenUp.push('b'), () => void givenUp.push('c')] as const
-  const frames = new UnfinishedFrames(3 * MiB)
-  frames.held(a, MiB)
-  frames.held(b, MiB)
-  frames.held(a, 100_000)
-  frames.held(c, 2 * MiB)
-  expect(givenUp).toEqual(['b'])
-  // What is small keeps nobody out, and is not given up for others.
-  frames.held(a, 1_000)
-  frames.held(c, 3 * MiB)
-  expect(givenUp).toEqual(['b'])
-  frames.held(c, 4 * MiB)
-  expect(givenUp).toEqual(['b', 'c'])
+test('unauthenticated connections have a budget of their own, which an authenticated one leaves', async () => {
+  const { ask, begin } = await start({ unauthenticatedBufferBytesMax: 5 * MiB })
+  const peers = [await begin(), await begin()]
+  await Promise.race(peers.map((peer) => new Promise((gone) => peer.once('close', gone))))
+  expect(await ask(4 * MiB)).toBe(4 * MiB)
+  expect(await ask(12 * MiB)).toBe(12 * MiB)
+})
+
+function budgetOf(bytesMax: number) {
+  const time = { ms: 0 }
+  const budget = new BufferBudget(bytesMax, { monotonicMs: () => time.ms })
+  const evicted: string[] = []
+  const hold = (name: string, bufferedBytes: number, pendingFrameBytes = bufferedBytes, remoteHost = 'host') => {
+    const holder = { remoteHost, bufferedBytes, pendingFrameBytes, evict: () => void evicted.push(name) }
+    budget.update(holder)
+    return holder
+  }
+  return { time, budget, evicted, hold }
+}
+
+test('eviction takes the heaviest address first, then stale holders, then the largest frames', () => {
+  const { time, evicted, hold } = budgetOf(80)
+  hold('stale elsewhere', 10, 1_000, 'other')
+  hold('stale', 20)
+  time.ms = 2_000
+  hold('modest', 30)
+  hold('greedy', 20, 100)
+  hold('new', 5)
+  expect(evicted).toEqual(['stale'])
+  hold('newer', 20)
+  expect(evicted).toEqual(['stale', 'greedy'])
+})
+
+test('large frames are admitted in turns, and a stalled one does not hold up the others', () => {
+  const { time, budget, hold } = budgetOf(100)
+  const [a, b, c] = [hold('a', 1, 30), hold('b', 1, 30), hold('c', 1, 30)]
+  expect([budget.admit(a, false), budget.admit(b, false)]).toEqual([true, false])
+  budget.release(a)
+  expect([budget.admit(b, false), budget.admit(c, false)]).toEqual([true, false])
+  time.ms = 1_000
+  expect([budget.admit(c, false), budget.admit(a, false), budget.admit(a, true)]).toEqual([true, false, true])
 })

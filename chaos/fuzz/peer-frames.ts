@@ -1,0 +1,67 @@
+/** What a stranger might send to the peer port: a greeting in a member's name, then Raft messages and forwarded requests. */
+import {
+  COMMAND_VERSION,
+  encodePeerFrame,
+  PEER_FORMAT_VERSION,
+  PeerFrameKind,
+} from '../../src/broker/peers/peer-wire.ts'
+import type { Random } from '../../src/lib/prng.ts'
+import { chance, edgeNumbers, mutateBytes, mutateValue, pick } from './mutations.ts'
+
+export function peerConversation(random: Random, to: string, members: readonly string[]): Buffer {
+  const from = pick(
+    random,
+    members.filter((id) => id !== to),
+  )
+  const term = pick(random, [2, 1_000, 2 ** 53 - 1])
+  const hello = {
+    formatVersion: PEER_FORMAT_VERSION,
+    commandVersion: COMMAND_VERSION,
+    group: 'broker-a',
+    from,
+    to,
+    incarnation: 'fuzz',
+    lane: pick(random, ['raft', 'service']),
+    maxUnflushedBytes: 1,
+    nonce: Buffer.alloc(32).toString('hex'),
+    proof: Buffer.alloc(32),
+  }
+  const raft = {
+    from,
+    to,
+    term,
+    lastIndex: term,
+    lastTerm: term,
+    transfer: true,
+    session: 1,
+    prevIndex: 0,
+    prevTerm: 0,
+    commit: 0,
+    runs: [],
+    memberships: [],
+  }
+  const frame = (kind: PeerFrameKind, meta: unknown): Buffer => {
+    const mutated = Buffer.isBuffer(meta) || chance(random, 0.6) ? meta : mutateValue(random, meta)
+    const bytes = Buffer.concat(encodePeerFrame(kind, mutated, []))
+    return chance(random, 0.1) ? mutateBytes(random, bytes) : bytes
+  }
+  const laidOut = (): Buffer => {
+    const bytes = Buffer.alloc(49, pick(random, [1, 2]))
+    for (let at = 1; at < bytes.length; at += 8)
+      bytes.writeBigInt64BE(BigInt.asIntN(64, BigInt(Math.trunc(pick(random, edgeNumbers)))), at)
+    return bytes
+  }
+  const makers = [
+    () => frame(PeerFrameKind.raft, { ...raft, type: pick(random, ['vote', 'preVote', 'append', 'timeoutNow']) }),
+    () => frame(PeerFrameKind.laidOut, laidOut()),
+    () =>
+      frame(PeerFrameKind.request, {
+        id: 1,
+        method: 'forward',
+        meta: { code: 215, isChecked: true, fields: { topic: 'checked', AccessKey: 'admin' } },
+      }),
+    () => frame(pick(random, Object.values(PeerFrameKind)), hello),
+  ]
+  const greeting = chance(random, 0.9) ? [frame(PeerFrameKind.hello, hello)] : []
+  return Buffer.concat([...greeting, ...Array.from({ length: random.integer(1, 6) }, () => pick(random, makers)())])
+}

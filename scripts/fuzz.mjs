@@ -1,0 +1,10 @@
+// npm run fuzz -- [--seconds N] [--seed N] …: hostile input against the ports of real processes (docs/testing.md).
+import { join } from 'node:path'
+import { build, buildDev, install, main, root, runNode } from './steps.mjs'
+
+await main(async (args) => {
+  await install()
+  await build()
+  await buildDev()
+  return runNode(join(root, 'dist-dev/chaos/fuzz/main.js'), args)
+})

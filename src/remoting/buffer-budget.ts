@@ -1,0 +1,121 @@
+/**
+ * Bounds the memory that connections hold on behalf of their peers: incomplete frames, unread input and unsent responses. A peer
+ * that never completes a frame, or never reads, sends no request that could be answered "busy", so the last resort is to close it.
+ *
+ * Backpressure comes first. A large frame waits briefly while other recent ones fill half of the budget, so a burst from
+ * well-behaved clients is received in turns and nobody is closed.
+ */
+import type { Clock } from '../lib/clock.ts'
+
+export interface BufferHolder {
+  readonly remoteHost: string
+  /** Bytes held at this moment. */
+  readonly bufferedBytes: number
+  /** Declared length of the incomplete frame; 0 between frames. */
+  readonly pendingFrameBytes: number
+  /** Closes the connection. */
+  evict(): void
+}
+
+interface Usage {
+  readonly bytes: number
+  readonly sinceMs: number
+}
+
+/** A well-behaved peer has normally completed a frame, or read a response, within this time. */
+const STALE_MS = 1_000
+/** A peer that has made no progress for this long is stale, too. */
+const STALLED_MS = 250
+/** Eviction frees an eighth of the budget at once, so that holders are not ranked again on every read. */
+const AFTER_EVICTION = 7 / 8
+
+export class BufferBudget {
+  readonly #bytesMax: number
+  readonly #clock: Pick<Clock, 'monotonicMs'>
+  readonly #held = new Map<BufferHolder, Usage & { readonly activeMs: number }>()
+  /** Declared lengths of the large frames being received, oldest first. */
+  readonly #reserved = new Map<BufferHolder, Usage & { readonly isOverdue: boolean }>()
+  #bytes = 0
+  #reservedBytes = 0
+
+  constructor(bytesMax: number, clock: Pick<Clock, 'monotonicMs'>) {
+    this.#bytesMax = bytesMax
+    this.#clock = clock
+  }
+
+  /** Whether more than half of the budget is in use. */
+  get isTight(): boolean {
+    return this.#bytes > this.#bytesMax / 2
+  }
+
+  /** Whether `holder` may receive its pending large frame now. With `isOverdue` it always may. */
+  admit(holder: BufferHolder, isOverdue: boolean): boolean {
+    const nowMs = this.#clock.monotonicMs()
+    for (const [other, { sinceMs }] of this.#reserved) {
+      if (nowMs - sinceMs < STALE_MS) break
+      this.#unreserve(other)
+    }
+    const bytes = holder.pendingFrameBytes
+    if (!isOverdue && this.#reservedBytes > 0 && this.#reservedBytes + bytes > this.#bytesMax / 2) return false
+    // The time spent waiting here does not count against it.
+    this.release(holder)
+    this.#reserved.set(holder, { bytes, sinceMs: nowMs, isOverdue })
+    this.#reservedBytes += bytes
+    return true
+  }
+
+  /** Records what `holder` holds now. May evict any holder, this one included. */
+  update(holder: BufferHolder): void {
+    this.#measure(holder, true)
+    if (this.#bytes > this.#bytesMax) this.#evict()
+  }
+
+  /** Forgets `holder`: it was closed, moved to another budget, or completed a frame. */
+  release(holder: BufferHolder): void {
+    this.#unreserve(holder)
+    this.#bytes -= this.#held.get(holder)?.bytes ?? 0
+    this.#held.delete(holder)
+  }
+
+  #measure(holder: BufferHolder, isActive: boolean): void {
+    const bytes = holder.bufferedBytes
+    const before = this.#held.get(holder)
+    if (bytes === (before?.bytes ?? 0) && (bytes === 0 || !isActive)) return
+    const nowMs = this.#clock.monotonicMs()
+    this.#bytes += bytes - (before?.bytes ?? 0)
+    if (bytes === 0) this.#held.delete(holder)
+    else this.#held.set(holder, { bytes, sinceMs: before?.sinceMs ?? nowMs, activeMs: nowMs })
+  }
+
+  #unreserve(holder: BufferHolder): void {
+    this.#reservedBytes -= this.#reserved.get(holder)?.bytes ?? 0
+    this.#reserved.delete(holder)
+  }
+
+  #evict(): void {
+    // Sockets write in the background, so the recorded figures may be too high.
+    for (const holder of this.#held.keys()) this.#measure(holder, false)
+    for (const holder of this.#victims()) {
+      if (this.#bytes <= this.#bytesMax * AFTER_EVICTION) return
+      this.release(holder)
+      holder.evict()
+    }
+  }
+
+  /** The address that holds most goes first. Within an address: stale holders, oldest first, then those that ask for most. */
+  #victims(): BufferHolder[] {
+    const nowMs = this.#clock.monotonicMs()
+    const byHost = new Map<string, number>()
+    for (const [{ remoteHost }, { bytes }] of this.#held) byHost.set(remoteHost, (byHost.get(remoteHost) ?? 0) + bytes)
+    return [...this.#held]
+      .map(([holder, { bytes, sinceMs, activeMs }]) => ({
+        holder,
+        hostBytes: byHost.get(holder.remoteHost) ?? 0,
+        staleMs: Math.max(0, nowMs - sinceMs - STALE_MS, nowMs - activeMs - STALLED_MS),
+        // Frames admitted in their turn take at most half of the budget, so they can go last.
+        wantedBytes: this.#reserved.get(holder)?.isOverdue === false ? 0 : Math.max(bytes, holder.pendingFrameBytes),
+      }))
+      .sort((a, b) => b.hostBytes - a.hostBytes || b.staleMs - a.staleMs || b.wantedBytes - a.wantedBytes)
+      .map(({ holder }) => holder)
+  }
+}

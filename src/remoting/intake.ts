@@ -1,0 +1,190 @@
+/**
+ * The reading side of a connection: decides when its bytes become frames, and accounts for the memory and time that they take.
+ * Input that must wait goes back into the paused socket, so the end of the stream is still seen after its last frame.
+ */
+import { Buffer } from 'node:buffer'
+import type { Block, Blocks } from '../lib/blocks.ts'
+import type { Clock, Timer } from '../lib/clock.ts'
+import type { BufferBudget, BufferHolder } from './buffer-budget.ts'
+import { FrameSplitter, type OnFrame } from './frame.ts'
+import type { Reader, ReadScheduler } from './read-scheduler.ts'
+import type { StreamSocket } from './sockets.ts'
+
+/** The memory and processor time that a class of connections shares. */
+export interface Pool {
+  readonly budget: BufferBudget
+  readonly scheduler: ReadScheduler
+}
+
+export interface IntakeDeps {
+  readonly socket: StreamSocket
+  readonly remoteHost: string
+  readonly frameBytesMax: number
+  readonly blocks: Blocks | undefined
+  /** Undefined for dialled connections, which are few and bounded by their own limits. */
+  readonly pool: Pool | undefined
+  readonly clock: Clock
+  readonly onFrame: OnFrame
+  /** What the connection holds besides its input. */
+  readonly otherBytes: () => number
+  readonly evict: () => void
+}
+
+/** What a paused socket still reads ahead: its high-water mark and one more chunk. */
+const READ_AHEAD_BYTES = 131_072
+/** Longer frames need admission by the budget. */
+const LARGE_FRAME_BYTES = 262_144
+const ADMISSION_WAIT_MS = 500
+const ADMISSION_RETRY_MS = 10
+
+export class Intake implements BufferHolder, Reader {
+  readonly remoteHost: string
+  readonly #deps: IntakeDeps
+  readonly #splitter: FrameSplitter
+  #pool: Pool | undefined
+  /** The three reasons not to read: the connection's backpressure, the scheduler, and a large frame that awaits admission. */
+  #isBlocked = false
+  #isQueued = false
+  #admissionRetry: Timer | undefined
+  #isAdmitted = false
+  #wasOverdue = false
+  #hasCompletedFrame = false
+  #isPaused = false
+  #isClosed = false
+  #yieldAtMs = 0
+
+  constructor(deps: IntakeDeps) {
+    this.#deps = deps
+    this.#pool = deps.pool
+    this.remoteHost = deps.remoteHost
+    const onFrame: OnFrame = (frame, block) => this.#frame(frame, block)
+    this.#splitter = new FrameSplitter({ maxBytes: deps.frameBytesMax, blocks: deps.blocks, onFrame })
+  }
+
+  get bufferedBytes(): number {
+    const readAhead = this.#isBlocked ? READ_AHEAD_BYTES : 0
+    const unread = this.#isPaused ? Math.max(this.#deps.socket.readableLength, readAhead) : 0
+    return this.#splitter.assemblyBytes + unread + this.#deps.otherBytes()
+  }
+
+  get pendingFrameBytes(): number {
+    return this.#splitter.pendingFrameBytes
+  }
+
+  get isMemoryTight(): boolean {
+    return this.#pool?.budget.isTight === true
+  }
+
+  /** Takes a chunk from the socket. Throws what `FrameSplitter.push` throws. */
+  push(chunk: Buffer): void {
+    const pool = this.#pool
+    if (pool === undefined) return this.#splitter.push(chunk)
+    const { clock, socket } = this.#deps
+    const { allowanceMs } = pool.scheduler
+    const startMs = clock.monotonicMs()
+    this.#yieldAtMs = startMs + allowanceMs
+    this.#hasCompletedFrame = false
+    let taken = 0
+    try {
+      if ((allowanceMs > 0 || this.#isOnlyCopied(chunk)) && !this.#isPaused)
+        taken = this.#splitter.pushWhile(chunk, this.#mayContinue)
+    } finally {
+      const nowMs = clock.monotonicMs()
+      this.#pool?.scheduler.charge(this, nowMs - startMs, nowMs)
+    }
+    if (this.#isClosed) return
+    if (!this.#isAdmitted && this.pendingFrameBytes > LARGE_FRAME_BYTES && this.#admissionRetry === undefined) {
+      this.#seekAdmission(startMs + ADMISSION_WAIT_MS)
+    }
+    if (taken < chunk.length) {
+      if (!this.#isPaused) this.#enqueue()
+      // A copy: the socket reuses the chunk's memory.
+      socket.unshift(Buffer.from(chunk.subarray(taken)))
+    }
+    // A peer that has caught up starts afresh. One that keeps a backlog in either direction grows stale, however busy it is.
+    const hasBacklog = socket.readableLength > 0 || socket.writableLength > 0
+    if (this.#hasCompletedFrame && !hasBacklog && !this.#isAdmitted) this.#pool?.budget.release(this)
+    this.#pool?.budget.update(this)
+  }
+
+  /** Applies the connection's backpressure. Called whenever what it holds has changed. */
+  block(isBlocked: boolean): void {
+    this.#isBlocked = isBlocked
+    this.#applyFlow()
+    this.#pool?.budget.update(this)
+  }
+
+  moveTo(pool: Pool | undefined): void {
+    if (pool === this.#pool || this.#isClosed) return
+    this.#leave()
+    this.#pool = pool
+    if (this.#isQueued) pool?.scheduler.enqueue(this)
+  }
+
+  close(): void {
+    this.#leave()
+    this.#isClosed = true
+    this.#pool = undefined
+    this.#admissionRetry?.cancel()
+    this.#splitter.stop()
+  }
+
+  evict(): void {
+    this.#deps.evict()
+  }
+
+  wake(): void {
+    this.#isQueued = false
+    this.#applyFlow()
+    // A resumed stream would flow only in the next tick, when the scheduler could no longer tell what the slice has left.
+    const { socket } = this.#deps
+    while (!this.#isPaused && !this.#isClosed && socket.readableLength > 0) if (socket.read() === null) break
+  }
+
+  stillQueued(): void {
+    this.#pool?.budget.update(this)
+  }
+
+  readonly #mayContinue = (): boolean => !this.#isPaused && this.#deps.clock.monotonicMs() < this.#yieldAtMs
+
+  /** The middle of a large frame that was admitted in its turn need not queue: the budget bounds how much of that there is. */
+  #isOnlyCopied(chunk: Buffer): boolean {
+    return this.#isAdmitted && !this.#wasOverdue && chunk.length < this.#splitter.missingBytes
+  }
+
+  #frame(frame: Buffer, block: Block | undefined): boolean {
+    if (this.#isAdmitted) this.#pool?.budget.release(this)
+    this.#isAdmitted = false
+    this.#hasCompletedFrame = true
+    return this.#deps.onFrame(frame, block)
+  }
+
+  #seekAdmission(untilMs: number): void {
+    const { clock } = this.#deps
+    this.#wasOverdue = clock.monotonicMs() >= untilMs
+    this.#isAdmitted = this.#pool?.budget.admit(this, this.#wasOverdue) !== false
+    this.#admissionRetry = this.#isAdmitted
+      ? undefined
+      : clock.after(ADMISSION_RETRY_MS, () => this.#seekAdmission(untilMs))
+    this.block(this.#isBlocked)
+  }
+
+  #enqueue(): void {
+    this.#isQueued = true
+    this.#pool?.scheduler.enqueue(this)
+    this.#applyFlow()
+  }
+
+  #applyFlow(): void {
+    const isPaused = this.#isBlocked || this.#isQueued || this.#admissionRetry !== undefined
+    if (isPaused === this.#isPaused) return
+    this.#isPaused = isPaused
+    if (isPaused) this.#deps.socket.pause()
+    else this.#deps.socket.resume()
+  }
+
+  #leave(): void {
+    this.#pool?.budget.release(this)
+    this.#pool?.scheduler.remove(this)
+  }
+}

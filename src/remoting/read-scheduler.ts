@@ -1,0 +1,85 @@
+/**
+ * Bounds the time that one turn of the event loop spends on client input. Node reads up to 2 MB from every ready socket before it
+ * runs a timer, so a few flooding connections would otherwise delay Raft heartbeats for seconds. Once the slice of a turn is
+ * used up, readers queue, and those that have cost least recently go first.
+ */
+import type { Clock } from '../lib/clock.ts'
+
+export interface Reader {
+  /** Continues reading, synchronously. */
+  wake(): void
+  /** Called once per turn while it stays queued. */
+  stillQueued(): void
+}
+
+const SLICE_MS = 20
+/** While others are queued, a reader yields after this long. */
+const QUANTUM_MS = 2
+const COST_HALF_LIFE_MS = 1_000
+
+export class ReadScheduler {
+  readonly #clock: Clock
+  readonly #rests: boolean
+  readonly #queued = new Set<Reader>()
+  readonly #costs = new WeakMap<Reader, { ms: number; atMs: number }>()
+  #spentMs = 0
+  #isArmed = false
+
+  /** `rests`: after a full slice nothing is read for as long again, which leaves half of the processor to everything else. */
+  constructor(clock: Clock, rests: boolean) {
+    this.#clock = clock
+    this.#rests = rests
+  }
+
+  /** For how long a reader may work now; 0 or less: it must queue. */
+  get allowanceMs(): number {
+    const leftMs = SLICE_MS - this.#spentMs
+    return this.#queued.size > 0 ? Math.min(leftMs, QUANTUM_MS) : leftMs
+  }
+
+  charge(reader: Reader, ms: number, nowMs: number): void {
+    if (ms <= 0) return
+    this.#spentMs += ms
+    // Ordinary requests cost less than this, and are not worth the bookkeeping.
+    if (ms >= QUANTUM_MS / 2) this.#costs.set(reader, { ms: this.#costOf(reader, nowMs) + ms, atMs: nowMs })
+    this.#arm()
+  }
+
+  enqueue(reader: Reader): void {
+    this.#queued.add(reader)
+    this.#arm()
+  }
+
+  remove(reader: Reader): void {
+    this.#queued.delete(reader)
+  }
+
+  #arm(): void {
+    if (this.#isArmed) return
+    this.#isArmed = true
+    this.#clock.endOfTurn(this.#turnEnded)
+  }
+
+  readonly #turnEnded = (): void => {
+    if (this.#spentMs < SLICE_MS) this.#nextSlice()
+    // A timer, because `endOfTurn` called from the end of a turn may run before sockets and timers have had theirs.
+    else this.#clock.after(this.#rests ? this.#spentMs : 0, () => this.#nextSlice())
+  }
+
+  #nextSlice(): void {
+    this.#isArmed = false
+    this.#spentMs = 0
+    if (this.#queued.size === 0) return
+    const nowMs = this.#clock.monotonicMs()
+    const ranked = [...this.#queued].map((reader) => ({ reader, cost: Math.floor(this.#costOf(reader, nowMs)) }))
+    for (const { reader } of ranked.sort((a, b) => a.cost - b.cost)) {
+      if (this.#spentMs >= SLICE_MS) reader.stillQueued()
+      else if (this.#queued.delete(reader)) reader.wake()
+    }
+  }
+
+  #costOf(reader: Reader, nowMs: number): number {
+    const cost = this.#costs.get(reader)
+    return cost === undefined ? 0 : cost.ms * 0.5 ** ((nowMs - cost.atMs) / COST_HALF_LIFE_MS)
+  }
+}
