@@ -55,6 +55,7 @@ function store(): LogStore<number> & StableStore {
     append() {},
     appendEmpty() {},
     appendMembership() {},
+    framesFault: () => undefined,
     appendFrames() {},
     truncateAfter: () => true,
     stable: () => done,

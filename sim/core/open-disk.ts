@@ -102,6 +102,15 @@ export class OpenDisk implements LogStore<number>, StableStore {
     for (const frame of frames) this.#write(at++, frame)
   }
 
+  framesFault(entries: EntryBytes, runs: readonly TermRun[]): string | undefined {
+    try {
+      this.#framesOf(entries, runs)
+      return undefined
+    } catch (error) {
+      return String(error)
+    }
+  }
+
   #framesOf(entries: EntryBytes, runs: readonly TermRun[]): Entry[] {
     const frames: Entry[] = []
     let index = entries.first

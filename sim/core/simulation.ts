@@ -5,6 +5,7 @@
  * which everything that must happen at last has to happen.
  */
 import { silentLog } from '../../src/lib/log.ts'
+import { INVALID_MESSAGE } from '../../src/raft/message-rules.ts'
 import { seededRandom, type Random } from '../../src/lib/prng.ts'
 import { raftConfig, type RaftConfig } from '../../src/raft/config.ts'
 import type { FlushDemand } from '../../src/raft/flush-rule.ts'
@@ -149,7 +150,13 @@ export class Simulation {
         reset: (state) => this.#reset(machine, state.start.index),
         fatal: (error) => this.#fatal(machine, error),
       },
-      log: silentLog,
+      log: {
+        ...silentLog,
+        // Validation must neither reject a correct peer nor hide a bug behind a dropped message.
+        warn: (fields, text) => {
+          if (text === INVALID_MESSAGE) this.#fatal(machine, new Error(`${text}: ${JSON.stringify(fields)}`))
+        },
+      },
     })
     machine.process = newProcess({ incarnation, clock, replica, disk, committed: machine.disk.startIndex })
     this.note(`${id} boots, process ${incarnation}`)

@@ -9,8 +9,9 @@
  *
  * Of an entry that had no bytes behind its head (an empty one) the filler is at 52, and nothing is known.
  */
-import { pack, unpack } from 'msgpackr'
+import { pack } from 'msgpackr'
 import { assert } from '../lib/assert.ts'
+import { unpackBounded } from '../lib/bounded-msgpack.ts'
 import {
   FRAME_HEADER_BYTES,
   FrameKind,
@@ -55,7 +56,7 @@ export function isLost(frame: Buffer): boolean {
 export function lostMessages(frame: Buffer): readonly LostMessage[] {
   const known = isLost(frame) && frameLength(frame, 0) > FRAME_HEADER_BYTES ? frameCommand(frame, 0) : undefined
   if (known === undefined) return []
-  const rows: unknown = unpack(known)
+  const rows: unknown = unpackBounded(known)
   // The frame's checksum vouches for it, so a bad shape is our bug.
   assert(Array.isArray(rows), 'a lost entry names its messages')
   return rows.map(messageOf)

@@ -104,14 +104,16 @@ export class Candidate {
   }
 
   /**
-   * An operator goes on without those that are away, not without what the others have: whoever has more stands, too, and
-   * everybody has the time of this question to say so. A majority of five may be had without the best log of four.
+   * An operator gives up what the absent voters have, not what the `accepted` ones have. A majority can form without the best of
+   * these logs (in a group of five, or when an absent voter returns), so each of them must say that it has no more.
    */
   #among(accepted: ReadonlySet<NodeId>): Tally {
+    const { membership } = this.#node
     const isCounted = (voter: NodeId): boolean => accepted.has(voter) || !this.#doubts.has(voter)
-    const tallied = tally(this.#node.membership, (voter) => (isCounted(voter) ? this.#votes.get(voter) : undefined))
+    const tallied = tally(membership, (voter) => (isCounted(voter) ? this.#votes.get(voter) : undefined))
     if (tallied !== 'won' || this.role === 'candidate') return tallied
     if (this.#richer.size > 0) return 'lost'
+    if ([...accepted].some((id) => isVoter(membership, id) && !this.#votes.has(id))) return 'pending'
     return this.tick() || this.#everyVote((vote) => vote !== undefined) ? 'won' : 'pending'
   }
 

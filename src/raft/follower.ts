@@ -107,7 +107,6 @@ export class Follower {
   #append(message: Append): void {
     const node = this.#node
     const { log } = node
-    if (!isWellFormed(message)) return
     node.askDurable(message.durable)
     // Before the start everything is committed and shared by every leader: the answer moves the leader past it.
     if (message.prevIndex < log.start.index) return this.#ack(message, log.start.index)
@@ -220,18 +219,6 @@ export class Follower {
 export function drawDeadline(node: NodeState): number {
   const { electionTimeoutMinMs, electionTimeoutMaxMs } = node.config
   return node.nowMs + node.random.integer(electionTimeoutMinMs, electionTimeoutMaxMs)
-}
-
-/** Runs follow `prevIndex` without gaps, in ascending terms, none of a term that has not come. */
-function isWellFormed(message: Append): boolean {
-  let index = message.prevIndex
-  let term = message.prevTerm
-  for (const run of message.runs) {
-    if (run.first !== index + 1 || run.last < run.first || run.term < term || run.term > message.term) return false
-    index = run.last
-    term = run.term
-  }
-  return message.memberships.every((entry) => entry.index > message.prevIndex && entry.index <= index)
 }
 
 export function isFromLeader(message: Message): message is FromLeader {

@@ -62,7 +62,8 @@ export class LogWriter<Draft> implements LogSink {
   appendFrames(message: Append): boolean {
     const last = message.runs.at(-1)?.last ?? message.prevIndex
     try {
-      this.#need.store.appendFrames({ first: message.prevIndex + 1, last, bytes: this.#payload }, message.runs)
+      const entries = { first: message.prevIndex + 1, last, bytes: this.#payload }
+      this.#need.store.appendFrames(entries, message.runs, message.memberships)
     } catch (error) {
       const code = errorCode(error)
       if (code !== 'RAFT_BAD_ENTRIES' && code !== 'RAFT_LOG_FULL') throw error

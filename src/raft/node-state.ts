@@ -267,6 +267,7 @@ export class NodeState {
     this.log.truncateAfter(index)
     this.memberships.truncateAfter(index)
     if ((this.fitness.damagedFrom ?? 0) > index) this.fitness = { ...this.fitness, damagedFrom: undefined }
+    this.verified = Math.min(this.verified, index)
     this.#stable = Math.min(this.#stable, index)
     this.#durable = Math.min(this.#durable, index)
     return true

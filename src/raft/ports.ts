@@ -41,10 +41,21 @@ export interface LogStore<Draft> {
   appendMembership(id: EntryId, membership: Membership): void
   /**
    * Follower: frames as received, which it copies. Throws an error with code `RAFT_BAD_ENTRIES` (wire, not a bug) unless every frame is
-   * whole, its checksum right, and its index and term are those of `runs` (the pair assertion of the core's arithmetic),
+   * whole, its checksum right, and its index and term are those of `runs`, and its memberships those announced (the pair assertion of the core's arithmetic),
    * and one with code `RAFT_LOG_FULL` when the disk has no room for them; in both cases nothing was appended.
    */
-  appendFrames(entries: EntryBytes, runs: readonly TermRun[]): void
+  appendFrames(entries: EntryBytes, runs: readonly TermRun[], memberships: readonly MembershipEntry[]): void
+  /** Why `appendFrames` would refuse these frames after a truncation to the entry before them; undefined if it would not. */
+  framesFault(
+    entries: EntryBytes,
+    runs: readonly TermRun[],
+    memberships: readonly MembershipEntry[],
+  ): string | undefined
+  /**
+   * A leader's log lacks what is committed here after `index`, as can happen after an election among logs in doubt. The store may
+   * throw to end the node; otherwise the append is dropped.
+   */
+  conflictsWithCommitted?(index: Index): void
   /**
    * Drops every entry after `index`. Precondition: `index` is not below the commit. False, with nothing dropped, while rot
    * hides at which byte the log has to end; the store sees to its repair.

@@ -8,6 +8,7 @@
 import type { Loan } from '../lib/blocks.ts'
 import { oncePerTurn, type Timer } from '../lib/clock.ts'
 import { errorMessage, toError } from '../lib/errors.ts'
+import { RareWarnings } from '../lib/rare-warnings.ts'
 import { Announcer } from './announcer.ts'
 import { RaftCore, type ProposeRefusal } from './core.ts'
 import { raftErrors } from './errors.ts'
@@ -16,15 +17,18 @@ import { Handover } from './handover.ts'
 import type { FlushDemand } from './flush-rule.ts'
 import type { Leader } from './leader.ts'
 import { LogWriter } from './log-writer.ts'
-import { asDurable, isBeforeTerms, type Message, type ResetChunk } from './message.ts'
+import { asDurable, isBeforeTerms, type Append, type Message, type ResetChunk } from './message.ts'
 import type { ChangeRefusal } from './member-rules.ts'
-import { membersOf } from './memberships.ts'
+import { INVALID_MESSAGE, messageFault } from './message-rules.ts'
 import { Outbox } from './outbox.ts'
 import type { Envelope, LogState, ReplicaNeeds } from './ports.ts'
 import { ResetReceiver } from './reset-receiver.ts'
 import { Shipper } from './shipper.ts'
 import { statusOf, type ReplicaStatus } from './status.ts'
 import type { EntryId, Fitness, Index, MembershipTarget, NodeId } from './types.ts'
+
+/** A snapshot transfer without a piece for this many election timeouts is abandoned: meanwhile the node can neither lead nor append. */
+const RESET_IDLE_TIMEOUTS = 10
 
 export class Replica<Draft> {
   readonly #need: ReplicaNeeds<Draft>
@@ -36,6 +40,9 @@ export class Replica<Draft> {
   readonly #announcer: Announcer
   readonly #handover: Handover
   readonly #runAtEndOfTurn: () => void
+  readonly #warnings: RareWarnings
+  readonly #wallMs = (): number => this.#need.clock.nowMs()
+  #resetHeardMs = 0
   #running = false
   #state: 'new' | 'running' | 'stopped' = 'new'
   #ticker: Timer | undefined
@@ -45,6 +52,7 @@ export class Replica<Draft> {
   constructor(need: ReplicaNeeds<Draft>) {
     this.#need = need
     const { id, config, random, store, stableStore, clock } = need
+    this.#warnings = new RareWarnings(need)
     const hardState = stableStore.load()
     const logState = store.state()
     refuseOtherCluster(hardState.clusterId, logState)
@@ -57,6 +65,7 @@ export class Replica<Draft> {
         this.#announcer.truncated(index)
       },
       resetChunk: (message, payload) => {
+        this.#resetHeardMs = clock.monotonicMs()
         this.#receiver.take(message, payload)
         this.#core.setReplacing(this.#receiver.isActive)
       },
@@ -122,13 +131,16 @@ export class Replica<Draft> {
     this.#schedule()
   }
 
-  /** A message of a peer. Never throws: what cannot be is dropped, what is our bug is `events.fatal`. */
+  /** A message of a peer that passed `isMessage`. Never throws: what cannot be is dropped, what is our bug is `events.fatal`. */
   receive(from: NodeId, envelope: Envelope): void {
     const { message } = envelope
     if (this.#state !== 'running' || message.from !== from) return
+    const reason = messageFault(this.#core, message, this.#wallMs)
+    if (reason !== undefined) return this.#drop(message, reason)
     // The log is being replaced: entries would fall between the old one and the new.
     if (message.type === 'append' && this.#receiver.isActive) return this.#receiver.overtakenBy(message)
     this.#guard(() => {
+      if (message.type === 'append' && !this.#mayOverwrite(message, envelope.payload)) return
       this.#core.at(this.#need.clock.monotonicMs())
       this.#core.durableTo(this.#need.store.durableIndex())
       this.#writer.holding(envelope.payload, () => this.#core.step(message))
@@ -239,8 +251,8 @@ export class Replica<Draft> {
     this.#core.logStartMoved(this.#need.store.state().start)
   }
 
-  /** An operator takes the loss: votes of `ids` count as any until somebody leads, in doubt or not. Without them those of all. */
-  acceptDoubt(ids: readonly NodeId[] = membersOf(this.#core.node.membership)): void {
+  /** An operator takes the loss: votes of `ids` count as any until somebody leads, in doubt or not. All of them must answer. */
+  acceptDoubt(ids: readonly NodeId[]): void {
     this.#core.acceptDoubt(ids)
   }
 
@@ -282,8 +294,30 @@ export class Replica<Draft> {
       this.#core.durableTo(this.#need.store.durableIndex())
       this.#core.tick(nowMs)
       this.#shipper.tick(nowMs)
+      const idleMs = nowMs - this.#resetHeardMs
+      if (idleMs > RESET_IDLE_TIMEOUTS * this.#need.config.electionTimeoutMaxMs) this.#receiver.stop()
     })
     this.#run()
+  }
+
+  #drop({ from, type }: Message, reason: string): void {
+    this.#warnings.warn({ from, type, reason }, INVALID_MESSAGE)
+  }
+
+  /** False if the append conflicts with this log and must not truncate it. Truncation cannot be undone, so its entries are verified first. */
+  #mayOverwrite(message: Append, bytes: readonly Uint8Array[]): boolean {
+    const { log, commit, term } = this.#core.node
+    const { prevIndex, prevTerm, runs, memberships } = message
+    const last = runs.at(-1)?.last
+    if (last === undefined || prevIndex >= log.lastIndex || message.term < term) return true
+    const conflict = log.termAt(prevIndex) === prevTerm ? log.divergence(runs) : Infinity
+    if (conflict > Math.min(last, log.lastIndex)) return true
+    const { store } = this.#need
+    const reason = store.framesFault({ first: prevIndex + 1, last, bytes }, runs, memberships)
+    if (reason === undefined && conflict > commit) return true
+    if (reason === undefined) store.conflictsWithCommitted?.(conflict - 1)
+    this.#drop(message, reason ?? `it conflicts with the committed entry ${conflict}`)
+    return false
   }
 
   #schedule(): void {

@@ -176,9 +176,24 @@ export class CommitLog {
   appendFrames(
     entries: { readonly first: number; readonly last: number; readonly bytes: readonly Uint8Array[] },
     runs: readonly TermRun[],
+    checkContents?: (frames: readonly Buffer[]) => void,
   ): void {
     assert(entries.first === this.end.index + 1, 'entries % to % follow %', entries.first, entries.last, this.end.index)
-    for (const frame of framesOf(entries, runs, this.end)) this.#add(frame.length, (copy) => copy.set(frame))
+    const frames = framesOf(entries, runs, this.end)
+    checkContents?.(frames)
+    for (const frame of frames) this.#add(frame.length, (copy) => copy.set(frame))
+  }
+
+  /**
+   * The frames of `entries`, verified as by `appendFrames` against the kept entry before them. Undefined while corruption hides
+   * where that entry ends.
+   */
+  verifyFrames(
+    entries: Parameters<CommitLog['appendFrames']>[0],
+    runs: readonly TermRun[],
+  ): readonly Buffer[] | undefined {
+    const after = this.#parts.positions.behind(entries.first - 1)
+    return after === undefined ? undefined : framesOf(entries, runs, after)
   }
 
   /**

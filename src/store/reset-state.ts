@@ -14,8 +14,9 @@
  * and may have none left, must be named.
  */
 import { crc32 } from 'node:zlib'
-import { pack, unpack } from 'msgpackr'
-import { errorCode } from '../lib/errors.ts'
+import { pack } from 'msgpackr'
+import { unpackBounded } from '../lib/bounded-msgpack.ts'
+import { errorCode, errorMessage } from '../lib/errors.ts'
 import { storeErrors } from './errors.ts'
 import { readExactly, type FileSystem, type OpenFile } from './file-system.ts'
 import { LACK_OF_ROOM } from './lack-of-room.ts'
@@ -75,7 +76,7 @@ export async function* readResetState(fileSystem: FileSystem, path: string): Asy
     for (let parts = 0; ; parts++) {
       const payload = await readPart(file, position)
       position += PART_HEADER_BYTES + payload.length
-      const fields: unknown = unpack(payload)
+      const fields = decodePart(payload)
       if (!Array.isArray(fields)) throw damaged('a part is no array')
       const part = asPart(fields)
       if (part === undefined) {
@@ -192,6 +193,14 @@ async function readPart(file: OpenFile, position: number): Promise<Buffer> {
   if (payload === undefined) throw damaged('it ends too early')
   if (crc32(payload) !== head.readUInt32BE(4)) throw damaged('a checksum is wrong')
   return payload
+}
+
+function decodePart(payload: Buffer): unknown {
+  try {
+    return unpackBounded(payload)
+  } catch (error) {
+    throw damaged(errorMessage(error))
+  }
 }
 
 function encodePart(fields: readonly unknown[]): Buffer {

@@ -12,6 +12,7 @@ import type { FaultyDisk } from '../../src/faults/faulty-disk.ts'
 import { machineDisk } from '../../src/faults/machine-disk.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { deferred } from '../../src/lib/deferred.ts'
+import { ClusterSecret } from '../../src/lib/cluster-secret.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { systemRandom } from '../../src/lib/prng.ts'
 import { propertiesOf } from '../../src/lib/properties.ts'
@@ -111,6 +112,7 @@ async function run(of: Node): Promise<void> {
     clock: systemClock,
     random: systemRandom,
     pid: process.pid,
+    clusterSecret: new ClusterSecret('a secret of this test', 'a test'),
     ...power,
   })
 }

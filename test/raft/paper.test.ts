@@ -435,23 +435,6 @@ describe('what RaftMQ adds', () => {
     expect(node.terms).toEqual([1])
   })
 
-  test('runs that do not follow one another are not believed', () => {
-    const node = new OneCore({ log: [1] })
-    const said = {
-      type: 'append',
-      term: 2,
-      session: 1,
-      prevIndex: 1,
-      prevTerm: 1,
-      memberships: [],
-      commit: 0,
-      durable: true,
-    } as const
-    expect(node.hear<'append'>('b', { ...said, runs: [{ term: 2, first: 3, last: 3 }] })).toEqual([])
-    expect(node.hear<'append'>('b', { ...said, runs: [{ term: 9, first: 2, last: 2 }] })).toEqual([])
-    expect(node.terms).toEqual([1])
-  })
-
   test('a node with a full disk does not campaign, and a leader with one hands over or stops', () => {
     const follower = new OneCore({ log: [1] })
     follower.core.setFitness({ diskFull: true })

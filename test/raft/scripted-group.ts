@@ -88,6 +88,14 @@ export class ScriptedGroup {
     return this.#lines
   }
 
+  /** Delivers a message that no node of the group sent; returns what happened. */
+  async inject(envelope: Envelope): Promise<string[]> {
+    this.#lines = []
+    this.#node(envelope.message.to).process?.replica.receive(envelope.message.from, envelope)
+    await this.#settle()
+    return this.#lines
+  }
+
   readonly #commands: Readonly<Record<string, (args: readonly string[]) => unknown>> = {
     // group VOTERS [/ LEARNERS]
     group: (args) => {

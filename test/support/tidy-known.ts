@@ -6,7 +6,6 @@ export const knownAssertions: Readonly<Record<string, number>> = {
   'src/broker/tables/config-table.ts': 1,
   'src/broker/node/node-state.ts': 1,
   'src/broker/clients/offset-commits.ts': 1,
-  'src/broker/peers/peer-wire.ts': 1,
   'src/broker/tables/queue-locks.ts': 1,
   'src/broker/log/raft-log.ts': 1,
   'src/client/core/options.ts': 1,

@@ -3,11 +3,14 @@
  * own clients it tells the leader; what the leader has to say to a client goes through the node that holds its
  * connection (39, 40, 220, 221, 307, 309, 326).
  */
+import { isCount, isInteger, isNumber, isString, maybe, recordOf, struct } from '../../lib/guards.ts'
 import type { Request } from '../../remoting/connection.ts'
 import type { HeaderRecord } from '../../remoting/fields.ts'
 import { partsOf } from '../../remoting/frame-writer.ts'
 import type { Origin } from '../../remoting/route.ts'
 import type { ClientReport, Clients, Member, Place } from './clients.ts'
+import { isClientReport } from './client-reports.ts'
+import { isHeaderRecord } from '../forwarding/forward-codec.ts'
 import { refusal } from '../errors.ts'
 import type { LeaderLocator } from '../forwarding/leader-locator.ts'
 import type { Peers, PeerServices } from '../peers/peers.ts'
@@ -36,6 +39,18 @@ interface RelayedRequest {
   readonly timeoutMs: number
 }
 
+const isRelayed = struct<RelayedRequest>({
+  connectionId: isCount,
+  code: isInteger,
+  header: maybe(isHeaderRecord),
+  timeoutMs: isNumber,
+})
+const isAnswerHead = struct<Omit<ClientAnswer, 'body'>>({
+  code: isInteger,
+  remark: maybe(isString),
+  fields: recordOf(isString),
+})
+
 const METHOD = { report: 'clients.report', oneway: 'clients.oneway', invoke: 'clients.invoke' } as const
 
 export class ClientRelay {
@@ -48,16 +63,16 @@ export class ClientRelay {
     this.#need = need
     const { peers, clients, leadership } = need
     peers.handle(METHOD.report, (from, meta) => {
-      if (leadership.isReady) clients.report(from, fromPeer<ClientReport>(meta))
+      if (leadership.isReady) clients.report(from, fromPeer(isClientReport, meta, 'client report'))
       return Promise.resolve({ meta: null })
     })
     peers.handle(METHOD.oneway, (_from, meta, payload) => {
-      const { connectionId, code, header } = fromPeer<RelayedRequest>(meta)
+      const { connectionId, code, header } = fromPeer(isRelayed, meta, 'relayed request')
       this.#byId.get(connectionId)?.invokeOneway({ code, header, body: payload })
       return Promise.resolve({ meta: null })
     })
     peers.handle(METHOD.invoke, async (_from, meta, payload) => {
-      const { connectionId, code, header, timeoutMs } = fromPeer<RelayedRequest>(meta)
+      const { connectionId, code, header, timeoutMs } = fromPeer(isRelayed, meta, 'relayed request')
       const { body, ...rest } = await this.#invokeHere(connectionId, { code, header, body: payload }, timeoutMs)
       return { meta: rest, payload: [body] }
     })
@@ -120,7 +135,7 @@ export class ClientRelay {
       const payload = partsOf(request.body)
       const asked = { method: METHOD.invoke, meta, payload, timeoutMs: timeoutMs + 500 }
       const answer = await this.#need.peers.ask(node, asked)
-      return { ...fromPeer<Omit<ClientAnswer, 'body'>>(answer.meta), body: answer.payload }
+      return { ...fromPeer(isAnswerHead, answer.meta, 'relayed answer'), body: answer.payload }
     } catch (error) {
       throw refusal('BROKER_CLIENT_TIMEOUT', `client ${member.clientId} cannot be reached: ${String(error)}`)
     }

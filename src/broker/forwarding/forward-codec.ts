@@ -1,9 +1,9 @@
 /** A client's request and its answer, as they travel between a follower and its leader. */
+import { between, either, isBoolean, isInteger, isNumber, isString, maybe, recordOf, struct } from '../../lib/guards.ts'
 import { Fields, type HeaderRecord } from '../../remoting/fields.ts'
 import { ResponseCode } from '../../remoting/codes.ts'
 import { partsOf } from '../../remoting/frame-writer.ts'
 import type { Call, Reply } from '../../remoting/route.ts'
-import { peerErrors } from '../peers/peer-errors.ts'
 import type { ServiceAnswer } from '../peers/peer-link.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
 import { isPursued } from '../processors/where.ts'
@@ -29,6 +29,21 @@ interface AnswerHead {
   readonly header: HeaderRecord | undefined
 }
 
+export const isHeaderRecord = recordOf(maybe(either(isString, either(isNumber, isBoolean))))
+
+const isForwardedHead = struct<ForwardedHead>({
+  code: isInteger,
+  language: isInteger,
+  version: isInteger,
+  oneway: isBoolean,
+  fields: recordOf(isString),
+  remoteHost: isString,
+  remotePort: between(0, 65_535),
+  isChecked: maybe(isBoolean),
+})
+
+const isAnswerHead = struct<AnswerHead>({ code: isInteger, remark: maybe(isString), header: maybe(isHeaderRecord) })
+
 export function encodeForward(
   call: Call,
   isChecked: boolean,
@@ -45,10 +60,8 @@ export function encodeForward(
 
 /** The client's request, to be answered here. Throws `PEER_BAD_FRAME` for what no peer of this format sends. */
 export function readForward(meta: unknown, body: Buffer): Omit<Call, 'hold' | 'respond'> {
-  if (typeof meta !== 'object' || meta === null || !('code' in meta) || !('fields' in meta)) {
-    throw peerErrors.create('PEER_BAD_FRAME', 'a forwarded request has no head')
-  }
-  const { code, language, version, oneway, fields, remoteHost, remotePort, isChecked } = fromPeer<ForwardedHead>(meta)
+  const head = fromPeer(isForwardedHead, meta, 'forwarded request')
+  const { code, language, version, oneway, fields, remoteHost, remotePort, isChecked } = head
   const connection = new ForwardedOrigin(remoteHost, remotePort, isChecked === true)
   return { code, version, language, fields: Fields.ofRecord(fields), body, oneway, connection }
 }
@@ -58,10 +71,11 @@ export function encodeForwardAnswer(reply: Reply): { readonly meta: AnswerHead; 
   return { meta: { code, remark, header }, payload: partsOf(reply.body) }
 }
 
-/** The leader's reply; 'notLeader' when it certainly did nothing because it does not lead. */
-export function readForwardAnswer(answer: ServiceAnswer): Reply | 'notLeader' {
-  const head = fromPeer<AnswerHead>(answer.meta)
+/** The leader's reply; 'notLeader' when it certainly did nothing because it does not lead; undefined if it is malformed. */
+export function readForwardAnswer(answer: ServiceAnswer): Reply | 'notLeader' | undefined {
+  const head = answer.meta
+  if (!isAnswerHead(head)) return undefined
   if (head.code === ResponseCode.SERVICE_NOT_AVAILABLE) return 'notLeader'
   const { code, remark, header } = head
-  return { code, remark: remark ?? undefined, header: header ?? undefined, body: answer.payload }
+  return { code, remark, header, body: answer.payload }
 }

@@ -1,9 +1,11 @@
 /** Table commands from a node that does not lead: they are proposed by the leader, once. */
+import { isForwardable } from './forwardable-commands.ts'
 import type { LeaderLocator } from './leader-locator.ts'
-import { decodeCommand, encodeCommand, versionOf } from '../tables/command-codec.ts'
+import { encodeCommand, readCommand, versionOf } from '../tables/command-codec.ts'
 import { refusal } from '../errors.ts'
 import type { Leadership } from '../group/leadership.ts'
 import type { Proposals } from '../needs.ts'
+import { META_VALUES_MAX } from '../peers/peer-wire.ts'
 import type { PeerServices } from '../peers/peers.ts'
 
 export interface ForwardedCommandsNeeds {
@@ -19,14 +21,19 @@ const METHOD = 'propose'
 
 export function forwardCommands(need: ForwardedCommandsNeeds): Proposals {
   const { local, leadership, locator, peers, ownId, timeoutMs } = need
-  peers.handle(METHOD, async (_from, _meta, payload) => ({ meta: await local.command(decodeCommand(payload)) }))
+  peers.handle(METHOD, async (_from, _meta, payload) => {
+    const command = readCommand(payload, META_VALUES_MAX)
+    if (!isForwardable(command)) throw refusal('BROKER_REFUSED', `invalid command for ${command.table} from a peer`)
+    return { meta: await local.command(command) }
+  })
   return {
     refusalOf: (bytes) => local.refusalOf(bytes),
     records: (drafts, done, when) => local.records(drafts, done, when),
     commandWithRecords: (command, drafts) => local.commandWithRecords(command, drafts),
     async command(command) {
       const leader = locator.current()
-      if (leadership.isReady || leader === undefined || leader.id === ownId) return local.command(command)
+      const isLocal = leadership.isReady || leader === undefined || leader.id === ownId
+      if (isLocal || !isForwardable(command)) return local.command(command)
       try {
         // The leader may be of the former version, in an upgrade.
         const payload = [encodeCommand(command, versionOf(command))]

@@ -105,8 +105,8 @@ export class Forwarding {
     const left = Math.max(1, journey.deadlineMs - clock.monotonicMs())
     const { meta, payload } = encodeForward(call, journey.isChecked)
     peers.request(place.id, { method: FORWARD_METHOD, meta, payload, timeoutMs: left }, (error, answer) => {
-      if (answer === undefined) return this.#failed(journey, place, error)
-      const reply = readForwardAnswer(answer)
+      const reply = answer === undefined ? undefined : readForwardAnswer(answer)
+      if (reply === undefined) return this.#failed(journey, place, error)
       // 'notLeader': certainly not done there.
       if (reply === 'notLeader') return this.#again(journey, place)
       // Stock clients pass the field over; our producer learns by it that its route is old.

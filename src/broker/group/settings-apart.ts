@@ -3,6 +3,7 @@
  * changed on the leader alone, other ones count after the next failover, and nobody would know why. The leader compares them.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
+import { isString, recordOf } from '../../lib/guards.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Peers, PeerServices } from '../peers/peers.ts'
 import type { Leadership } from './leadership.ts'
@@ -16,6 +17,8 @@ export interface SettingsApartNeeds {
   readonly clock: Pick<Clock, 'every'>
   readonly log: Log
 }
+
+const isSettings = recordOf(isString)
 
 const METHOD = 'settings'
 const TIMEOUT_MS = 5_000
@@ -63,7 +66,7 @@ export class SettingsApart {
   async #differs(member: string): Promise<string> {
     const { peers, configuration } = this.#need
     const answer = await peers.ask(member, { method: METHOD, timeoutMs: TIMEOUT_MS }).catch(() => undefined)
-    const there = new Map(Object.entries(answer?.meta ?? {}))
+    const there = new Map(Object.entries(isSettings(answer?.meta) ? answer.meta : {}))
     return Object.entries(configuration.groupSettings)
       .filter(([key, value]) => there.has(key) && there.get(key) !== value)
       .map(([key, value]) => `${key} is ${value} here and ${String(there.get(key))} there`)

@@ -3,6 +3,7 @@
  * expired are deleted only where the group could soon write no more: one follower with a full disk, whatever fills it,
  * costs nobody messages for which the others have room.
  */
+import { isCount, isNumber, struct } from '../../lib/guards.ts'
 import { hasQuorum, quorumValue } from '../../raft/quorum.ts'
 import type { ReplicaStatus } from '../../raft/status.ts'
 import { type DiskSpace, usedRatio } from '../../store/file-system.ts'
@@ -14,6 +15,9 @@ export interface NodeDisks {
   /** Where its log starts. */
   readonly startOffset: number
 }
+
+const isDiskSpace = struct<DiskSpace>({ totalBytes: isNumber, freeBytes: isNumber })
+export const isNodeDisks = struct<NodeDisks>({ data: isDiskSpace, log: isDiskSpace, startOffset: isCount })
 
 /** `disks` once the node has let go of all before `startOffset`, which takes a moment: until then it is no reason for more to go. */
 export function settled(disks: NodeDisks, startOffset: number): NodeDisks {

@@ -3,6 +3,7 @@
  * log starts is the leader's decision (`retention-service.ts`).
  */
 import { errorCode, errorMessage, toError } from '../../lib/errors.ts'
+import { isBoolean, isCount, struct } from '../../lib/guards.ts'
 import type { Log } from '../../lib/log.ts'
 import type { ReplicaStatus } from '../../raft/status.ts'
 import type { CommitLog } from '../../store/commit-log.ts'
@@ -40,6 +41,8 @@ interface LeaderAnswer {
   readonly offset: number
   readonly isSpared: boolean
 }
+
+const isLeaderAnswer = struct<LeaderAnswer>({ offset: isCount, isSpared: isBoolean })
 
 export class LogStartMover {
   readonly #need: LogStartMoverNeeds
@@ -87,7 +90,7 @@ export class LogStartMover {
     const { leader } = status()
     const isAsked = !leadership.isReady && leader !== null
     const asking = isAsked ? peers.ask(leader, { method: METHOD, timeoutMs: TIMEOUT_MS }) : undefined
-    const answer = await asking?.then(({ meta }) => fromPeer<LeaderAnswer>(meta)).catch(() => undefined)
+    const answer = await asking?.then(({ meta }) => fromPeer(isLeaderAnswer, meta, 'log start')).catch(() => undefined)
     this.#isSpared = answer?.isSpared ?? false
     this.#toldOffset = Math.max(this.#toldOffset, answer?.offset ?? 0)
   }

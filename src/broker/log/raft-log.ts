@@ -1,6 +1,7 @@
 /** The CommitLog as Raft's log store: memberships become bytes, drafts learn where their records lie. */
 import { pack, unpack } from 'msgpackr'
 import { assert } from '../../lib/assert.ts'
+import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { raftErrors } from '../../raft/errors.ts'
 import { withoutEmpty } from '../../raft/memberships.ts'
 import type { LogState, LogStore, ResetMeta, ResetSource } from '../../raft/ports.ts'
@@ -16,6 +17,8 @@ export interface RaftLogPorts {
   setDurable(this: void, durable: boolean): void
   /** Asked before everything behind `index` is cut off; throws where that must not be. */
   mayCut(this: void, index: number): void
+  /** Throws `RAFT_BAD_ENTRIES` for frames whose contents must not be appended. */
+  checkReceived(this: void, frames: readonly Buffer[], announced: readonly MembershipEntry[]): void
   open(): Promise<ResetSource>
   apply(meta: ResetMeta, chunks: AsyncIterable<Uint8Array>): Promise<void>
 }
@@ -36,12 +39,24 @@ export function raftLog(log: CommitLog, ports: RaftLogPorts): LogStore<Draft> {
     },
     appendEmpty: (id) => log.appendEmpty(id),
     appendMembership: (id, membership) => log.appendMembership(id, encodeMembership(membership)),
-    appendFrames(entries, runs) {
+    appendFrames(entries, runs, memberships) {
       // One append waits for room. More would take at once what is made, before segments can go.
       if (ports.isRoomTaken() || (log.isDiskFull && log.pendingBytes > 0))
         throw raftErrors.create('RAFT_LOG_FULL', 'the disk is full')
-      log.appendFrames(entries, runs)
+      log.appendFrames(entries, runs, (frames) => ports.checkReceived(frames, memberships))
     },
+    framesFault(entries, runs, memberships) {
+      try {
+        const frames = log.verifyFrames(entries, runs)
+        if (frames === undefined) return 'the entry before them is corrupt here and awaits repair'
+        ports.checkReceived(frames, memberships)
+        return undefined
+      } catch (error) {
+        if (errorCode(error) !== 'RAFT_BAD_ENTRIES') throw error
+        return errorMessage(error)
+      }
+    },
+    conflictsWithCommitted: ports.mayCut,
     truncateAfter(index) {
       ports.mayCut(index)
       return log.truncateAfter(index)
@@ -53,6 +68,7 @@ export function raftLog(log: CommitLog, ports: RaftLogPorts): LogStore<Draft> {
     byteLength: (first, last) => log.byteLength(first, last),
     openReset: () => ports.open(),
     async applyReset(meta, chunks) {
+      checkMembershipSize(meta.membership.membership)
       await ports.apply(meta, chunks)
       return state()
     },
@@ -64,6 +80,15 @@ export function encodeMembership(membership: Membership): Buffer {
   // An older leader names those who left one by one, and the file of the log's start has 4 KiB for all of it.
   const gone = withIds(removed, [])
   return pack([voters, outgoing, learners, clusterId ?? null, learnersNext, gone, Object.entries(places)])
+}
+
+/** What is left for it of the 4 KiB that record the start of the log. */
+const MEMBERSHIP_BYTES_MAX = 3_900
+
+/** Throws `RAFT_BAD_ENTRIES` for a membership from a peer that could not be stored once the log starts behind it. */
+export function checkMembershipSize(membership: Membership): void {
+  const bytes = encodeMembership(membership).length
+  if (bytes > MEMBERSHIP_BYTES_MAX) throw raftErrors.create('RAFT_BAD_ENTRIES', `a membership of ${bytes} bytes`)
 }
 
 /** A membership of the log; its bytes passed the frame's checksum, so a bad shape is our bug. */

@@ -31,6 +31,7 @@ import {
   canSpare,
   fullerRatio,
   type KnownDisks,
+  isNodeDisks,
   type NodeDisks,
   roomForLog,
   roomOn,
@@ -307,7 +308,7 @@ export class RetentionService {
     const others = new Map<string, NodeDisks>()
     const ask = async (peer: string): Promise<void> => {
       const { meta } = await peers.ask(peer, { method: METHOD, timeoutMs: TIMEOUT_MS })
-      others.set(peer, settled(fromPeer<NodeDisks>(meta), table.offset))
+      others.set(peer, settled(fromPeer(isNodeDisks, meta, 'disk report'), table.offset))
     }
     await Promise.allSettled(asked.map(ask))
     return { status, own: settled(await this.#ownDisks(), table.offset), others }

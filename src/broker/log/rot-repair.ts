@@ -6,6 +6,7 @@
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
+import { isCount, struct } from '../../lib/guards.ts'
 import type { Log } from '../../lib/log.ts'
 import type { BadRange } from '../../store/bad-ranges.ts'
 import type { EntryBytes } from '../../store/log-reader.ts'
@@ -48,6 +49,8 @@ interface Wanted {
 
 /** What a peer has of damaged entries: some, nothing that it can give now, or a log that ends before them. */
 type Answer = 'given' | 'none' | 'endsBefore'
+
+const isWanted = struct<Wanted>({ first: isCount, last: isCount })
 
 export class RotRepair {
   readonly #need: RotRepairNeeds
@@ -123,7 +126,7 @@ export class RotRepair {
       const wanted: Wanted = { first, last }
       const { meta, payload } = await peers.ask(peer, { method: METHOD, meta: wanted, timeoutMs: TIMEOUT_MS })
       // A peer may give fewer at a time; the rest stays a damaged range. What it gives is checked by the log.
-      const { last: given } = fromPeer<Wanted>(meta)
+      const { last: given } = fromPeer(isWanted, meta, 'repair answer')
       if (given < first) return 'endsBefore'
       await log.repairEntries({ first, last: given, bytes: [payload] })
       logger.warn({ first, last: given, peer }, 'damaged entries were replaced by those of a peer')
@@ -136,7 +139,7 @@ export class RotRepair {
 
   async #give(meta: unknown): ReturnType<ServiceHandler> {
     const { log } = this.#need
-    const { first, last } = fromPeer<Wanted>(meta)
+    const { first, last } = fromPeer(isWanted, meta, 'repair request')
     // Who asks may have entries behind those of any other log. That this one ends before them is an answer, too.
     const end = Math.min(last, log.end.index)
     if (first > end) return { meta: { first, last: first - 1 } satisfies Wanted }

@@ -24,6 +24,7 @@ import { NodeTables } from './node-tables.ts'
 import { selfOf } from './register-request.ts'
 import type { LiveConfiguration } from '../options/live-configuration.ts'
 import { MASTER_NODE_ID, type BrokerOptions } from '../options/options.ts'
+import { controlsAccess } from '../options/options-access.ts'
 import { formatAddress, type Address } from '../options/options-values.ts'
 import { QueueLocks } from '../tables/queue-locks.ts'
 import type { BrokerParts, BrokerStatus, RunningBroker } from '../running-broker.ts'
@@ -31,7 +32,6 @@ import { TimerRemovals } from '../timed/timer-removals.ts'
 import type { AppliedEntry } from '../log/state-machine.ts'
 import type { DataFolder } from '../../store/folder.ts'
 import { AuthThrottle } from '../../remoting/auth-throttle.ts'
-import { controlsAccess } from '../options/options-access.ts'
 
 const LOCK_LEASE_MS = 60_000
 const DRAIN_MS = 1_000

@@ -23,6 +23,7 @@ import { deletedTopic } from '../log/deleted-topic.ts'
 import { LocalProposals } from '../log/proposals.ts'
 import { QueueCounters } from '../log/queue-counters.ts'
 import { raftLog } from '../log/raft-log.ts'
+import { checkReceived } from '../log/received-entries.ts'
 import type { BrokerParts } from '../running-broker.ts'
 import { StateMachine, type AppliedEntry } from '../log/state-machine.ts'
 import { EarlyGate } from '../log/early-gate.ts'
@@ -189,6 +190,7 @@ export class NodeCore {
           this.#need.outvoted(index)
           throw outvoted(options.nodeId, index)
         },
+        checkReceived,
         open: () => state.openReset(),
         apply: (meta, chunks) => this.#replace(meta, chunks),
       }),

@@ -4,6 +4,7 @@
  */
 import type { BrokerOptions } from '../options/options.ts'
 import type { BrokerParts } from '../running-broker.ts'
+import { either, isCount, isString, literal, struct } from '../../lib/guards.ts'
 import { RemotingClient } from '../../remoting/client.ts'
 import { clientsTaken } from '../../remoting/clients-taken.ts'
 import { CONNECTIONS_MAX, RemotingServer } from '../../remoting/server.ts'
@@ -41,6 +42,11 @@ const VIP_BELOW = 2
 /** Who waits for a leader beside what is forwarded. */
 const OTHER_WAITERS_MAX = 10_000
 const VIEW_METHOD = 'view'
+const isLeaderView = struct<LeaderView>({
+  role: literal('follower', 'candidate', 'leader'),
+  term: isCount,
+  leader: either(isString, literal(null)),
+})
 const LINK_OPTIONS = { dialTimeoutMs: 1000, redialMinMs: 20, redialMaxMs: 500 }
 const MAX_MEMBERS = 200_000
 const OTHER_REQUESTS_BYTES = 8 * 1024 * 1024
@@ -66,6 +72,7 @@ export class NodeNetwork {
     this.#need = need
     const { options, leadership } = need
     const { clock, log, sockets = nodeSockets, peerSockets = sockets, metricsSockets = sockets } = need.parts
+    const { clusterSecret: secret } = need.parts
     const ownId = options.nodeId
     this.#places = new PeerPlaces(options)
     this.locator = new LeaderLocator({ ownId, clock, maxWaiting: options.forwardMaxInFlight + OTHER_WAITERS_MAX })
@@ -78,6 +85,7 @@ export class NodeNetwork {
       }),
       addresses: this.#places.ofFile,
       listen: options.peerListen,
+      auth: secret === undefined ? undefined : { secret, isRequired: options.raftPeerSecretRequired },
       network: streamPeerNetwork({ sockets: peerSockets, clock, limits: peerSocketLimits(options) }),
       clock,
       log,
@@ -183,7 +191,7 @@ export class NodeNetwork {
     const { peers, locator, relay, clients } = this
     const { leadership, options } = this.#need
     peers.handle(VIEW_METHOD, (from, meta) => {
-      const view = fromPeer<LeaderView>(meta)
+      const view = fromPeer(isLeaderView, meta, 'leader view')
       locator.learn(from, view)
       relay.leaderChanged()
       if (view.leader === from) relay.tellAll(from)

@@ -12,14 +12,14 @@ export interface StagedResetNeeds {
   readonly fileSystem: FileSystem
   readonly path: string
   /** Done once what is staged is sound. */
-  readonly setAside: () => Promise<void>
+  readonly setAside: (start: ResetStart) => Promise<void>
 }
 
 /** Rejects with `RAFT_BAD_ENTRIES` for bytes that are no state, with `RAFT_LOG_FULL` where the disk has no room. */
 export async function stageReset(need: StagedResetNeeds, chunks: AsyncIterable<Uint8Array>): Promise<ResetStart> {
   try {
     const start = await stageResetState(need.fileSystem, need.path, chunks)
-    await need.setAside()
+    await need.setAside(start)
     return start
   } catch (error) {
     const code = errorCode(error) ?? ''

@@ -4,12 +4,14 @@
  */
 import { present } from '../../lib/assert.ts'
 import type { Log } from '../../lib/log.ts'
+import { raftErrors } from '../../raft/errors.ts'
 import type { ResetMeta, ResetSource } from '../../raft/ports.ts'
 import type { MembershipEntry } from '../../raft/types.ts'
 import type { CommitLog } from '../../store/commit-log.ts'
 import type { FileSystem } from '../../store/file-system.ts'
 import type { LogPosition } from '../../store/log-position.ts'
 import type { MessageStore } from '../../store/message-store.ts'
+import type { ResetStart } from '../../store/reset-state.ts'
 import { encodeMembership, membershipEntry } from '../log/raft-log.ts'
 import type { StateFiles } from './node-state.ts'
 import { setAsideUncommitted } from './set-aside-uncommitted.ts'
@@ -65,7 +67,11 @@ export class StateResets {
   /** Replaces everything by what a leader sent; nothing may be applied meanwhile. Rejects as `stageReset` does. */
   async replace(meta: ResetMeta, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const { fileSystem, staged, log, store, loadTables, install } = this.#need
-    const setAside = (): Promise<void> => this.#setAside(meta)
+    const setAside = async ({ position }: ResetStart): Promise<void> => {
+      if (position.index === meta.start.index && position.term === meta.start.term) return this.#setAside(meta)
+      await fileSystem.unlink(staged)
+      throw raftErrors.create('RAFT_BAD_ENTRIES', 'the snapshot does not start where its sender announced')
+    }
     const start = await stageReset({ fileSystem, path: staged, setAside }, chunks)
     const { index, membership } = meta.membership
     await log.reset({

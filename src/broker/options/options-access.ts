@@ -33,6 +33,15 @@ export const accessOptions = {
   authenticationWhitelist: codes('Request codes that need no signature, with "," between them.'),
   authorizationWhitelist: codes('Request codes that need no right, with "," between them.'),
   ...clusterSecretOptions,
+  raftPeerSecretRequired: boolean({
+    default: true,
+    doc: 'With a cluster secret, whether peers without one are refused. False only while a running group is given its secret (docs/access.md).',
+  }),
+  'tls.node.names': string({
+    default: '',
+    defaultDoc: "without a cluster secret: the subject of this node's certificate, or a host in `dLegerPeers`",
+    doc: 'Common names or subjectAltNames, with "," between them, one of which the certificate of a peer must have (docs/tls.md).',
+  }),
   exposeUserPasswords: boolean({
     default: false,
     doc: 'AUTH_GET_USER and AUTH_LIST_USER return passwords to super users. Needed to copy users, and by the RocketMQ proxy. Cannot be set remotely.',

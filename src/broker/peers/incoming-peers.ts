@@ -4,6 +4,8 @@
  */
 import { errorCode } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
+import type { RareWarnings } from '../../lib/rare-warnings.ts'
+import { newNonce, NONCE_BYTES, type PeerAuth, PeerProofs } from './peer-auth.ts'
 import {
   formatRefusal,
   helloOf,
@@ -14,6 +16,7 @@ import {
   type Identity,
   type KnownMembers,
   type Lane,
+  type Refusal,
 } from './peer-handshake.ts'
 import type { PeerSocket } from './peer-socket.ts'
 import { PeerFrameKind, type PeerFrame } from './peer-wire.ts'
@@ -21,7 +24,9 @@ import { PeerFrameKind, type PeerFrame } from './peer-wire.ts'
 export interface IncomingPeersNeeds {
   readonly identity: () => Identity
   readonly members: () => KnownMembers
+  readonly auth: PeerAuth | undefined
   readonly log: Log
+  readonly warnings: RareWarnings
   /** A peer is let in. Called before it is answered. */
   readonly greeted: (hello: Hello) => void
   readonly raftFrame: (from: string, frame: PeerFrame) => void
@@ -39,10 +44,15 @@ interface Caller {
   isRemoved: boolean
 }
 
+/** Two lanes for each of twice the most members that a group has. Known members are admitted beyond it. */
+const CALLERS_MAX = 64
+
 export class IncomingPeers {
   readonly #need: IncomingPeersNeeds
-  /** Undefined until the peer said who it is. */
-  readonly #callers = new Map<PeerSocket, Caller | undefined>()
+  readonly #callers = new Map<PeerSocket, Caller>()
+  /** Connections that are not admitted, and what takes their next frame. */
+  readonly #handshakes = new Map<PeerSocket, (frame: PeerFrame) => void>()
+  #failures = 0
   #isMisreadTold = false
 
   constructor(need: IncomingPeersNeeds) {
@@ -50,11 +60,11 @@ export class IncomingPeers {
   }
 
   accept(socket: PeerSocket): void {
-    this.#callers.set(socket, undefined)
+    this.#handshakes.set(socket, (frame) => this.#greet(socket, frame))
     socket.listen({
       frame: (frame) => {
         const caller = this.#callers.get(socket)
-        if (caller === undefined) this.#greet(socket, frame)
+        if (caller === undefined) this.#handshake(socket, frame)
         else if (frame.kind === PeerFrameKind.ping) socket.send(PeerFrameKind.pong, null, [])
         else if (caller.lane === 'service') this.#need.serviceFrame(socket, caller.from, frame)
         else if (!caller.isRemoved) this.#need.raftFrame(caller.from, frame)
@@ -62,6 +72,7 @@ export class IncomingPeers {
       closed: (error) => {
         const caller = this.#callers.get(socket)
         this.#callers.delete(socket)
+        this.#handshakes.delete(socket)
         if (caller === undefined) return this.#tellMisread(error)
         const { from, lane, isRemoved } = caller
         if (lane === 'service' || !isRemoved) this.#need.lost(from, lane)
@@ -71,37 +82,79 @@ export class IncomingPeers {
   }
 
   isConnected(peer: string): boolean {
-    return [...this.#callers.values()].some((caller) => caller?.from === peer)
+    return [...this.#callers.values()].some((caller) => caller.from === peer)
   }
 
   /** Tells who was removed. It ends its connections itself, once its clients have their answers. */
   membersChanged({ removed }: KnownMembers): void {
     for (const [socket, caller] of this.#callers) {
-      if (caller === undefined || !removed.has(caller.from)) continue
+      if (!removed.has(caller.from)) continue
       socket.send(PeerFrameKind.refusal, removalOf(this.#need.identity(), caller.from), [])
       caller.isRemoved = true
     }
   }
 
   close(): void {
-    for (const socket of this.#callers.keys()) socket.close()
+    for (const socket of [...this.#callers.keys(), ...this.#handshakes.keys()]) socket.close()
   }
 
+  /** One attempt per connection: unless this step names a next one, any further frame closes it. */
+  #handshake(socket: PeerSocket, frame: PeerFrame): void {
+    const step = this.#handshakes.get(socket)
+    if (step === undefined) return
+    this.#handshakes.set(socket, () => socket.close())
+    step(frame)
+  }
+
+  /** Nothing of a hello is acted on, and nothing about this node is told, before its sender is authenticated. */
   #greet(socket: PeerSocket, frame: PeerFrame): void {
     if (frame.kind !== PeerFrameKind.hello) return socket.close()
-    const own = this.#need.identity()
+    const { auth } = this.#need
     const hello = readHello(frame.meta)
-    const refusal = hello === undefined ? formatRefusal(frame.meta) : refusalOf(own, hello, this.#need.members())
-    if (refusal !== undefined) {
-      socket.send(PeerFrameKind.refusal, refusal, [])
+    if (hello === undefined) {
+      const refusal = formatRefusal(frame.meta)
+      if (refusal === undefined) socket.close()
+      else socket.send(PeerFrameKind.refusal, refusal, [])
       return
     }
-    if (hello === undefined) return socket.close()
+    if (auth === undefined || frame.payload.length !== NONCE_BYTES) {
+      if (auth?.isRequired === true) return this.#deny(socket, 'it presented no cluster secret')
+      return this.#answer(socket, hello, undefined)
+    }
+    const acceptor = newNonce()
+    const proofs = new PeerProofs(auth.secret, hello, { dialler: frame.payload, acceptor })
+    this.#handshakes.set(socket, ({ kind, payload }) => {
+      if (kind === PeerFrameKind.proof && proofs.isOfDialler(payload)) this.#answer(socket, hello, proofs)
+      else this.#deny(socket, 'its cluster secret is not accepted')
+    })
+    socket.send(PeerFrameKind.challenge, null, [acceptor])
+  }
+
+  #deny(socket: PeerSocket, reason: string): void {
+    this.#failures++
+    const fields = { remoteHost: socket.remoteHost, reason, failures: this.#failures }
+    this.#need.warnings.warn(fields, 'a connection to the peer port failed authentication')
+    const refusal: Refusal = { reason: `authentication failed: ${reason} (clusterSecretFile)`, isRemoved: false }
+    socket.send(PeerFrameKind.refusal, refusal, [])
+  }
+
+  #answer(socket: PeerSocket, hello: Hello, proofs: PeerProofs | undefined): void {
+    const own = this.#need.identity()
+    const members = this.#need.members()
+    const send = (kind: PeerFrameKind, answer: Hello | Refusal): void =>
+      void socket.send(kind, answer, proofs === undefined ? [] : [proofs.ofAcceptor(answer)])
     const { from, lane } = hello
+    const refusal = refusalOf(own, hello, members)
+    if (refusal !== undefined) return send(PeerFrameKind.refusal, refusal)
+    if (!members.ids.has(from) && this.#callers.size >= CALLERS_MAX) {
+      return send(PeerFrameKind.refusal, { reason: 'too many peers are connected', isRemoved: false })
+    }
     this.#endBefore(from, lane)
     this.#callers.set(socket, { from, lane, isRemoved: false })
+    this.#handshakes.delete(socket)
+    socket.admit()
     this.#need.greeted(hello)
-    socket.send(PeerFrameKind.welcome, helloOf(own, from, lane), [])
+    send(PeerFrameKind.welcome, helloOf(own, from, lane))
   }
 
   /**
@@ -111,7 +164,7 @@ export class IncomingPeers {
    */
   #endBefore(peer: string, lane: Lane): void {
     for (const [socket, caller] of this.#callers) {
-      if (caller?.from !== peer || caller.lane !== lane) continue
+      if (caller.from !== peer || caller.lane !== lane) continue
       this.#callers.delete(socket)
       socket.close()
       if (lane === 'service') this.#need.lost(peer, lane)

@@ -1,6 +1,8 @@
 /**
  * What two nodes tell each other before anything else. Pure: the decision is a table of reasons to refuse.
  */
+import { between, isCount, isNumber, isObject, isString, literal, maybe, struct } from '../../lib/guards.ts'
+import { isNodeId } from '../../raft/message-guards.ts'
 import { COMMAND_VERSION, PEER_FORMAT_VERSION } from './peer-wire.ts'
 
 export type Lane = 'raft' | 'service'
@@ -64,24 +66,25 @@ export function helloOf(own: Identity, to: string, lane: Lane): Hello {
   }
 }
 
-/** `value` as a Hello, or undefined for anything a peer of this family would not send. */
+const isHello = struct<Hello>({
+  formatVersion: isCount,
+  commandVersion: between(1, Number.MAX_SAFE_INTEGER),
+  group: isString,
+  clusterId: maybe(isString),
+  from: isNodeId,
+  to: isString,
+  incarnation: isString,
+  lane: literal('raft', 'service'),
+  place: maybe(isString),
+  maxUnflushedBytes: isCount,
+  nowMs: maybe(isNumber),
+})
+
+/** `value` as a Hello, or undefined if it is malformed. A field that is null counts as absent. */
 export function readHello(value: unknown): Hello | undefined {
-  if (typeof value !== 'object' || value === null) return undefined
-  const hello = value as Partial<Record<keyof Hello, unknown>> // Wire edge: every field is checked below.
-  const { formatVersion, commandVersion, group, clusterId, from, to, incarnation, lane, place } = hello
-  const { maxUnflushedBytes, nowMs } = hello
-  if (typeof formatVersion !== 'number' || typeof commandVersion !== 'number') return undefined
-  if (typeof maxUnflushedBytes !== 'number') return undefined
-  if (typeof group !== 'string' || typeof from !== 'string' || typeof to !== 'string') return undefined
-  if (typeof incarnation !== 'string' || (lane !== 'raft' && lane !== 'service')) return undefined
-  if (clusterId !== undefined && clusterId !== null && typeof clusterId !== 'string') return undefined
-  if (place !== undefined && place !== null && typeof place !== 'string') return undefined
-  const known = {
-    clusterId: clusterId ?? undefined,
-    place: place ?? undefined,
-    nowMs: typeof nowMs === 'number' ? nowMs : undefined,
-  }
-  return { formatVersion, commandVersion, group, from, to, incarnation, lane, maxUnflushedBytes, ...known }
+  if (!isObject(value)) return undefined
+  const hello = Object.fromEntries(Object.entries(value).filter(([, field]) => field !== null))
+  return isHello(hello) ? hello : undefined
 }
 
 const otherFormat = (version: number): string => `format version ${version}, here ${PEER_FORMAT_VERSION}`
@@ -95,6 +98,7 @@ const reasons: readonly Reason[] = [
   [(_, hello) => hello.formatVersion !== PEER_FORMAT_VERSION, (_, hello) => otherFormat(hello.formatVersion)],
   [(own, hello) => hello.group !== own.group, (own, hello) => `group ${hello.group}, here ${own.group}`],
   [(own, hello) => hello.to !== own.id, (own, hello) => `it looks for node ${hello.to}, this is ${own.id}`],
+  [(own, hello) => hello.from === own.id, (own) => `it has the id of this node, ${own.id}`],
   [
     (own, hello) => own.clusterId !== undefined && hello.clusterId !== undefined && own.clusterId !== hello.clusterId,
     (own, hello) => `cluster ${hello.clusterId ?? '?'}, here ${own.clusterId ?? '?'}`,
@@ -136,7 +140,6 @@ export function refusalOf(own: Identity, hello: Hello, members: KnownMembers): R
 
 /** `value` as a Refusal; whatever it is, it says no. */
 export function readRefusal(value: unknown): Refusal {
-  if (typeof value !== 'object' || value === null) return { reason: String(value), isRemoved: false }
-  const reason = 'reason' in value ? String(value.reason) : 'no reason given'
-  return { reason, isRemoved: 'isRemoved' in value && value.isRemoved === true }
+  const { reason, isRemoved: removed } = isObject(value) ? value : { reason: value, isRemoved: false }
+  return { reason: isString(reason) ? reason : 'no reason given', isRemoved: removed === true }
 }

@@ -6,12 +6,22 @@ import { Alarm } from '../../lib/alarm.ts'
 import { assert } from '../../lib/assert.ts'
 import type { Loan } from '../../lib/blocks.ts'
 import type { Clock, Timer } from '../../lib/clock.ts'
+import { isObject } from '../../lib/guards.ts'
 import type { Log } from '../../lib/log.ts'
 import { TransitMap } from '../../lib/transit-map.ts'
-import { helloOf, readHello, readRefusal, type Hello, type Identity, type Lane } from './peer-handshake.ts'
+import { newNonce, NONCE_BYTES, type PeerAuth, PeerProofs } from './peer-auth.ts'
+import {
+  helloOf,
+  readHello,
+  readRefusal,
+  type Hello,
+  type Identity,
+  type Lane,
+  type Refusal,
+} from './peer-handshake.ts'
 import type { PeerNetwork, PeerSocket } from './peer-socket.ts'
 import { peerErrors } from './peer-errors.ts'
-import { fromPeer, PeerFrameKind, type PeerFrame } from './peer-wire.ts'
+import { PeerFrameKind, type PeerFrame } from './peer-wire.ts'
 
 export interface PeerAddress {
   readonly host: string
@@ -41,6 +51,7 @@ export interface PeerLinkNeeds {
   readonly lane: Lane
   readonly address: PeerAddress
   readonly identity: () => Identity
+  readonly auth: PeerAuth | undefined
   readonly network: PeerNetwork
   readonly clock: Clock
   readonly log: Log
@@ -92,6 +103,9 @@ export class PeerLink {
   #silentLooks = 0
   #nextRequest = 1
   #lastRefusal = ''
+  /** What this connection began with, until it is challenged. */
+  #offer: { readonly hello: Hello; readonly nonce: Buffer } | undefined
+  #proofs: PeerProofs | undefined
 
   constructor(need: PeerLinkNeeds) {
     this.#need = need
@@ -196,9 +210,12 @@ export class PeerLink {
     assert(this.#socket === undefined, 'one socket a link')
     this.#socket = socket
     socket.listen({ frame: (frame) => this.#frame(frame), closed: () => this.#lost() })
-    const { identity, peer, lane, clock } = this.#need
+    const { identity, peer, lane, clock, auth } = this.#need
     this.#greeting = clock.after(options.dialTimeoutMs, () => socket.close())
-    socket.send(PeerFrameKind.hello, helloOf(identity(), peer, lane), [])
+    const hello = helloOf(identity(), peer, lane)
+    this.#proofs = undefined
+    this.#offer = auth === undefined ? undefined : { hello, nonce: newNonce() }
+    socket.send(PeerFrameKind.hello, hello, this.#offer === undefined ? [] : [this.#offer.nonce])
   }
 
   #later(): void {
@@ -210,10 +227,24 @@ export class PeerLink {
   #frame(frame: PeerFrame): void {
     this.heard()
     if (frame.kind === PeerFrameKind.pong) return
-    if (frame.kind === PeerFrameKind.welcome) return this.#welcomed(frame)
+    if (frame.kind === PeerFrameKind.challenge && !this.#open) return this.#challenged(frame)
+    if (frame.kind === PeerFrameKind.welcome && !this.#open) return this.#welcomed(frame)
     if (frame.kind === PeerFrameKind.refusal) return this.#refused(frame)
-    if (frame.kind === PeerFrameKind.response) return this.#answered(frame)
+    if (frame.kind === PeerFrameKind.response && this.#open) return this.#answered(frame)
     this.#socket?.close()
+  }
+
+  #challenged({ payload }: PeerFrame): void {
+    const [offer, { auth }] = [this.#offer, this.#need]
+    if (auth === undefined || offer === undefined || payload.length !== NONCE_BYTES) return this.#socket?.close()
+    this.#offer = undefined
+    this.#proofs = new PeerProofs(auth.secret, offer.hello, { dialler: offer.nonce, acceptor: payload })
+    this.#socket?.send(PeerFrameKind.proof, null, [this.#proofs.ofDialler()])
+  }
+
+  /** Whether the answer to this link's hello may be believed. */
+  #isAuthentic(answer: Hello | Refusal, { payload }: PeerFrame): boolean {
+    return this.#proofs?.isOfAcceptor(payload, answer) ?? this.#need.auth?.isRequired !== true
   }
 
   #welcomed(frame: PeerFrame): void {
@@ -222,6 +253,11 @@ export class PeerLink {
       this.#socket?.close()
       return
     }
+    if (!this.#isAuthentic(welcome, frame)) {
+      const reason = 'it did not prove that it has the cluster secret (clusterSecretFile)'
+      return this.#failed(reason, 'a peer failed authentication')
+    }
+    this.#socket?.admit()
     this.#redialMs = this.#need.options.redialMinMs
     this.#lastRefusal = ''
     this.#greeting?.cancel()
@@ -232,24 +268,34 @@ export class PeerLink {
   }
 
   #refused(frame: PeerFrame): void {
-    const { reason, isRemoved } = readRefusal(frame.meta)
-    // One line for each new reason, however often it is dialled again. A node that is removed says that itself, once.
-    const isNews = reason !== this.#lastRefusal && !isRemoved
-    if (isNews) this.#need.log.warn({ peer: this.#need.peer, reason }, 'a peer refuses this node')
+    const refusal = readRefusal(frame.meta)
+    // Removal stops this node, so it is believed from an authenticated peer only. The node logs it itself, once.
+    if (!refusal.isRemoved || !(this.#open || this.#isAuthentic(refusal, frame))) {
+      return this.#failed(refusal.reason, 'a peer refuses this node')
+    }
+    this.#need.removed()
+    this.#backOff()
+  }
+
+  /** One line for each new reason, however often the peer is dialled again. */
+  #failed(reason: string, message: string): void {
+    if (reason !== this.#lastRefusal) this.#need.log.warn({ peer: this.#need.peer, reason }, message)
     this.#lastRefusal = reason
+    this.#backOff()
+  }
+
+  #backOff(): void {
     this.#redialMs = this.#need.options.redialMaxMs
-    if (isRemoved) this.#need.removed()
     // What was asked over a link that was open is still answered.
     if (!this.#open) this.#socket?.close()
   }
 
   #answered(frame: PeerFrame): void {
-    const answer = fromPeer<{ id?: unknown; error?: unknown; meta?: unknown } | null>(frame.meta)
-    const id = typeof answer?.id === 'number' ? answer.id : -1
-    const waiting = this.#waiting.take(id)
+    const { id, error, meta } = isObject(frame.meta) ? frame.meta : {}
+    const waiting = typeof id === 'number' ? this.#waiting.take(id) : undefined
     if (waiting === undefined) return
-    if (typeof answer?.error === 'string') waiting.done(peerErrors.create('PEER_FAILED', answer.error), undefined)
-    else waiting.done(undefined, { meta: answer?.meta, payload: frame.payload })
+    if (typeof error === 'string') waiting.done(peerErrors.create('PEER_FAILED', error), undefined)
+    else waiting.done(undefined, { meta, payload: frame.payload })
   }
 
   #lost(): void {

@@ -3,7 +3,7 @@ import { nextTick } from 'node:process'
 import { Blocks, type Loan } from '../../lib/blocks.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { toError } from '../../lib/errors.ts'
-import { type Sockets, type StreamSocket, writeAll } from '../../remoting/sockets.ts'
+import { plainHost, type Sockets, type StreamSocket, writeAll } from '../../remoting/sockets.ts'
 import { encodePeerFrame, type PeerFrame, PeerFrameKind, PeerFrameSplitter } from './peer-wire.ts'
 import { Strangers } from './strangers.ts'
 
@@ -18,6 +18,10 @@ export interface PeerSocket {
   /** Sends now or never: false, and nothing sent, when closed or when more than the limit waits to leave. `loan` is that of the payload. */
   send(kind: PeerFrameKind, meta: unknown, payload: readonly Uint8Array[], loan?: Loan): boolean
   listen(events: PeerSocketEvents): void
+  /** The handshake succeeded: lifts its deadline and its limit on the size of frames. */
+  admit(): void
+  /** Address of the other end, for the log. */
+  readonly remoteHost: string
   close(): void
 }
 
@@ -68,12 +72,14 @@ export function streamPeerNetwork({ sockets, clock, limits }: PeerNetworkNeeds):
       const listener = await sockets.listen({
         host,
         port,
+        admits(socket) {
+          strangers.came(socket)
+          return true
+        },
         accept(socket) {
           open.add(socket)
           socket.once('close', () => open.delete(socket))
-          accept(wrap(socket, limits, blocks))
-          // Behind that: who listens for the first bytes sets them flowing.
-          strangers.came(socket)
+          accept(wrap(socket, limits, blocks, strangers.came(socket)))
         },
         failed() {},
       })
@@ -92,8 +98,11 @@ export function streamPeerNetwork({ sockets, clock, limits }: PeerNetworkNeeds):
 /** Up to so many bytes, what a turn sends is copied into one piece: dearer are the ways of several pieces to the system. */
 const JOINED_BYTES = 4_096
 
-function wrap(socket: StreamSocket, limits: PeerSocketLimits, blocks: Blocks): PeerSocket {
-  const splitter = new PeerFrameSplitter(limits.maxFrameBytes, blocks)
+/** Frames of the handshake are a few hundred bytes. */
+const HANDSHAKE_FRAME_BYTES = 4_096
+
+function wrap(socket: StreamSocket, limits: PeerSocketLimits, blocks: Blocks, admitted?: () => void): PeerSocket {
+  const splitter = new PeerFrameSplitter(HANDSHAKE_FRAME_BYTES, blocks)
   /** What this turn sends: all of it leaves in one call of the system. */
   let leaving: Uint8Array[] = []
   let leavingBytes = 0
@@ -111,6 +120,11 @@ function wrap(socket: StreamSocket, limits: PeerSocketLimits, blocks: Blocks): P
     if (!socket.destroyed) writeAll(socket, parts, lent)
   }
   return {
+    remoteHost: plainHost(socket.remoteAddress),
+    admit() {
+      splitter.maxFrameBytes = limits.maxFrameBytes
+      admitted?.()
+    },
     send(kind, meta, payload, loan) {
       if (socket.destroyed || leavingBytes + socket.writableLength > limits.maxOutgoingBytes) return false
       if (leaving.length === 0) nextTick(leave)
@@ -125,7 +139,7 @@ function wrap(socket: StreamSocket, limits: PeerSocketLimits, blocks: Blocks): P
       socket.on('data', (chunk) => {
         try {
           for (const frame of splitter.push(chunk)) {
-            events.frame(frame)
+            if (!socket.destroyed) events.frame(frame)
             if (frame.kind === PeerFrameKind.laidOut) frame.block?.letGo()
           }
         } catch (error) {

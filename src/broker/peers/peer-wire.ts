@@ -11,9 +11,11 @@
  *
  * The payload of a Raft append is whole log frames, each with its own checksum; it is never copied to be sent.
  */
-import { pack, unpack } from 'msgpackr'
+import { pack } from 'msgpackr'
 import type { Block, Blocks } from '../../lib/blocks.ts'
+import { unpackBounded } from '../../lib/bounded-msgpack.ts'
 import { errorMessage } from '../../lib/errors.ts'
+import type { Guard } from '../../lib/guards.ts'
 import { isBadFrame } from '../../remoting/errors.ts'
 import { FrameSplitter, type OnFrame } from '../../remoting/frame.ts'
 import { peerErrors } from './peer-errors.ts'
@@ -36,6 +38,9 @@ export const PeerFrameKind = {
   /** Is anything passed on over this connection? Answered at once, on either lane. */
   ping: 9,
   pong: 10,
+  /** Steps of the authentication (`peer-auth.ts`). */
+  challenge: 11,
+  proof: 12,
 } as const
 export type PeerFrameKind = (typeof PeerFrameKind)[keyof typeof PeerFrameKind]
 
@@ -51,6 +56,9 @@ const LENGTH_BYTES = 4
 const HEAD_BYTES = 9
 /** Of the head, what `length` counts. */
 const HEAD_BYTES_COUNTED = 5
+/** Room for the largest header or heartbeat of a client; decoding this much does not outlast an election timeout. */
+const META_BYTES_MAX = 32 * 1024 * 1024
+export const META_VALUES_MAX = 500_000
 const kinds: ReadonlySet<number> = new Set(Object.values(PeerFrameKind))
 
 function isKind(kind: number): kind is PeerFrameKind {
@@ -70,14 +78,10 @@ export function encodePeerFrame(kind: PeerFrameKind, meta: unknown, payload: rea
   return payloadBytes === 0 ? [head] : [head, ...payload]
 }
 
-/**
- * What a peer sent, as the type that this format version declares for it. Peers passed the handshake of the version, so
- * the shape is fixed by it; numbers and bytes are still checked by whoever uses them. The only place that believes so.
- */
-// oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- the caller names what it expects
-export function fromPeer<Shape>(value: unknown): Shape {
-  // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- see above
-  return value as Shape
+/** What a peer sent, once `guard` has checked it. Throws `PEER_BAD_FRAME`, which names it as `what`. */
+export function fromPeer<T>(guard: Guard<T>, value: unknown, what: string): T {
+  if (guard(value)) return value
+  throw peerErrors.create('PEER_BAD_FRAME', `a peer sent a malformed ${what}`)
 }
 
 /** Cuts a stream of bytes into frames. Pure: bytes in, frames out; throws `PEER_BAD_FRAME` on what no peer sends. */
@@ -85,9 +89,20 @@ export class PeerFrameSplitter {
   readonly #splitter: FrameSplitter
   #frames: PeerFrame[] = []
 
+  /** May be changed between chunks. */
+  maxFrameBytes: number
+
   constructor(maxFrameBytes: number, blocks?: Blocks) {
+    this.maxFrameBytes = maxFrameBytes
+    const maxBytes = (): number => LENGTH_BYTES + this.maxFrameBytes
     const onFrame: OnFrame = (frame, block) => this.#frames.push(parse(frame, block)) > 0
-    this.#splitter = new FrameSplitter({ maxBytes: LENGTH_BYTES + maxFrameBytes, blocks, onFrame })
+    this.#splitter = new FrameSplitter({
+      get maxBytes() {
+        return maxBytes()
+      },
+      blocks,
+      onFrame,
+    })
   }
 
   /** Nothing of `chunk` is kept. */
@@ -108,15 +123,15 @@ function parse(frame: Buffer, block: Block | undefined): PeerFrame {
   const kind = frame.readUInt8(0)
   const metaLength = frame.length < HEAD_BYTES_COUNTED ? 0 : frame.readUInt32BE(1)
   const metaEnd = HEAD_BYTES_COUNTED + metaLength
-  if (!isKind(kind) || metaEnd > frame.length) {
+  if (!isKind(kind) || metaEnd > frame.length || metaLength > META_BYTES_MAX) {
     throw peerErrors.create('PEER_BAD_FRAME', `a peer sent a frame of kind ${kind} with ${metaLength} bytes of meta`)
   }
   const packed = frame.subarray(HEAD_BYTES_COUNTED, metaEnd)
   let meta: unknown = packed
   try {
-    if (kind !== PeerFrameKind.laidOut) meta = unpack(packed)
+    if (kind !== PeerFrameKind.laidOut) meta = unpackBounded(packed, META_VALUES_MAX)
   } catch (error) {
-    throw peerErrors.create('PEER_BAD_FRAME', 'a peer sent a frame whose meta does not decode', error)
+    throw peerErrors.create('PEER_BAD_FRAME', `a peer sent invalid meta: ${errorMessage(error)}`, error)
   }
   return { kind, meta, payload: frame.subarray(metaEnd), block }
 }

@@ -4,9 +4,12 @@
  */
 import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
+import { RareWarnings } from '../../lib/rare-warnings.ts'
+import { isMessage } from '../../raft/message-guards.ts'
 import type { Envelope } from '../../raft/ports.ts'
-import { isAnswer, type Message } from '../../raft/message.ts'
+import { isAnswer } from '../../raft/message.ts'
 import { IncomingPeers } from './incoming-peers.ts'
+import type { PeerAuth } from './peer-auth.ts'
 import type { Hello, Identity, KnownMembers, Lane } from './peer-handshake.ts'
 import { parseAddress } from '../options/options-values.ts'
 import {
@@ -20,7 +23,7 @@ import {
 import { PeerLinks } from './peer-links.ts'
 import { peerErrors } from './peer-errors.ts'
 import type { PeerListener, PeerNetwork } from './peer-socket.ts'
-import { fromPeer, PeerFrameKind, type PeerFrame } from './peer-wire.ts'
+import { PeerFrameKind, type PeerFrame } from './peer-wire.ts'
 import { layOut, readLaidOut } from './raft-layout.ts'
 import { type ServiceHandler, ServiceHandlers } from './service-handlers.ts'
 
@@ -37,6 +40,8 @@ export interface PeersNeeds {
   /** The members until the log says who they are, this node included. */
   readonly addresses: ReadonlyMap<string, PeerAddress>
   readonly listen: PeerAddress
+  /** Undefined without a cluster secret. */
+  readonly auth?: PeerAuth | undefined
   readonly network: PeerNetwork
   readonly clock: Clock
   readonly log: Log
@@ -53,6 +58,9 @@ const nobody: ReadonlySet<string> = new Set()
 /** A greeting may be read late: by a node that is busy with its start. */
 const CLOCKS_APART_MS = 5_000
 
+/** Beyond this many, the hello of a non-member is forgotten when it disconnects. */
+const HELLOS_MAX = 256
+
 /** What one part of a node asks the same part of the others. */
 export type PeerServices = Pick<Peers, 'handle' | 'ask'>
 
@@ -67,6 +75,7 @@ export class Peers {
   readonly #removedListeners: (() => void)[] = []
   readonly #openedListeners: ((peer: string) => void)[] = []
   readonly #lostListeners: ((peer: string) => void)[] = []
+  readonly #warnings: RareWarnings
   #isRemoved = false
   #members: KnownMembers
   #raft: RaftEnd | undefined
@@ -74,6 +83,7 @@ export class Peers {
 
   constructor(need: PeersNeeds) {
     this.#need = need
+    this.#warnings = new RareWarnings(need)
     this.#ownId = need.identity().id
     this.#members = { ids: new Set(need.addresses.keys()), removed: nobody }
     this.#links = new PeerLinks({
@@ -85,7 +95,9 @@ export class Peers {
     this.#incoming = new IncomingPeers({
       identity: need.identity,
       members: () => this.#members,
+      auth: need.auth,
       log: need.log,
+      warnings: this.#warnings,
       greeted: (hello) => {
         this.#welcome(hello)
         this.#met(hello.from, hello)
@@ -96,7 +108,10 @@ export class Peers {
         if (lane === 'service') for (const listener of this.#lostListeners) listener(peer)
         this.#raft?.peerLost(peer)
       },
-      left: (peer) => this.#links.left(peer),
+      left: (peer) => {
+        this.#links.left(peer)
+        if (this.#hellos.size > HELLOS_MAX && !this.#members.ids.has(peer)) this.#hellos.delete(peer)
+      },
     })
   }
 
@@ -207,12 +222,13 @@ export class Peers {
   }
 
   #link(peer: string, address: PeerAddress, lane: Lane): PeerLink {
-    const { identity, network, clock, log, link } = this.#need
+    const { identity, auth, network, clock, log, link } = this.#need
     return new PeerLink({
       peer,
       lane,
       address,
       identity,
+      auth,
       network,
       clock,
       log,
@@ -258,12 +274,12 @@ export class Peers {
 
   #raftFrame(from: string, frame: PeerFrame): void {
     const { kind, meta } = frame
-    let message: Message
-    if (kind === PeerFrameKind.laidOut && meta instanceof Uint8Array) message = readLaidOut(meta, from, this.#ownId)
-    // Nodes of one format version send what `raft/message.ts` declares; the core validates terms, the store the bytes.
-    else if (kind === PeerFrameKind.raft) message = fromPeer<Message>(meta)
-    else return
-    if (message.from !== from) return
+    const isLaidOut = kind === PeerFrameKind.laidOut && meta instanceof Uint8Array
+    if (!isLaidOut && kind !== PeerFrameKind.raft) return
+    const message = isLaidOut ? readLaidOut(meta, from, this.#ownId) : meta
+    if (!isMessage(message) || message.from !== from) {
+      return this.#warnings.warn({ peer: from }, 'a malformed Raft message was dropped')
+    }
     if (isAnswer(message)) this.#links.raft(from)?.heard()
     this.#raft?.receive(from, { message, payload: frame.payload.byteLength === 0 ? [] : [frame.payload] })
   }

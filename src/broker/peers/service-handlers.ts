@@ -1,8 +1,9 @@
 /** What peers ask this node for over their service connections: each method has one who answers it. */
 import { errorMessage } from '../../lib/errors.ts'
+import { isCount, isObject, isString } from '../../lib/guards.ts'
 import { peerErrors } from './peer-errors.ts'
 import type { PeerSocket } from './peer-socket.ts'
-import { fromPeer, PeerFrameKind, type PeerFrame } from './peer-wire.ts'
+import { PeerFrameKind, type PeerFrame } from './peer-wire.ts'
 
 /** Answers one service request of a peer. A rejection reaches the peer as `PEER_FAILED` with its message. */
 export type ServiceHandler = (
@@ -20,22 +21,17 @@ export class ServiceHandlers {
 
   /** Answers what `from` asked over `socket`. Never rejects. */
   async answer(socket: PeerSocket, from: string, frame: PeerFrame): Promise<void> {
-    const asked = fromPeer<{ id?: unknown; method?: unknown; meta?: unknown } | null>(frame.meta)
-    const method = typeof asked?.method === 'string' ? asked.method : ''
-    const handler = this.#handlers.get(method)
-    if (frame.kind === PeerFrameKind.oneway) {
-      // A one-way has nobody to tell of its failure; what it carried is repeated or was optional.
-      await handler?.(from, asked?.meta, frame.payload).catch(() => undefined)
-      return
-    }
-    const id = asked?.id
-    if (frame.kind !== PeerFrameKind.request || typeof id !== 'number') return socket.close()
+    const { id, method, meta } = isObject(frame.meta) ? frame.meta : {}
+    const isOneway = frame.kind === PeerFrameKind.oneway
+    if (!isString(method) || !(isOneway || (frame.kind === PeerFrameKind.request && isCount(id)))) return socket.close()
     try {
+      const handler = this.#handlers.get(method)
       if (handler === undefined) throw peerErrors.create('PEER_FAILED', `this node does not answer ${method}`)
-      const answer = await handler(from, asked?.meta, frame.payload)
-      socket.send(PeerFrameKind.response, { id, meta: answer.meta }, answer.payload ?? [])
+      const answer = await handler(from, meta, frame.payload)
+      if (!isOneway) socket.send(PeerFrameKind.response, { id, meta: answer.meta }, answer.payload ?? [])
     } catch (error) {
-      socket.send(PeerFrameKind.response, { id, error: errorMessage(error) }, [])
+      // A one-way has nobody to tell of its failure; what it carried is repeated or was optional.
+      if (!isOneway) socket.send(PeerFrameKind.response, { id, error: errorMessage(error) }, [])
     }
   }
 }

@@ -7,11 +7,11 @@ import { refusal } from '../errors.ts'
 
 const TransferLeadershipRequestHeader = defineHeader({ to: string.required() })
 /** Ids with a comma between them. */
-const AcceptDoubtRequestHeader = defineHeader({ voters: string.optional() })
+const AcceptDoubtRequestHeader = defineHeader({ voters: string.required() })
 
 export interface RaftAdminNeeds {
-  /** Votes of these nodes are enough, in doubt or not, until somebody leads. Undefined: those of all. */
-  readonly acceptDoubt: (voters: readonly string[] | undefined) => void
+  /** Votes of these nodes are enough, in doubt or not, until somebody leads. All of them must take part. */
+  readonly acceptDoubt: (voters: readonly string[]) => void
   readonly transferLeadership: (to: string) => Promise<void>
   /** Equal digests at one index: equal tables. */
   readonly tablesState: () => { readonly appliedIndex: number; readonly digest: string }
@@ -35,7 +35,7 @@ export function raftAdmin(need: RaftAdminNeeds): Route<unknown>[] {
       code: RaftmqCode.ACCEPT_DOUBT,
       request: AcceptDoubtRequestHeader,
       handle({ voters }) {
-        need.acceptDoubt(voters?.split(','))
+        need.acceptDoubt(voters.split(','))
         return { code: ResponseCode.SUCCESS }
       },
     }),

@@ -4,8 +4,10 @@
  */
 import { pack, unpack } from 'msgpackr'
 import { assert } from '../../lib/assert.ts'
+import { unpackBounded } from '../../lib/bounded-msgpack.ts'
+import { arrayOf, between, isString, tupleOf } from '../../lib/guards.ts'
 import type { Command } from '../needs.ts'
-import { COMMAND_VERSION } from '../peers/peer-wire.ts'
+import { COMMAND_VERSION, fromPeer } from '../peers/peer-wire.ts'
 
 /**
  * The version that knows each table first. A new table comes with a new `COMMAND_VERSION`: a node that does not know it ends at
@@ -37,6 +39,19 @@ export function versionOf(command: Command): number {
 /** The bytes of `command`. `version`: the highest that every voter understands; the command is written in its form. */
 export function encodeCommand(command: Command, version: number): Buffer {
   return pack([version, command.table, command.op, command.args])
+}
+
+const isEncoded = tupleOf(
+  between(1, COMMAND_VERSION),
+  (table): table is string => isString(table) && Object.hasOwn(firstVersions, table),
+  isString,
+  arrayOf((_arg): _arg is unknown => true),
+)
+
+/** A command from a peer. Throws unless it is well-formed, and of a version and a table that this build knows. */
+export function readCommand(bytes: Uint8Array, maxValues?: number): Command {
+  const [, table, op, args] = fromPeer(isEncoded, unpackBounded(bytes, maxValues), 'command, or one of a newer build')
+  return { table, op, args }
 }
 
 /** The command of a committed entry. Its bytes passed the frame's checksum, so a bad shape is our bug. */

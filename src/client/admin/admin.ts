@@ -221,12 +221,12 @@ export class Admin {
   }
 
   /**
-   * Lets the node at `address` count the votes of `voters`, or of all, also where their logs are in doubt, until somebody leads
+   * Lets the node at `address` count the votes of `voters`, which must all be running, also where their logs are in doubt, until somebody leads
    * (docs/durability.md).
    */
-  async acceptDoubt(address: string, voters?: readonly string[]): Promise<void> {
+  async acceptDoubt(address: string, voters: readonly string[]): Promise<void> {
     checkText('address', address)
-    const header = voters === undefined ? {} : { voters: voters.join(',') }
+    const header = { voters: voters.join(',') }
     succeeded(await this.#at.invoke(address, { code: RaftmqCode.ACCEPT_DOUBT, header }))
   }
 

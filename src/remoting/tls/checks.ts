@@ -1,4 +1,6 @@
 /** Who may come in by TLS: what a port asks of the certificates of others. */
+import { X509Certificate } from 'node:crypto'
+import { isIP } from 'node:net'
 import type { TLSSocket } from 'node:tls'
 import type { CertificateCheck } from './listening.ts'
 
@@ -36,6 +38,30 @@ export const nodeCheck: CertificateCheck = {
     const usages = socket.getPeerCertificate().ext_key_usage
     return usages === undefined || usages.includes(FOR_SERVERS) ? undefined : 'it is for clients alone'
   },
+}
+
+/**
+ * Which certificates of the trusted authorities belong to nodes. Client certificates often have no `extendedKeyUsage`, or both
+ * usages, so only a name tells them apart.
+ */
+export type NodeNames =
+  /** One of these as common name or subjectAltName. */
+  | { readonly names: readonly string[] }
+  /** One of these as subjectAltName, or the subject of this node's own certificate. */
+  | { readonly hosts: readonly string[] }
+
+/** Why the certificate `shown` (DER) is not that of a node; undefined if it is. `own` is this node's (PEM). */
+export function nodeNameFault(shown: Buffer, own: Buffer, nodes: NodeNames): string | undefined {
+  const certificate = new X509Certificate(shown)
+  // Undefined for an empty subject, whatever its type says.
+  const subject: string = certificate.subject ?? ''
+  const hasAltName = (name: string): boolean =>
+    (isIP(name) === 0 ? certificate.checkHost(name, { subject: 'never' }) : certificate.checkIP(name)) !== undefined
+  const isNode =
+    'names' in nodes
+      ? nodes.names.some((name) => hasAltName(name) || subject.split('\n').includes(`CN=${name}`))
+      : nodes.hosts.some(hasAltName) || (subject !== '' && subject === new X509Certificate(own).subject)
+  return isNode ? undefined : `the certificate of ${JSON.stringify(subject)} names no node: see tls.node.names`
 }
 
 /** Node gives an empty object where there is none. */

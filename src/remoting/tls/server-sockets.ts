@@ -1,9 +1,11 @@
 /** The network of a server whose file says that it speaks TLS. */
+import type { PeerCertificate } from 'node:tls'
 import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
+import { RareWarnings } from '../../lib/rare-warnings.ts'
 import type { Sockets } from '../sockets.ts'
 import { CertificateFiles } from './certificate-files.ts'
-import { clientCheck, nodeCheck } from './checks.ts'
+import { clientCheck, nodeCheck, nodeNameFault, type NodeNames } from './checks.ts'
 import { diallingByTls } from './dialling.ts'
 import { type CertificateCheck, listeningByTls } from './listening.ts'
 import { certificatePaths, type TlsOptions } from './options.ts'
@@ -12,6 +14,8 @@ export interface ServerSocketsNeeds {
   readonly options: TlsOptions
   /** Whether others are dialled by TLS. */
   readonly isDialling: boolean
+  /** What peers must be named in their certificates, in both directions; undefined: anything. */
+  readonly nodeNames?: NodeNames | undefined
   readonly sockets: Sockets
   readonly clock: Clock
   readonly log: Log
@@ -31,8 +35,9 @@ export interface ServerSockets {
 type TlsMode = TlsOptions['tls.server.mode']
 
 /** @throws `REMOTING_TLS_FILE`. */
-export function serverSockets({ options, isDialling, ...need }: ServerSocketsNeeds): ServerSockets {
+export function serverSockets({ options, isDialling, nodeNames, ...need }: ServerSocketsNeeds): ServerSockets {
   const { sockets } = need
+  const warnings = new RareWarnings(need)
   const files = new CertificateFiles({ ...need, paths: certificatePaths(options) })
   const listening = (check: CertificateCheck, mode = options['tls.server.mode'], log = need.log): Sockets['listen'] =>
     listeningByTls({ ...need, log, files, check, isPlainTaken: mode === 'permissive' })
@@ -40,6 +45,20 @@ export function serverSockets({ options, isDialling, ...need }: ServerSocketsNee
   const how = { checkServerIdentity: () => undefined }
   const dialling = isDialling
     ? { ...sockets, connect: diallingByTls({ context: () => files.current.context, how }) }
+    : sockets
+  const nameFault = ({ raw }: PeerCertificate): string | undefined =>
+    nodeNames === undefined ? undefined : nodeNameFault(raw, files.current.cert, nodeNames)
+  const peerCheck: CertificateCheck = {
+    isAsked: true,
+    fault: (socket) => nodeCheck.fault(socket) ?? nameFault(socket.getPeerCertificate()),
+  }
+  const checkServerIdentity = (_host: string, certificate: PeerCertificate): Error | undefined => {
+    const reason = nameFault(certificate)
+    if (reason !== undefined) warnings.warn({ reason }, 'a dialled peer was refused for its certificate')
+    return reason === undefined ? undefined : new Error(reason)
+  }
+  const diallingPeers = isDialling
+    ? { ...sockets, connect: diallingByTls({ context: () => files.current.context, how: { checkServerIdentity } }) }
     : sockets
   const clients = clientCheck({
     auth: options['tls.server.need.client.auth'],
@@ -55,7 +74,7 @@ export function serverSockets({ options, isDialling, ...need }: ServerSocketsNee
         hasTrust ? { ...clients, isAsked: true, isNode: (socket) => nodeCheck.fault(socket) === undefined } : clients,
       ),
     },
-    nodes: hasTrust ? { ...dialling, listen: listening(nodeCheck) } : dialling,
+    nodes: hasTrust ? { ...diallingPeers, listen: listening(peerCheck) } : diallingPeers,
     inMode: (mode, log) => (mode === 'disabled' ? sockets : { ...sockets, listen: listening(clients, mode, log) }),
   }
 }

@@ -4,6 +4,7 @@ import { encodePeerFrame, type PeerFrame, PeerFrameSplitter } from '../../../src
 import { toError } from '../../../src/lib/errors.ts'
 
 class MemorySocket implements PeerSocket {
+  readonly remoteHost = 'memory'
   other: MemorySocket | undefined
   #events: PeerSocketEvents | undefined
   #early: Buffer[] = []
@@ -22,6 +23,8 @@ class MemorySocket implements PeerSocket {
     this.#early = []
     for (const bytes of early) this.arrive(bytes)
   }
+
+  admit(): void {}
 
   close(): void {
     this.#end(undefined)

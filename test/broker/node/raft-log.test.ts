@@ -73,13 +73,14 @@ test('a full disk has one append wait for room: more would take what is made, be
     isRoomTaken: () => isRoomTaken,
     setDurable: nothing,
     mayCut: nothing,
+    checkReceived: () => undefined,
     open: nothing,
     apply: nothing,
   })
   const take = async (index: number): Promise<string | undefined> => {
     const { bytes } = present(await leader.log.read(index, index, Infinity), 'the entry')
     const run = { term: 1, first: index, last: index }
-    return thrown(() => store.appendFrames({ first: index, last: index, bytes }, [run]))
+    return thrown(() => store.appendFrames({ first: index, last: index, bytes }, [run], []))
   }
   disk.capacityBytes = disk.paths().reduce((sum, path) => sum + disk.content(path).length, 0)
   expect(await take(1)).toBeUndefined()

@@ -7,7 +7,7 @@ import { encodePeerFrame, PeerFrameKind } from '../../../src/broker/peers/peer-w
 import { nodeSockets } from '../../../src/remoting/sockets.ts'
 import { StandingClock } from '../../support/standing-clock.ts'
 
-test('who connects to the port of the peers and says nothing is waited for for ten seconds, and for 64 of them at most', async () => {
+test('a handshake at the peer port has ten seconds, and at most 64 are pending', async () => {
   const clock = new StandingClock()
   const limits = { maxFrameBytes: 1_000, maxOutgoingBytes: 1_000 }
   const accepted: PeerSocket[] = []
@@ -15,7 +15,11 @@ test('who connects to the port of the peers and says nothing is waited for for t
   const network = streamPeerNetwork({ sockets: nodeSockets, clock, limits })
   const listener = await network.listen('127.0.0.1', 0, (socket) => {
     accepted.push(socket)
-    socket.listen({ frame: ({ meta }) => void frames.push(meta), closed: () => undefined })
+    const frame = ({ meta }: { meta: unknown }): void => {
+      frames.push(meta)
+      if (meta === 'it is me') socket.admit()
+    }
+    socket.listen({ frame, closed: () => undefined })
   })
   onTestFinished(() => listener.close())
   const sockets: Socket[] = []
@@ -32,6 +36,9 @@ test('who connects to the port of the peers and says nothing is waited for for t
   const [peer] = sockets.slice(-1)
   for (const part of encodePeerFrame(PeerFrameKind.hello, 'it is me', [])) peer?.write(part)
   await vi.waitFor(() => expect(frames).toEqual(['it is me']))
+  // Talking does not extend the deadline.
+  for (const part of encodePeerFrame(PeerFrameKind.hello, 'chatter', [])) sockets[10]?.write(part)
+  await vi.waitFor(() => expect(frames).toHaveLength(2))
   clock.advance(9_999)
   expect(areGone().lastIndexOf(true)).toBe(1)
   clock.advance(1)

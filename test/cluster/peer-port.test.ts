@@ -1,0 +1,188 @@
+/** Hostile input at the peer port of running nodes. */
+import { once } from 'node:events'
+import { connect, type Socket } from 'node:net'
+import { pack } from 'msgpackr'
+import { expect, onTestFinished, test } from 'vitest'
+import { startBroker } from '../../src/broker/main.ts'
+import { readBrokerOptions } from '../../src/broker/options/options.ts'
+import { helloOf, type Lane } from '../../src/broker/peers/peer-handshake.ts'
+import { encodePeerFrame, type PeerFrame, PeerFrameKind, PeerFrameSplitter } from '../../src/broker/peers/peer-wire.ts'
+import { topicConfig } from '../../src/broker/tables/topics.ts'
+import { type Cluster, startCluster } from '../../src/cli/in-process-cluster.ts'
+import { thisMachine } from '../../src/cli/machine.ts'
+import { Admin, Producer } from '../../src/client/index.ts'
+import { systemClock } from '../../src/lib/clock.ts'
+import { silentLog } from '../../src/lib/log.ts'
+import { systemRandom } from '../../src/lib/prng.ts'
+import { propertiesOf } from '../../src/lib/properties.ts'
+import { RequestCode } from '../../src/remoting/codes.ts'
+import { temporaryFolder } from '../support/temporary-folder.ts'
+import { until } from '../support/until.ts'
+
+const root = { accessKey: 'root', secretKey: 'root-secret' }
+
+class Intruder {
+  readonly frames: PeerFrame[] = []
+  readonly socket: Socket
+
+  constructor(port: number) {
+    const splitter = new PeerFrameSplitter(1 << 20)
+    this.socket = connect(port, '127.0.0.1').on('error', () => undefined)
+    this.socket.on('data', (chunk) => this.frames.push(...splitter.push(chunk)))
+    onTestFinished(() => void this.socket.destroy())
+  }
+
+  send(kind: PeerFrameKind, meta: unknown, payload: readonly Uint8Array[] = []): void {
+    this.socket.write(Buffer.concat(encodePeerFrame(kind, meta, payload)))
+  }
+
+  async answerTo(kind: PeerFrameKind, meta: unknown, payload: readonly Uint8Array[] = []): Promise<PeerFrame> {
+    this.send(kind, meta, payload)
+    return until('an answer', () => this.frames.shift())
+  }
+
+  greet(id: string, to: string, lane: Lane, clusterId?: string): Promise<PeerFrame> {
+    const identity = {
+      group: 'broker-a',
+      id,
+      clusterId,
+      incarnation: 'x',
+      place: undefined,
+      maxUnflushedBytes: 1,
+      nowMs: 0,
+    }
+    return this.answerTo(PeerFrameKind.hello, helloOf(identity, to, lane))
+  }
+
+  async closed(): Promise<void> {
+    await until('the node closes the connection', () => this.socket.destroyed)
+  }
+}
+
+async function start(
+  properties: Record<string, string>,
+): Promise<{ cluster: Cluster; ports: ReadonlyMap<string, number> }> {
+  const cluster = await startCluster({ properties })
+  onTestFinished(() => cluster.close())
+  const admin = new Admin({ namesrv: cluster.namesrv, ...root })
+  const { members } = await admin.members('broker-a').finally(() => admin.close())
+  return { cluster, ports: new Map(members.map(({ id, place }) => [id, Number(place?.split(':')[1])])) }
+}
+
+async function expectWorking(cluster: Cluster): Promise<void> {
+  await cluster.ready()
+  const producer = new Producer({ namesrv: cluster.namesrv, group: 'P', ...root })
+  await producer.start()
+  await producer.send({ topic: 'T', body: 'still here' }).finally(() => producer.close())
+  expect(cluster.nodes.filter(({ status }) => status === undefined)).toEqual([])
+}
+
+test.each(['authenticationEnabled', 'authorizationEnabled'])(
+  '%s without peer authentication refuses to start',
+  async (key) => {
+    const said = propertiesOf({ [key]: true, storePathRootDir: temporaryFolder() }, 'a test')
+    const parts = { log: silentLog, clock: systemClock, random: systemRandom, pid: process.pid }
+    const refusal = {
+      code: 'OPTIONS_INVALID',
+      message: expect.stringMatching(/clusterSecretFile.*tls\.server\.mode=enforcing/),
+    }
+    await expect(startBroker(readBrokerOptions(said, thisMachine()), parts)).rejects.toMatchObject(refusal)
+    const properties = { [key]: 'true', raftPeerSecretRequired: 'false' }
+    await expect(startCluster({ nodes: 1, properties })).rejects.toThrow('remove raftPeerSecretRequired=false')
+  },
+)
+
+test('without the secret nobody is served or buffered for, and members still join', { timeout: 90_000 }, async () => {
+  const { cluster, ports } = await start({
+    authenticationEnabled: 'true',
+    authorizationEnabled: 'true',
+    initAuthenticationUser: '{"username":"root","password":"root-secret"}',
+  })
+  const head = {
+    code: RequestCode.AUTH_LIST_USER,
+    language: 0,
+    version: 0,
+    oneway: false,
+    remoteHost: '',
+    remotePort: 1,
+  }
+  const meta = { ...head, fields: { AccessKey: 'root' }, isChecked: true }
+  for (const [id, port] of ports) {
+    const forger = new Intruder(port)
+    expect((await forger.greet(id === 'n0' ? 'n1' : 'n0', id, 'service')).kind).toBe(PeerFrameKind.refusal)
+    forger.send(PeerFrameKind.request, { id: 1, method: 'forward', meta })
+    await forger.closed()
+    expect(forger.frames).toEqual([])
+    const bloater = new Intruder(port)
+    bloater.socket.write(Buffer.from([0, 0, 0x20, 0]))
+    await bloater.closed()
+  }
+  const crowd = Array.from({ length: 200 }, () => new Intruder(ports.get(cluster.leader()?.id ?? '') ?? 0))
+  await until('most are evicted', () => crowd.filter(({ socket }) => !socket.destroyed).length <= 64)
+  await cluster.addNode()
+  await expectWorking(cluster)
+})
+
+test('an admitted peer cannot crash or poison a group', { timeout: 90_000 }, async () => {
+  const { cluster, ports } = await start({ raftPeerSecretRequired: 'false' })
+  const commands = [
+    [2, 'topics', 'explode', []],
+    [2, 'topics', 'create', [{ topicName: 'T' }]],
+    [2, 'topics', 'create', [topicConfig('T', { readQueueNums: 2 ** 31 })]],
+    [2, 'consumerOffsets', 'commit', [[['T', 'G', 'x']]]],
+    [2, 'subscriptionGroups', 'create', [{ groupName: 'G', retryQueueNums: 'x' }]],
+    [2, 'users', 'create', [null]],
+    [2, 'constructor', 'x', []],
+    [99, 'topics', 'create', []],
+    7,
+  ]
+  const methods = ['view', 'forward', 'propose', 'clients.report', 'clients.oneway', 'clients.invoke']
+  for (const [to, port] of ports) {
+    const from = to === 'n0' ? 'n1' : 'n0'
+    // The cluster id is told to any member; under an id of its own the intruder is not displaced by that member.
+    const { meta: welcome } = await new Intruder(port).greet(from, to, 'service')
+    const clusterId = String(Reflect.get(Object(welcome), 'clusterId'))
+    const service = new Intruder(port)
+    expect((await service.greet('n9', to, 'service', clusterId)).kind).toBe(PeerFrameKind.welcome)
+    const failed = { meta: { id: 1, error: expect.any(String) } }
+    for (const command of commands) {
+      expect(
+        await service.answerTo(PeerFrameKind.request, { id: 1, method: 'propose' }, [pack(command)]),
+      ).toMatchObject(failed)
+    }
+    for (const method of methods) {
+      for (const meta of [null, 7, [], { code: 10, fields: null, kind: 'heartbeat', term: 'x' }]) {
+        service.send(PeerFrameKind.oneway, { method, meta })
+      }
+    }
+    expect((await service.answerTo(PeerFrameKind.ping, null)).kind).toBe(PeerFrameKind.pong)
+    const nested = Buffer.alloc(9 + 8_000_000, 0x91)
+    nested.writeUInt32BE(nested.length - 4, 0)
+    nested.writeUInt8(PeerFrameKind.oneway, 4)
+    nested.writeUInt32BE(nested.length - 9, 5)
+    service.socket.write(nested)
+    await service.closed()
+
+    const raft = new Intruder(port)
+    await raft.greet('n9', to, 'raft', clusterId)
+    const base = { from: 'n9', to, session: 1, commit: 0, durable: true }
+    for (const term of [2 ** 53 - 1, 2 ** 53 - 2, 2 ** 40, 2 ** 32, NaN, '9', null]) {
+      raft.send(PeerFrameKind.raft, { ...base, type: 'vote', term, lastIndex: 2 ** 40, lastTerm: 1, transfer: true })
+    }
+    const term = 2 ** 40 + 1000
+    for (const [prevIndex, prevTerm] of [
+      [0, 0],
+      [1, 1],
+    ] as const) {
+      const runs = [{ term, first: prevIndex + 1, last: prevIndex + 1 }]
+      raft.send(PeerFrameKind.raft, { ...base, type: 'append', term, prevIndex, prevTerm, runs, memberships: [] })
+    }
+    await raft.answerTo(PeerFrameKind.ping, null)
+    raft.socket.end()
+    await once(raft.socket, 'close')
+  }
+  await expectWorking(cluster)
+  for (const node of cluster.nodes) await cluster.stop(node)
+  await Promise.all(cluster.nodes.map((node) => cluster.restart(node)))
+  await expectWorking(cluster)
+})

@@ -1,0 +1,28 @@
+import fc from 'fast-check'
+import { pack, unpack } from 'msgpackr'
+import { expect, test } from 'vitest'
+import { unpackBounded } from '../../src/lib/bounded-msgpack.ts'
+
+test('decodes what the decoder does, for plain data', () => {
+  const plain = fc.anything()
+  fc.assert(fc.property(plain, (value) => void expect(unpackBounded(pack(value))).toEqual(unpack(pack(value)))))
+  const large = {
+    text: 'é'.repeat(70_000),
+    bytes: Buffer.alloc(300),
+    list: Array.from({ length: 70_000 }, (_, at) => -at - 1),
+  }
+  expect(unpackBounded(pack(large))).toEqual(large)
+})
+
+test.each([
+  ['deep nesting', Buffer.alloc(8_000_000, 0x91), 'nested deeper'],
+  ['an array length that lies', Buffer.from('ddffffffff', 'hex'), 'more than'],
+  ['a map length that lies', Buffer.from('dfffffffff', 'hex'), 'more than'],
+  ['a string length that lies', Buffer.from('dbffffffff', 'hex'), 'bytes in'],
+  ['a record definition', Buffer.from('d4724090', 'hex'), 'extensions'],
+  ['a typed array', Buffer.from('c7017401', 'hex'), 'extensions'],
+  ['trailing bytes', Buffer.from('0101', 'hex'), 'bytes in'],
+  ['nothing', Buffer.alloc(0), 'truncated'],
+])('refuses %s before decoding', (_, bytes, reason) => {
+  expect(() => unpackBounded(bytes)).toThrow(reason)
+})

@@ -1,0 +1,199 @@
+/** Replicas under messages that no correct peer sends: none stops, and the group elects and commits afterwards. */
+import fc from 'fast-check'
+import { describe, expect, test } from 'vitest'
+import { isMessage } from '../../src/raft/message-guards.ts'
+import { termCeiling } from '../../src/raft/message-rules.ts'
+import { ManualClock } from '../support/manual-clock.ts'
+import { ScriptedGroup } from './scripted-group.ts'
+
+const ids = ['n0', 'n1', 'n2']
+const MAX = Number.MAX_SAFE_INTEGER
+const CEILING = termCeiling(new ManualClock().nowMs())
+
+/** Scripted groups are deterministic: this shows the cluster id that `formed` draws. */
+async function replayOfFormation(): Promise<string[]> {
+  const group = new ScriptedGroup()
+  for (const command of ['group n0 n1 n2', 'boot n0 n1 n2']) await group.run(command)
+  return group.run('stabilize n0 n1 n2')
+}
+
+const clusterId = /"clusterId":"(\w+)"/.exec((await replayOfFormation()).join())?.[1]
+
+/** Entries 1 to 3 of term 1 are committed everywhere; n0 leads. */
+async function formed(): Promise<ScriptedGroup> {
+  const group = new ScriptedGroup()
+  for (const command of ['form n0 n1 n2', 'propose n0 2', 'stabilize n0 n1 n2']) await group.run(command)
+  return group
+}
+
+/** As the transport does: only what passes the guard is delivered. */
+async function inject(group: ScriptedGroup, message: unknown, payload: readonly Uint8Array[] = []): Promise<string[]> {
+  return isMessage(message) ? group.inject({ message, payload }) : []
+}
+
+/** Lets time pass until one entry is committed on all nodes. Returns everything that happened. */
+async function recover(group: ScriptedGroup): Promise<string[]> {
+  const lines: string[] = []
+  for (let round = 0; round < 100; round++) {
+    // One clock runs faster, or equal timeouts would split every vote.
+    const ticks = ids.flatMap((id, at) => [`tick ${id} ${at === round % 3 ? 400 : 200}`, 'stabilize n0 n1 n2'])
+    for (const command of ticks) lines.push(...(await group.run(command)))
+    const leader = (await group.run('status')).find((line) => line.includes(' leader '))?.slice(0, 2)
+    if (leader === undefined) continue
+    const index = /proposes \((\d+)/.exec((await group.run(`propose ${leader}`)).join())?.[1]
+    const after = await group.run('stabilize n0 n1 n2')
+    if (ids.every((id) => after.includes(`${id} commits ${index}`))) return lines
+  }
+  throw new Error(`the group did not recover: ${(await group.run('status')).join('; ')}`)
+}
+
+const stops = (lines: readonly string[]): readonly string[] => lines.filter((line) => line.includes(' ends: '))
+
+/** Entries in the format of the simulated disk. */
+const framesOf = (runs: readonly { term: number; first: number; last: number }[]): Uint8Array[] =>
+  runs.flatMap(({ term, first, last }) =>
+    Array.from(
+      { length: Math.min(4, last - first + 1) },
+      (_, at) => new Uint8Array(Float64Array.of(first + at, term, 7, 0).buffer),
+    ),
+  )
+
+const small = fc.integer({ min: 0, max: 5 })
+const number = fc.oneof(
+  { arbitrary: small, weight: 6 },
+  { arbitrary: fc.constantFrom(2 ** 31, 2 ** 32, CEILING, CEILING + 1, 2 ** 52, MAX - 1, MAX), weight: 2 },
+)
+const junk = fc.constantFrom(-1, 0.5, NaN, Infinity, '1', null, undefined, [], {}, 2n ** 63n, true)
+const id = fc.constantFrom(...ids, 'n9', 'constructor')
+const idList = fc.array(id, { maxLength: 3 })
+const membership = fc.record({
+  index: small,
+  membership: fc.record({
+    voters: idList,
+    outgoing: idList,
+    learners: idList,
+    removed: idList,
+    clusterId: fc.constantFrom(clusterId, 'other'),
+  }),
+})
+const fields = (...names: string[]): Record<string, fc.Arbitrary<number>> =>
+  Object.fromEntries(names.map((name) => [name, number]))
+const flag = fc.boolean()
+const bodies: Readonly<Record<string, Record<string, fc.Arbitrary<unknown>>>> = {
+  preVote: fields('lastIndex', 'lastTerm'),
+  preVoteReply: { granted: flag },
+  vote: { ...fields('lastIndex', 'lastTerm'), transfer: flag },
+  voteReply: { granted: flag },
+  append: {
+    ...fields('session', 'prevIndex', 'prevTerm', 'commit'),
+    runs: fc.array(fc.record(fields('term', 'first', 'last')), { maxLength: 2 }),
+    memberships: fc.array(membership, { maxLength: 1 }),
+    durable: flag,
+  },
+  appendReply: fields('session', 'match', 'end', 'durable', 'filling'),
+  appendReject: fields('session', 'prevIndex', 'hintIndex', 'hintTerm', 'filling'),
+  heartbeat: { ...fields('session', 'round', 'sent', 'commit'), durable: flag },
+  heartbeatReply: fields('session', 'round', 'sent', 'received', 'match', 'durable', 'filling', 'stuckAt'),
+  commit: fields('session', 'commit'),
+  stale: {},
+  timeoutNow: {},
+  resetChunk: {
+    ...fields('session', 'reset', 'position'),
+    meta: fc.record({ start: fc.record(fields('index', 'term')), membership, byteLength: fc.constant(MAX) }),
+  },
+  resetReply: { ...fields('session', 'reset', 'position', 'match', 'filling'), done: flag },
+  filled: fields('filling'),
+  formAsk: { round: number, members: idList },
+  formAnswer: { ...fields('round', 'start'), empty: flag, filled: flag },
+  form: fields('round', 'start'),
+}
+
+const head = { from: id, to: fc.constantFrom(...ids), term: fc.oneof(fc.constant(1), number) }
+const anyMessage = fc.oneof(
+  ...Object.entries(bodies).map(([type, body]) => fc.record({ type: fc.constant(type), ...head, ...body })),
+)
+/** Answers in the leader's term and in a session that it knows, which random fields seldom are. */
+const inSession = anyMessage.chain((message) =>
+  fc
+    .constantFrom({ from: 'n1', session: 2 }, { from: 'n2', session: 3 })
+    .map((peer) => ({ ...message, ...peer, to: 'n0', term: 1, filling: 0 })),
+)
+const mistyped = fc.tuple(anyMessage, fc.nat(), junk).map(([message, at, value]) => {
+  const names = Object.keys(message)
+  return { ...message, [names[at % names.length] ?? '']: value }
+})
+
+test('arbitrary messages stop no replica and do not prevent elections', { timeout: 120_000 }, async () => {
+  const messages = fc.array(fc.oneof(anyMessage, inSession, mistyped), { minLength: 1, maxLength: 12 })
+  const property = fc.asyncProperty(messages, async (all) => {
+    const group = await formed()
+    const lines: string[] = []
+    for (const message of all) lines.push(...(await inject(group, message)))
+    lines.push(...(await recover(group)))
+    expect(stops(lines)).toEqual([])
+  })
+  await fc.assert(property, { numRuns: Number(process.env['RAFTMQ_PROPERTY_RUNS'] ?? 150) })
+})
+
+describe('terms', () => {
+  const vote = { type: 'vote', from: 'n9', lastIndex: 3, lastTerm: 1, transfer: true }
+
+  test.each([MAX, MAX - 1, 2 ** 52, CEILING + 10_000])('%i is ignored', async (term) => {
+    const group = await formed()
+    for (const to of ids) expect(await inject(group, { ...vote, to, term })).toEqual([])
+  })
+
+  test('repeated jumps up to the highest accepted term leave room for elections, also after a restart', async () => {
+    const group = await formed()
+    for (let term = 2; term < MAX; term *= 2) {
+      for (const [at, to] of ids.entries()) await inject(group, { ...vote, to, term: term / 2 ** at })
+    }
+    await inject(group, { ...vote, to: 'n0', term: CEILING })
+    for (const command of ['sync n0 n1 n2', 'crash n0 n1 n2', 'boot n0 n1 n2']) await group.run(command)
+    expect(stops(await recover(group))).toEqual([])
+  })
+})
+
+describe('a forged leader', () => {
+  const base = { from: 'n9', to: 'n1', term: 2, session: 1 }
+  const append = { ...base, type: 'append', prevIndex: 3, prevTerm: 1, commit: 0, durable: true, memberships: [] }
+  const run = { term: 2, first: 4, last: 4 }
+  const bringing = (voters: string[], outgoing: string[] = []): object => ({
+    runs: [run],
+    memberships: [{ index: 4, membership: { voters, outgoing, learners: [], clusterId } }],
+  })
+
+  test.each<[string, object]>([
+    ['entries with a gap', { runs: [{ term: 2, first: 5, last: 5 }] }],
+    ['entries of a future term', { runs: [{ term: 9, first: 4, last: 4 }] }],
+    ['a replacement of the first entry', { prevIndex: 0, prevTerm: 0, runs: [{ term: 2, first: 1, last: 1 }] }],
+    ['a replacement of committed entries', { prevIndex: 1, runs: [{ term: 2, first: 2, last: 2 }] }],
+    ['a second leader of the term', { term: 1, runs: [{ term: 1, first: 4, last: 4 }] }],
+    ['a membership without voters', bringing([])],
+    ['a membership of strangers', bringing(['x', 'y'])],
+    ['a joint membership with strangers', bringing(['x', 'y'], ids)],
+  ])('changes nothing with %s', async (_, change) => {
+    const group = await formed()
+    const before = await group.run('status')
+    const message = { ...append, runs: [run], ...change }
+    await inject(group, message, framesOf(message.runs))
+    await group.run('sync n1')
+    expect(await group.run('status')).toEqual(before)
+  })
+
+  test('truncates nothing by announcing entries that it does not send', async () => {
+    const group = await formed()
+    for (const command of ['propose n0', 'deliver n0>n1', 'sync n1']) await group.run(command)
+    expect(await inject(group, { ...append, runs: [run] })).toEqual([])
+    expect(await inject(group, { ...append, runs: [run] }, framesOf([run]))).toContain('n1 truncates after 3')
+  })
+
+  test('does not block elections with snapshots that never end', async () => {
+    const group = await formed()
+    const membership = { index: 1, membership: { voters: ids, outgoing: [], learners: [], clusterId } }
+    const meta = { start: { index: 100, term: 2 }, membership, byteLength: 1e9 }
+    const chunk = { ...base, type: 'resetChunk', reset: 1, position: 0, meta }
+    for (const to of ids) expect((await inject(group, { ...chunk, to })).join()).toContain('in term 2')
+    expect(stops(await recover(group))).toEqual([])
+  })
+})
