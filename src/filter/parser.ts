@@ -2,7 +2,7 @@
  * Parses an SQL92 filter (RocketMQ SelectorParser.jj). From loose to tight: OR; AND; `=`, `<>`, IS; order, BETWEEN, IN and
  * the tests of texts; NOT and signs. So `NOT a = 1` is `(NOT a) = 1`, as in RocketMQ.
  *
- * Unlike RocketMQ's it reads to the end: what stands behind a whole expression is an error and not passed over.
+ * Like RocketMQ's parser, it ignores tokens after a complete expression, so `a = 1)` is a valid filter.
  */
 import { isBoolean, type Comparison, type Expression, type TextTest } from './expression.ts'
 import { show, syntaxError, tokensOf, type Token, type TokenKind } from './lexer.ts'
@@ -42,7 +42,6 @@ class Parser {
   parse(): ParsedFilter {
     const start = this.#token
     const root = this.#truth(this.#or(), start)
-    if (this.#token.kind !== 'end') throw this.#unexpected('AND, OR or the end')
     return { root, names: [...this.#slots.keys()] }
   }
 

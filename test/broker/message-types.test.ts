@@ -11,7 +11,7 @@ const kinds: Readonly<Record<string, string>> = {
 }
 
 function withType(type: string | undefined): Harness {
-  const harness = createHarness()
+  const harness = createHarness({ options: { enableTopicMessageTypeCheck: true } })
   const attributes: Record<string, string> = type === undefined ? {} : { 'message.type': type }
   harness.topics.apply('create', [topicConfig('T', { attributes })], { timestampMs: 1 })
   return harness
@@ -36,7 +36,7 @@ describe('a topic', () => {
     ['MIXED', Object.keys(kinds)],
     ['UNSPECIFIED', Object.keys(kinds)],
     [undefined, Object.keys(kinds)],
-  ])('of message.type %s takes what it says', async (type, expected) => {
+  ])('with message.type %s accepts only matching messages when types are checked', async (type, expected) => {
     expect(await taken(withType(type))).toEqual(expected)
   })
 
@@ -49,7 +49,7 @@ describe('a topic', () => {
     expect(await asked('DELAY', '')).toBe(13)
   })
 
-  test('takes everything where its type is not asked', async () => {
+  test('accepts every type when the check is off', async () => {
     const harness = withType('NORMAL')
     harness.options.enableTopicMessageTypeCheck = false
     expect(await taken(harness)).toEqual(Object.keys(kinds))

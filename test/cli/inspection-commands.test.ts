@@ -17,7 +17,7 @@ import { until } from '../support/until.ts'
 let cluster: Cluster
 let producer: Producer
 beforeAll(async () => {
-  cluster = await startCluster({ nodes: 1 })
+  cluster = await startCluster({ nodes: 1, properties: { enableTopicMessageTypeCheck: 'true' } })
   producer = new Producer({ namesrv: cluster.namesrv, group: 'p' })
   await producer.start()
 }, 60_000)

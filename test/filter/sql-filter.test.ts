@@ -114,19 +114,20 @@ describe('a bad filter', () => {
     ["1 IN ('a')", 1, 'a property'],
     ["a IN ('a'", 10, ', or )'],
     ['(a = 1', 7, ') should be'],
-    ['a = 1 b = 2', 7, 'found "b"'],
-    ['user-id = 1', 5, 'found "-"'],
     ["a = 'x", 5, 'a string that does not end'],
     ['a = 9223372036854775808', 5, '64 bits'],
     ['a = 0.0', 5, '4.9E-324'],
     ['a = 1e999', 5, '1.8E308'],
     ['a & b', 3, 'unexpected "&"'],
-    ["a LIKE 'x%'", 3, 'found "LIKE"'],
     ['TRUE = 1', 8, 'a truth'],
   ])('%s is refused at column %i', (text, column, what) => {
     const fault = faultOf(text)
     expect(fault).toContain(what)
     if (column > 0) expect(fault).toContain(`At line 1, column ${column}:`)
+  })
+
+  test.each(['a = 1)', 'a = 1 b = 2'])('%s ignores the tokens after the expression, as in RocketMQ', (text) => {
+    expect([matches(text, { a: '1' }), matches(text, { a: '2' })]).toEqual([true, false])
   })
 
   test('names the line', () => {

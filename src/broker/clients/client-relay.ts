@@ -9,6 +9,7 @@ import type { HeaderRecord } from '../../remoting/fields.ts'
 import { partsOf } from '../../remoting/frame-writer.ts'
 import type { Origin } from '../../remoting/route.ts'
 import type { ClientReport, Clients, Member, Place } from './clients.ts'
+import type { GroupOffset } from './offset-commits.ts'
 import { isClientReport } from './client-reports.ts'
 import { isHeaderRecord } from '../forwarding/forward-codec.ts'
 import { refusal } from '../errors.ts'
@@ -51,7 +52,12 @@ const isAnswerHead = struct<Omit<ClientAnswer, 'body'>>({
   fields: recordOf(isString),
 })
 
-const METHOD = { report: 'clients.report', oneway: 'clients.oneway', invoke: 'clients.invoke' } as const
+const METHOD = {
+  pullOffsets: 'clients.pullOffsets',
+  report: 'clients.report',
+  oneway: 'clients.oneway',
+  invoke: 'clients.invoke',
+} as const
 
 export class ClientRelay {
   readonly #need: ClientRelayNeeds
@@ -99,6 +105,20 @@ export class ClientRelay {
   share(report: ClientReport): void {
     const leader = this.#leaderElsewhere()
     if (leader !== undefined) this.#need.peers.tell(leader, METHOD.report, report)
+  }
+
+  /** Reports to the leader how far groups have pulled from this node. */
+  sharePullOffsets(positions: readonly GroupOffset[]): void {
+    const leader = this.#leaderElsewhere()
+    if (leader !== undefined) this.#need.peers.tell(leader, METHOD.pullOffsets, positions)
+  }
+
+  /** Registers the receiver of other nodes' `sharePullOffsets`, which must validate the report. */
+  onPullOffsets(receive: (report: unknown) => void): void {
+    this.#need.peers.handle(METHOD.pullOffsets, (_from, meta) => {
+      receive(meta)
+      return Promise.resolve({ meta: null })
+    })
   }
 
   /** What others reported is for the one that leads now. */

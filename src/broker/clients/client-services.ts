@@ -6,6 +6,7 @@ import type { Proposals } from '../needs.ts'
 import type { NodeTables } from '../node/node-tables.ts'
 import type { BrokerOptions } from '../options/options.ts'
 import type { TopicConfig } from '../tables/topics.ts'
+import type { ClientRelay } from './client-relay.ts'
 import { ClientSessions, type ClientSessionsNeeds } from './client-sessions.ts'
 import type { Clients } from './clients.ts'
 import { CutQueues } from './cut-queues.ts'
@@ -14,6 +15,7 @@ import { GoneTopics } from './gone-topics.ts'
 import { NextStarts, type NextStartsNeeds } from './next-starts.ts'
 import { OffsetCommits, type OffsetCommitsNeeds } from './offset-commits.ts'
 import { PullHold } from './pull-hold.ts'
+import { PullOffsets } from './pull-offsets.ts'
 import { PullResets } from './pull-resets.ts'
 import { hasToTellMembers } from './pulling-groups.ts'
 import { SubscriptionWaits } from './subscription-waits.ts'
@@ -23,7 +25,7 @@ export interface ClientServicesNeeds {
   readonly store: NextStartsNeeds['store']
   readonly identity: NextStartsNeeds['identity']
   readonly clients: Clients
-  readonly relay: ClientSessionsNeeds['relay']
+  readonly relay: ClientSessionsNeeds['relay'] & Pick<ClientRelay, 'sharePullOffsets' | 'onPullOffsets'>
   readonly autoCreate: AutoCreate
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: OffsetCommitsNeeds['leadership'] &
@@ -46,6 +48,7 @@ export class ClientServices {
   readonly resets: PullResets
   readonly goneTopics: GoneTopics
   readonly commits: OffsetCommits
+  readonly pullOffsets: PullOffsets
   readonly cutQueues: CutQueues
   readonly sessions: ClientSessions
   readonly #nextStarts: NextStarts
@@ -61,6 +64,8 @@ export class ClientServices {
     this.goneTopics = new GoneTopics(this.resets)
     this.#nextStarts = new NextStarts({ ...need, topics, modes })
     this.commits = new OffsetCommits({ ...need, offsets, options: OFFSETS })
+    this.pullOffsets = new PullOffsets({ ...need, report: (positions) => need.relay.sharePullOffsets(positions) })
+    need.relay.onPullOffsets((report) => this.pullOffsets.merge(report))
     this.cutQueues = new CutQueues(need)
     this.sessions = new ClientSessions({ ...need, topics, groups })
   }
@@ -68,6 +73,7 @@ export class ClientServices {
   /** The entry that is being applied deletes the topic. */
   topicGoes(topic: TopicConfig): void {
     this.#nextStarts.topicGoes(topic)
+    this.pullOffsets.forget((name) => name === topic.topicName)
     const { resets, commits } = this
     const { requestModes: modes } = this.#need.tables
     if (this.#need.leadership.isReady) leaveTopic({ ...this.#need, modes, resets, commits }, topic)
@@ -78,11 +84,13 @@ export class ClientServices {
     const { leadership, tables } = this.#need
     this.resets.restart(leadership.isReady ? tables.offsets.moved() : [])
     this.#nextStarts.roleChanged()
+    if (!leadership.isReady) this.pullOffsets.forget(() => true)
     this.hold.wakeAll()
   }
 
   close(): void {
     this.commits.close()
+    this.pullOffsets.close()
     this.hold.close()
     this.subscriptionWaits.close()
   }

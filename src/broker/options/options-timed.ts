@@ -29,10 +29,10 @@ export const timedOptions = {
     doc: 'Whether producers may take waiting messages back by their handle (370). RocketMQ’s default is false.',
   }),
   enableTopicMessageTypeCheck: boolean({
-    default: true,
+    default: false,
     scope: 'group',
     isLive: true,
-    doc: 'Whether a topic with the attribute message.type takes only what it says, as RocketMQ’s proxy has it (its broker does not).',
+    doc: 'Rejects messages that do not match the message.type attribute of their topic. In RocketMQ only the proxy has this option and checks types; its broker accepts every type.',
   }),
   enableMixedMessageType: boolean({
     default: false,

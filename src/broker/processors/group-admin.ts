@@ -28,12 +28,13 @@ import type { AutoCreate } from '../tables/auto-create.ts'
 import type { Clients } from '../clients/clients.ts'
 import { deletion, type DeletionNeeds } from '../clients/deleted-topics.ts'
 import { dataVersion, groupBody, groupRow, pageOf } from '../tables/config-bodies.ts'
-import { behind, type ConsumeStatsNeeds, consumeStats, topicsToCollect } from '../stats/consume-stats.ts'
+import { behind, type ConsumeStatsNeeds, consumeStats, inFlight, topicsToCollect } from '../stats/consume-stats.ts'
 import { refusal } from '../errors.ts'
 import { forbiddenCommands, type GroupForbidden } from '../tables/group-forbidden.ts'
 import type { Leadership } from '../group/leadership.ts'
 import type { Proposals } from '../needs.ts'
 import type { OffsetCommits } from '../clients/offset-commits.ts'
+import type { PullOffsets } from '../clients/pull-offsets.ts'
 import type { PullResets } from '../clients/pull-resets.ts'
 import { retriesOfGroup } from '../pop/retry-topics.ts'
 import type { SubscriptionGroups } from '../tables/subscription-groups.ts'
@@ -42,6 +43,7 @@ import type { Topics } from '../tables/topics.ts'
 export interface GroupAdminNeeds extends ConsumeStatsNeeds, DeletionNeeds {
   readonly topics: Topics
   readonly groups: SubscriptionGroups
+  readonly pullOffsets: Pick<PullOffsets, 'get' | 'forget'>
   readonly resets: Pick<PullResets, 'forgetResets'>
   readonly commits: Pick<OffsetCommits, 'forget' | 'pending'>
   readonly clients: Pick<Clients, 'consumerGroups' | 'consumerGroup' | 'subscription'>
@@ -179,6 +181,7 @@ export function groupAdmin(need: GroupAdminNeeds): Route<unknown>[] {
     await proposals.command(groups.commands.delete(groupName, withOffsets))
     // What came while the deletion was decided.
     if (withOffsets) forget()
+    need.pullOffsets.forget((_topic, group) => group === groupName)
     need.resets.forgetResets((_topic, group) => group === groupName)
     await Promise.all(retries.map((name) => proposals.command(deletion(need, name))))
     return { code: ResponseCode.SUCCESS }
@@ -197,6 +200,7 @@ export function groupAdmin(need: GroupAdminNeeds): Route<unknown>[] {
     await leadership.readBarrier()
     const consumeStatsList: Map<string, ConsumeStats[]>[] = []
     let totalDiff = 0
+    let totalInflightDiff = 0
     for (const { groupName } of Array.from(groups.all())) {
       if (consumeStatsList.length % GROUPS_PER_TURN === GROUPS_PER_TURN - 1) {
         await nextTurn(need.clock)
@@ -204,10 +208,13 @@ export function groupAdmin(need: GroupAdminNeeds): Route<unknown>[] {
       const names = topicsToCollect(need, { group: groupName, topic: undefined, topicList: [] })
       const wanted = names.filter((name) => isOrder !== true || topics.get(name)?.order === true)
       const list = await Promise.all(wanted.map((name) => consumeStats(need, groupName, [name])))
-      for (const stats of list) totalDiff += behind(stats)
+      for (const stats of list) {
+        totalDiff += behind(stats)
+        totalInflightDiff += inFlight(stats)
+      }
       consumeStatsList.push(new Map([[groupName, list]]))
     }
-    const body = { brokerAddr: identity.address, consumeStatsList, totalDiff, totalInflightDiff: 0 }
+    const body = { brokerAddr: identity.address, consumeStatsList, totalDiff, totalInflightDiff }
     return { code: ResponseCode.SUCCESS, body: ConsumeStatsList.encode(body) }
   }
 }

@@ -69,6 +69,7 @@ export function needsFrom({ tables, clients, timed, pop }: ProcessorServices) {
     resets: clients.resets,
     goneTopics: clients.goneTopics,
     commits: clients.commits,
+    pullOffsets: clients.pullOffsets,
     cutQueues: clients.cutQueues,
     sessions: clients.sessions,
     delayLevels: timed.levels,

@@ -18,6 +18,7 @@ import { refusal } from '../errors.ts'
 import type { GroupForbidden } from '../tables/group-forbidden.ts'
 import type { BrokerIdentity } from '../identity.ts'
 import type { Leadership } from '../group/leadership.ts'
+import type { PullOffsets } from '../clients/pull-offsets.ts'
 import type { PullResets } from '../clients/pull-resets.ts'
 import type { PopHold } from '../pop/hold.ts'
 import type { PopRequest, PopResult, Pops } from '../pop/pops.ts'
@@ -38,6 +39,7 @@ export interface PopMessageNeeds {
   readonly forbidden: Pick<GroupForbidden, 'isReadForbidden'>
   readonly pops: Pops
   readonly popHold: PopHold
+  readonly pullOffsets: Pick<PullOffsets, 'record'>
   readonly resets: Pick<PullResets, 'popped'>
   readonly store: Pick<MessageStore, 'pull' | 'queueBounds'>
   readonly leadership: Pick<Leadership, 'isReady'>
@@ -117,7 +119,10 @@ export function popMessage(need: PopMessageNeeds): Route<unknown>[] {
   function given(request: PopRequest, call: Call, result: PopResult): void {
     const { topic, group, invisibleMs, ordered } = request
     need.stats.got(topic, group, result.count, result.bytes)
-    for (const queue of result.queues) need.resets.popped(queue.topic, group, queue.queueId)
+    for (const { topic: source, queueId, start, offsets: popped } of result.queues) {
+      need.resets.popped(source, group, queueId)
+      need.pullOffsets.record({ topic: source, group, queueId, queueOffset: (popped.at(-1) ?? start) + 1 })
+    }
     // The queues it took from were closed to others meanwhile.
     if (result.rest > 0) popHold.wake(topic, group)
     call.respond({

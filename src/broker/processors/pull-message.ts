@@ -17,6 +17,7 @@ import type { GoneTopics } from '../clients/gone-topics.ts'
 import { refusal } from '../errors.ts'
 import type { OffsetCommits } from '../clients/offset-commits.ts'
 import type { PullHold } from '../clients/pull-hold.ts'
+import type { PullOffsets } from '../clients/pull-offsets.ts'
 import type { PullResets } from '../clients/pull-resets.ts'
 import type { SubscriptionWaits } from '../clients/subscription-waits.ts'
 import type { RottenMessages } from '../log/rotten-messages.ts'
@@ -31,6 +32,7 @@ export interface PullMessageNeeds extends PullChecksNeeds {
   readonly store: Pick<MessageStore, 'endOffset' | 'pull' | 'queueBounds'>
   readonly hold: PullHold
   readonly subscriptionWaits: Pick<SubscriptionWaits, 'wait'>
+  readonly pullOffsets: Pick<PullOffsets, 'record'>
   readonly resets: PullResets
   readonly goneTopics: GoneTopics
   readonly cutQueues: Pick<CutQueues, 'met'>
@@ -178,15 +180,23 @@ export function pullMessage(need: PullMessageNeeds): Route<unknown>[] {
     respond(pull, result, outcome)
   }
 
-  function respond({ call, topic, group, queueOffset, loan }: Pull, result: PullResult, outcome: Outcome): void {
+  function respond(pull: Pull, result: PullResult, outcome: Outcome): void {
+    const { header, call, topic, group, queueOffset, loan } = pull
     // Its consumer stays where it is.
     const isBehind = outcome === behind
+    const nextBeginOffset = isBehind ? queueOffset : result.nextQueueOffset
+    need.pullOffsets.record({
+      topic: header.topic,
+      group: header.consumerGroup,
+      queueId: header.queueId,
+      queueOffset: nextBeginOffset,
+    })
     call.respond({
       code: outcome.code,
       remark: outcome.name,
       header: {
         suggestWhichBrokerId: suggestBroker(need, group, result),
-        nextBeginOffset: isBehind ? queueOffset : result.nextQueueOffset,
+        nextBeginOffset,
         minOffset: result.minQueueOffset,
         maxOffset: isBehind ? Math.max(queueOffset, result.maxQueueOffset) : result.maxQueueOffset,
         topicSysFlag: topic.topicSysFlag,

@@ -22,7 +22,7 @@ import type { Clients } from '../clients/clients.ts'
 import { refusal } from '../errors.ts'
 import type { BrokerIdentity } from '../identity.ts'
 import type { Proposals, Stored } from '../needs.ts'
-import { isWritable, type TopicConfig } from '../tables/topics.ts'
+import type { TopicConfig } from '../tables/topics.ts'
 
 export interface ReplyMessageNeeds {
   readonly autoCreate: Pick<AutoCreate, 'topicOfSend'>
@@ -80,7 +80,7 @@ export function replyMessage(need: ReplyMessageNeeds): Route<unknown>[] {
     if (topic === undefined) {
       throw refusal('BROKER_TOPIC_NOT_EXIST', `topic[${name}] not exist, apply first please!`)
     }
-    if (isClosedForSend(name) || !isWritable(topic) || topic.writeQueueNums === 0) {
+    if (isClosedForSend(name) || topic.writeQueueNums === 0) {
       throw refusal('BROKER_NO_PERMISSION', `the topic[${name}] sending message is forbidden`)
     }
     if (header.queueId >= Math.max(topic.writeQueueNums, topic.readQueueNums)) {
@@ -97,7 +97,7 @@ export function replyMessage(need: ReplyMessageNeeds): Route<unknown>[] {
     if (member === undefined) return `push reply message fail, channel of <${clientId}> not found.`
     const nowMs = clock.nowMs()
     const pushed = new Map(properties).set(PropertyName.PUSH_REPLY_TIME, String(nowMs))
-    const { producerGroup, topic, defaultTopic, defaultTopicQueueNums, queueId, sysFlag, flag } = header
+    const { producerGroup = '', topic, defaultTopic = '', defaultTopicQueueNums = 0, queueId, sysFlag, flag } = header
     const request = {
       code: RequestCode.PUSH_REPLY_MESSAGE_TO_CLIENT,
       header: {

@@ -16,6 +16,7 @@ import type { Leadership } from '../group/leadership.ts'
 import type { Proposals } from '../needs.ts'
 import type { OffsetCommits } from '../clients/offset-commits.ts'
 import type { PullHold } from '../clients/pull-hold.ts'
+import type { PullOffsets } from '../clients/pull-offsets.ts'
 import type { PullResets } from '../clients/pull-resets.ts'
 import { pullsFromLeader } from '../clients/pulling-groups.ts'
 import { offsetTableOf, tellOffsets, type QueueOffsets, type ToldOffsetsNeeds } from '../clients/told-offsets.ts'
@@ -30,6 +31,7 @@ export interface ResetOffsetNeeds extends ToldOffsetsNeeds {
   readonly autoCreate: Pick<AutoCreate, 'group'>
   readonly offsets: ConsumerOffsets
   readonly commits: Pick<OffsetCommits, 'pending' | 'forget'>
+  readonly pullOffsets: Pick<PullOffsets, 'forget'>
   readonly resets: Pick<PullResets, 'set' | 'forget'>
   readonly modes: Pick<RequestModes, 'get'>
   readonly hold: Pick<PullHold, 'wakeAll'>
@@ -113,6 +115,9 @@ export function resetOffset(need: ResetOffsetNeeds): Route<unknown>[] {
 
   async function propose(topic: string, group: string, wanted: QueueOffsets): Promise<void> {
     need.commits.forget((ofTopic, ofGroup, queueId) => ofTopic === topic && ofGroup === group && wanted.has(queueId))
+    need.pullOffsets.forget(
+      (ofTopic, ofGroup, queueId) => ofTopic === topic && ofGroup === group && wanted.has(queueId),
+    )
     await need.proposals.command(offsetCommands.reset([{ topic, group, offsets: wanted }]))
   }
 
@@ -146,6 +151,7 @@ export function resetOffset(need: ResetOffsetNeeds): Route<unknown>[] {
     }
     const isMoved = (topic: string, group: string): boolean => group === destGroup && wanted.includes(topic)
     need.commits.forget(isMoved)
+    need.pullOffsets.forget(isMoved)
     need.resets.forget(isMoved)
     const rows = wanted.map((topic) => ({ topic, group: destGroup, offsets: offsets.ofTopic(topic, srcGroup) }))
     await need.proposals.command(offsetCommands.reset(rows))

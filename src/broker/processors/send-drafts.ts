@@ -21,7 +21,7 @@ import type { BrokerIdentity } from '../identity.ts'
 import { encodeRecallHandle } from '../timed/recall-handle.ts'
 import type { QueueLocks } from '../tables/queue-locks.ts'
 import { checkGroupOfRetries, groupNotThere } from '../tables/subscription-groups.ts'
-import { isWritable, type TopicConfig, type Topics } from '../tables/topics.ts'
+import type { TopicConfig, Topics } from '../tables/topics.ts'
 import type { WaitingMessages } from '../timed/waiting-messages.ts'
 import type { AckWhen } from '../needs.ts'
 import { lastProperty, propertyBytes, propertyText, waitsForStore } from './property-text.ts'
@@ -132,16 +132,16 @@ export function sendDrafts(need: SendDraftsNeeds): SendDrafts {
     return isOver ? autoCreate.dlqTopic(groupName) : topic
   }
 
-  /** RocketMQ msgCheck. */
+  /**
+   * RocketMQ msgCheck. A topic's write permission only shapes routes: producers keep sending to a topic that is being drained
+   * until they refresh theirs.
+   */
   function check(header: Header, topic: TopicConfig): void {
     if ((options.brokerPermission & Perm.write) === 0 && topic.order) {
       throw refusal('BROKER_NO_PERMISSION', `the broker[${identity.ip}] sending message is forbidden`)
     }
     if (isClosedForSend(topic.topicName)) {
       throw refusal('BROKER_NO_PERMISSION', `Sending message to topic[${topic.topicName}] is forbidden.`)
-    }
-    if (!isWritable(topic)) {
-      throw refusal('BROKER_NO_PERMISSION', `the topic[${topic.topicName}] sending message is forbidden`)
     }
     if (header.queueId >= Math.max(topic.writeQueueNums, topic.readQueueNums)) {
       const queues = `writeQueueNums=${topic.writeQueueNums}, readQueueNums=${topic.readQueueNums}`

@@ -6,12 +6,14 @@ import type { Clients } from '../clients/clients.ts'
 import type { ConsumerOffsets } from '../tables/consumer-offsets.ts'
 import type { BrokerIdentity } from '../identity.ts'
 import type { OffsetCommits } from '../clients/offset-commits.ts'
+import type { PullOffsets } from '../clients/pull-offsets.ts'
 import type { TopicConfig, Topics } from '../tables/topics.ts'
 
 export interface ConsumeStatsNeeds {
   readonly topics: Topics
   readonly offsets: ConsumerOffsets
   readonly commits: Pick<OffsetCommits, 'pending'>
+  readonly pullOffsets: Pick<PullOffsets, 'get'>
   readonly clients: Pick<Clients, 'consumerGroup'>
   readonly store: Pick<MessageStore, 'queueBounds' | 'timeOfQueueOffset'>
   readonly stats: Pick<BrokerStats, 'tps'>
@@ -66,8 +68,7 @@ async function queueStats(
       brokerOffset: store.queueBounds(topic, queueId)?.max ?? 0,
       consumerOffset,
       lastTimestamp: lastTimestamp ?? 0,
-      // Where a consumer pulls now is not kept: what it committed is the least it pulled.
-      pullOffset: consumerOffset,
+      pullOffset: Math.max(consumerOffset, need.pullOffsets.get(topic, group, queueId) ?? 0),
     },
   ]
 }
@@ -75,4 +76,9 @@ async function queueStats(
 /** Messages that are stored and not consumed. */
 export function behind(stats: ConsumeStats): number {
   return stats.offsetTable.reduce((sum, [, queue]) => sum + queue.brokerOffset - queue.consumerOffset, 0)
+}
+
+/** Messages that consumers have fetched and not committed. */
+export function inFlight(stats: ConsumeStats): number {
+  return stats.offsetTable.reduce((sum, [, queue]) => sum + queue.pullOffset - queue.consumerOffset, 0)
 }

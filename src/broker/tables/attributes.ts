@@ -24,6 +24,8 @@ export const topicAttributes: Readonly<Record<string, AttributeSpec>> = {
     // PRIORITY and LITE are of topics that are not there.
     accepts: oneOf('UNSPECIFIED', 'NORMAL', 'FIFO', 'DELAY', 'TRANSACTION', 'MIXED'),
   },
+  // Only RocketMQ's tiered store reads this. Like a stock broker without one, we store it and keep to `fileReservedTime`.
+  'reserve.time': { changeable: true, accepts: (value) => /^(?:-1|\+?\d{1,19})$/.test(value) },
 }
 
 /** Groups have none: those of RocketMQ's SubscriptionGroupAttributes are of priority and lite topics. */

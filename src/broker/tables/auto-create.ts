@@ -40,14 +40,14 @@ export class AutoCreate {
   /** The topic of a send, made like `defaultTopic` when that is to be inherited from; undefined when it is not. */
   topicOfSend(given: {
     readonly topic: string
-    readonly defaultTopic: string
-    readonly queueNums: number
+    readonly defaultTopic: string | undefined
+    readonly queueNums: number | undefined
     readonly sysFlag: number
   }): Now<TopicConfig | undefined> {
     const { topics, options } = this.#need
     const { topic, defaultTopic } = given
     const known = topics.get(topic)
-    if (known !== undefined) return known
+    if (known !== undefined || defaultTopic === undefined || given.queueNums === undefined) return known
     const like = topics.get(defaultTopic)
     const mayInherit = defaultTopic !== SystemTopic.autoCreate || options.autoCreateTopicEnable
     if (like === undefined || !mayInherit || (like.perm & Perm.inherit) === 0) return undefined

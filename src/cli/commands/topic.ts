@@ -67,7 +67,12 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       'its order is kept: name servers with orderMessageEnable keep its queues, so that producers write no other while a group is away',
     )
     .option('--no-ordered', 'it is not kept any more')
-    .addOption(new Option('--type <type>', 'take such messages alone').choices(types))
+    .addOption(
+      new Option(
+        '--type <type>',
+        'the message.type attribute; enforced by a proxy, or with enableTopicMessageTypeCheck=true',
+      ).choices(types),
+    )
     .addOption(jsonOption())
     .action((name: string, flags: CreateFlags) => withConnection(flags, io, (at) => create(at, name, flags, io)))
   topic

@@ -16,7 +16,10 @@ export interface CreateTopicOptions {
   readonly permission?: 'r' | 'w' | 'rw' | undefined
   /** Whether its consumers are ordered ones. Default false. */
   readonly ordered?: boolean | undefined
-  /** What it takes alone, NORMAL, FIFO, DELAY or TRANSACTION. Default: stays as it is; of a new topic, everything. */
+  /**
+   * The `message.type` attribute: NORMAL, FIFO, DELAY or TRANSACTION. Enforced by RocketMQ's proxy, and by brokers with
+   * `enableTopicMessageTypeCheck=true`. Default: unchanged.
+   */
   readonly messageType?: string | undefined
 }
 

@@ -3,10 +3,10 @@ import { boolean, defineHeader, type HeaderOf, int, long, string, text } from '.
 
 /** 10; `.short` is the form of 310, 320 and 325. */
 export const SendMessageRequestHeader = defineHeader({
-  producerGroup: string.required('a'),
+  producerGroup: string.optional('a'),
   topic: string.required('b'),
-  defaultTopic: string.required('c'),
-  defaultTopicQueueNums: int.required('d'),
+  defaultTopic: string.optional('c'),
+  defaultTopicQueueNums: int.optional('d'),
   queueId: int.required('e'),
   sysFlag: int.required('f'),
   bornTimestamp: long.required('g'),

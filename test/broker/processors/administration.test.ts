@@ -271,7 +271,9 @@ describe('a group', () => {
     harness.clock.advance(300)
     expect(await read()).toEqual(expected)
     const all = json(await harness.ask(317, { isOrder: false }))
-    expect(all).toMatchObject({ brokerAddr: '127.0.0.1:10911', totalDiff: 1 })
+    expect(all).toMatchObject({ brokerAddr: '127.0.0.1:10911', totalDiff: 1, totalInflightDiff: 0 })
+    await harness.ask(11, pullHeader('T', { queueOffset: 2 }))
+    expect(json(await harness.ask(317, { isOrder: false }))).toMatchObject({ totalInflightDiff: 1 })
   })
 
   test('shows no topic that its members do not subscribe to any more', async () => {

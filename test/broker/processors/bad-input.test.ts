@@ -262,7 +262,7 @@ describe('a header', () => {
       1,
       '<queueId> is not a 32-bit integer: x',
     ],
-    ['a send without a default topic', 310, { ...short, c: undefined }, 1, '<c> is null'],
+    ['a send without a topic', 310, { ...short, b: undefined }, 1, '<b> is null'],
   ])(
     'that cannot be read is refused by the code that RocketMQ has for it: %s',
     async (_what, code, header, answer, remark) => {

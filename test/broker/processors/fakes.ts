@@ -86,4 +86,8 @@ export class FakeRelay {
     const { code, remark, body } = await origin.invoke(request, timeoutMs)
     return { code, remark, fields: {}, body }
   }
+
+  sharePullOffsets(): void {}
+
+  onPullOffsets(): void {}
 }

@@ -147,7 +147,7 @@ export function createHarness(
     defaultQueryMaxNum: 32,
     storeReplyMessageEnable: true,
     useServerSideResetOffset: true,
-    enableTopicMessageTypeCheck: true,
+    enableTopicMessageTypeCheck: false,
     enableMixedMessageType: false,
     messageDelayLevel: DELAYS_MS,
     timerWheelEnable: true,

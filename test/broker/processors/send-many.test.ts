@@ -18,7 +18,7 @@ const HEADER = { producerGroup: 'PG', defaultTopic: 'TBW102', defaultTopicQueueN
 
 function withTopics(given: Parameters<typeof createHarness>[0] = {}): Harness {
   const harness = createHarness(given)
-  for (const row of [topicConfig('T'), topicConfig('U'), topicConfig('READ_ONLY', { perm: 4 })]) {
+  for (const row of [topicConfig('T'), topicConfig('U'), topicConfig('SCHEDULE_TOPIC_XXXX')]) {
     harness.topics.apply('create', [row], { timestampMs: 1 })
   }
   return harness
@@ -107,10 +107,18 @@ describe('a send to many queues', () => {
 
   test('is refused part by part: what is wrong with one is not said of the others', async () => {
     const harness = withTopics({ autoCreate: false })
-    const body = partsOf(['T', 0, 'a'], ['READ_ONLY', 0, 'b'], ['NONE', 0, 'c'], ['T', 99, 'd'], ['%RETRY%CG', 0, 'e'])
+    const body = partsOf(
+      ['T', 0, 'a'],
+      ['SCHEDULE_TOPIC_XXXX', 0, 'b'],
+      ['NONE', 0, 'c'],
+      ['T', 99, 'd'],
+      ['%RETRY%CG', 0, 'e'],
+    )
     const reply = await harness.ask(CODE, HEADER, body)
     expect(codesOf(reply, 5)).toEqual([0, 16, 17, 29, 13])
-    expect(answersOf(reply, 5)[1]).toMatchObject({ remark: 'the topic[READ_ONLY] sending message is forbidden' })
+    expect(answersOf(reply, 5)[1]).toMatchObject({
+      remark: 'Sending message to topic[SCHEDULE_TOPIC_XXXX] is forbidden.',
+    })
     expect(harness.log.all()).toHaveLength(1)
   })
 
@@ -183,7 +191,7 @@ describe('a send to many queues', () => {
   test('that come while the log is full are refused as a whole, before any is looked at', async () => {
     const harness = withTopics()
     harness.log.full = refusal('BROKER_BUSY', 'full')
-    expect((await harness.ask(CODE, HEADER, partsOf(['READ_ONLY', 0, 'a'], ['T', 0, 'b']))).code).toBe(2)
+    expect((await harness.ask(CODE, HEADER, partsOf(['SCHEDULE_TOPIC_XXXX', 0, 'a'], ['T', 0, 'b']))).code).toBe(2)
   })
 
   test.each([
@@ -203,7 +211,7 @@ describe('a send to many queues', () => {
   test('of which a part was refused before the rest failed says both', async () => {
     const harness = withTopics()
     harness.log.failure = refusal('BROKER_BUSY', 'no')
-    const reply = await harness.ask(CODE, HEADER, partsOf(['READ_ONLY', 0, 'a'], ['T', 0, 'b']))
+    const reply = await harness.ask(CODE, HEADER, partsOf(['SCHEDULE_TOPIC_XXXX', 0, 'a'], ['T', 0, 'b']))
     expect(codesOf(reply, 2)).toEqual([16, 2])
   })
 

@@ -164,9 +164,16 @@ describe('a send', () => {
     expect(reply).toMatchObject({ code, remark: expect.stringContaining(remark) })
   })
 
-  test('to a topic that may not be written is NO_PERMISSION', async () => {
+  test('to a read-only topic is stored, as in RocketMQ: the producer has a stale route', async () => {
     const reply = await withTopic('T', { perm: 4 }).ask(10, sendHeader('T'), 'a')
-    expect(reply.code).toBe(16)
+    expect(reply.code).toBe(0)
+  })
+
+  test('needs the fields for topic creation only if the topic does not exist', async () => {
+    const header = { queueId: 0, sysFlag: 0, bornTimestamp: 1, flag: 0 }
+    const harness = withTopic('T')
+    expect((await harness.ask(10, { topic: 'T', ...header }, 'a')).code).toBe(0)
+    expect((await harness.ask(10, { topic: 'Missing', ...header }, 'a')).code).toBe(17)
   })
 
   test('of a body over the limit is MESSAGE_ILLEGAL; of the limit itself it is stored', async () => {

@@ -29,16 +29,6 @@ const emptyQueue: Difference = {
 export const differences: Readonly<Record<string, Difference>> = {
   'the offset in a queue that is none': emptyQueue,
   'the offset in an unknown topic': emptyQueue,
-  'a send to a topic that can only be read': {
-    documented: 'A topic without write permission takes no sends (code 16)',
-    stock: 'code=0 queueId=0 queueOffset=0 transactionId=U1',
-    here: `code=16 ${nowhere}`,
-  },
-  'a send without a default topic': {
-    documented: 'A field that RocketMQ’s headers call not null and that is missing',
-    stock: 'code=0 queueId=0 queueOffset=1 transactionId=U1',
-    here: `code=1 ${nowhere}`,
-  },
   'a negative number of redeliveries': {
     documented: 'A send with a negative `reconsumeTimes` is refused (code 29)',
     stock: 'code=0 queueId=0 queueOffset=0 transactionId=U1',
@@ -105,15 +95,9 @@ export const differences: Readonly<Record<string, Difference>> = {
     stock: 'code=0 hasMsg=false',
     here: 'code=0 hasMsg=true',
   },
-  'a topic that keeps its messages for a time of its own': unknownAttribute,
   'a topic that is compacted': unknownAttribute,
   'a topic of batches': unknownAttribute,
   'a group with an attribute of priority topics': unknownAttribute,
-  'messages of every type to topics of every type': {
-    documented: 'A topic that has it takes only such messages, as behind RocketMQ’s proxy (code 13',
-    stock: 'NORMAL 0,0,0,0; FIFO 0,0,0,0; DELAY 0,0,0,0; TRANSACTION 0,0,0,0; MIXED 0,0,0,0',
-    here: 'NORMAL 0,13,13,13; FIFO 0,0,13,13; DELAY 13,13,0,13; TRANSACTION 13,13,13,0; MIXED 0,0,0,0',
-  },
   'a pull by bad SQL': { documented: unreadable, stock: passed, here: refused },
   'a pull by an unknown kind of filter': { documented: unreadable, stock: passed, here: refused },
   'offsets of a queue that is none are reset': {
@@ -145,10 +129,5 @@ export const differences: Readonly<Record<string, Difference>> = {
     documented: 'A mode that is neither PULL nor POP is refused (401, code 29)',
     stock: 'code=0',
     here: 'code=29',
-  },
-  'a reply in a topic that can only be read': {
-    documented: 'A topic without write permission takes no sends (code 16)',
-    stock: 'code=1',
-    here: 'code=16',
   },
 }

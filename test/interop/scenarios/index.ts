@@ -22,6 +22,7 @@ import { proxy } from './proxy.ts'
 import { requests } from './requests.ts'
 import { slaves } from './slaves.ts'
 import { smokes } from './smoke.ts'
+import { spring } from './spring.ts'
 import { sql } from './sql.ts'
 import { timed, timedFailover } from './timed.ts'
 import { tls } from './tls.ts'
@@ -47,6 +48,7 @@ export const together: readonly Scenario[] = [
   ...traces,
   ...differential,
   ...go,
+  ...spring,
   ...proxy,
   ...features,
   ...timed,

@@ -16,6 +16,7 @@ export type Release =
   | 'client-5.3'
   | 'client-4.9'
   | 'grpc-5.2'
+  | 'spring-2.3'
   | 'tools-5.5'
   | 'tools-4.9'
   | 'server-5.5'

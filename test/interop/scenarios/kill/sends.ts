@@ -1,6 +1,6 @@
 /** What was sent before a kill, and is asked for after it. */
 import assert from 'node:assert/strict'
-import { ClientError, type Received, type Sent } from '../../support/driver.ts'
+import type { Received, Sent } from '../../support/driver.ts'
 import { pause } from '../../support/scenario.ts'
 import { makeTopic } from '../../support/topics.ts'
 import { bodiesOf, came, numbered, persist, type Row, sendEach, storedTwice } from './row.ts'
@@ -126,14 +126,13 @@ export const sends: readonly Row[] = [
     async begin({ context, one }) {
       const topic = context.name('kill-typed')
       await makeTopic(context, topic, '+message.type=NORMAL')
-      const isRefused = async (): Promise<void> => {
-        const refused = await one.send('p', { topic, body: 'late', delayLevel: 1 }).catch((error: unknown) => error)
-        assert.ok(refused instanceof ClientError && refused.failure.code === 13, String(refused))
-      }
-      await isRefused()
+      const sendDelayed = (body: string): Promise<Sent[]> =>
+        persist(() => one.send('p', { topic, body, delayLevel: 1 }))
+      await sendDelayed('before')
       return async () => {
-        await sendEach(one, ['plain'], { topic })
-        await isRefused()
+        await sendDelayed('after')
+        await one.call('push', { id: 'typed', group: context.name('c-kill-typed'), topic })
+        await came(one, 'typed', ['before', 'after'])
       }
     },
   },
