@@ -17,14 +17,12 @@ export interface Toxic {
 const MAX_NODES = 5
 
 export class Proxies {
-  readonly isReal: boolean
   readonly #server: ToxiproxyServer
   readonly #client: InstanceType<typeof toxiproxyClient.Toxiproxy>
   readonly #ports: ReadonlyMap<string, number>
 
   private constructor(server: ToxiproxyServer, ports: ReadonlyMap<string, number>) {
     this.#server = server
-    this.isReal = server.isReal
     this.#client = new toxiproxyClient.Toxiproxy(server.url)
     this.#ports = ports
   }

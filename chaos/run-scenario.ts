@@ -13,6 +13,7 @@ import { termOf } from './elections.ts'
 import { FeatureLoad } from './feature-load.ts'
 import { features } from './features/index.ts'
 import { Proxies } from './proxies.ts'
+import { whyNoToxiproxy } from './toxiproxy-server.ts'
 import { lossBound, type RoundSeen } from './round-losses.ts'
 import { BROKER, RunLoad } from './run-load.ts'
 import type { Mode, Scenario, Scene } from './scenario.ts'
@@ -81,7 +82,10 @@ type Pace = Omit<Round, 'lost' | 'lostMs'>
 
 export async function runScenario(request: RunRequest): Promise<Result> {
   const { scenario } = request
-  const why = scenario.cannot?.() ?? (await workloads[request.workload].cannot())
+  const why =
+    scenario.cannot?.() ??
+    (scenario.usesProxies === true ? whyNoToxiproxy() : undefined) ??
+    (await workloads[request.workload].cannot())
   if (why !== undefined) return nothing(request, 'skipped', [why])
   const dir = mkdtempSync(join(tmpdir(), `raftmq-chaos-${scenario.name}-`))
   const interrupted = (): void => {

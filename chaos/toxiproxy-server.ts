@@ -1,43 +1,46 @@
-/** A Toxiproxy server: the real one where it was installed (`scripts/toxiproxy.mjs`), else the stand-in. */
+/** Starts the Toxiproxy server that `scripts/toxiproxy.mjs` installs. */
 import { spawn } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { fileURLToPath } from 'node:url'
 import { sleep, systemClock } from '../src/lib/clock.ts'
-import { startStandIn } from './toxiproxy-stand-in.ts'
 
 export interface ToxiproxyServer {
   readonly url: string
-  readonly isReal: boolean
   stop(): Promise<void>
 }
 
-/** From the sources and from `dist-dev/`. */
-const places = ['../node_modules/.toxiproxy/server', '../../node_modules/.toxiproxy/server']
-const START_WITHIN_MS = 5_000
+const SERVER = `node_modules/.toxiproxy/server${process.platform === 'win32' ? '.exe' : ''}`
+const NOT_INSTALLED = 'Toxiproxy is not installed: install Go, then run node scripts/toxiproxy.mjs'
+const START_WITHIN_MS = 30_000
 
-/** The path of the real server, if it is there. */
-export function realToxiproxy(): string | undefined {
-  return places.map((place) => fileURLToPath(new URL(place, import.meta.url))).find((path) => existsSync(path))
+/** This module runs both from the sources and from `dist-dev/`. */
+function serverPath(): string | undefined {
+  return ['../', '../../'].map((up) => fileURLToPath(new URL(up + SERVER, import.meta.url))).find(existsSync)
 }
 
-export async function startToxiproxy(path = realToxiproxy()): Promise<ToxiproxyServer> {
-  if (path === undefined) {
-    const standIn = await startStandIn()
-    return { url: `http://127.0.0.1:${standIn.port}`, isReal: false, stop: () => standIn.close() }
-  }
+/** The reason to skip whatever needs Toxiproxy, or undefined if it is installed. */
+export function whyNoToxiproxy(): string | undefined {
+  return serverPath() === undefined ? NOT_INSTALLED : undefined
+}
+
+export async function startToxiproxy(): Promise<ToxiproxyServer> {
+  const path = serverPath()
+  if (path === undefined) throw new Error(NOT_INSTALLED)
   const port = await freePort()
   const child = spawn(path, ['-host', '127.0.0.1', '-port', String(port)], { stdio: 'ignore' })
   const exit = new Promise((resolve) => child.once('exit', resolve))
   const url = `http://127.0.0.1:${port}`
   const endMs = systemClock.monotonicMs() + START_WITHIN_MS
   while (!(await answers(url))) {
-    if (systemClock.monotonicMs() > endMs) throw new Error(`${path} does not answer`)
+    if (systemClock.monotonicMs() > endMs) {
+      child.kill('SIGKILL')
+      throw new Error(`${path} did not start within ${START_WITHIN_MS} ms`)
+    }
     await sleep(systemClock, 20)
   }
   return {
     url,
-    isReal: true,
     async stop() {
       child.kill('SIGTERM')
       await exit
