@@ -31,6 +31,12 @@ export default defineConfig({
     maxWorkers: Math.max(2, availableParallelism() - 1),
     testTimeout: 30_000,
     hookTimeout: 30_000,
-    coverage: { provider: 'v8', include: ['src/**'], reporter: ['text-summary', 'html'] },
+    coverage: {
+      provider: 'v8',
+      include: ['src/**/*.ts'],
+      reporter: ['text-summary', 'html', 'lcovonly'],
+      // Code that runs only in child processes, as in most CLI tests, is not counted.
+      thresholds: { lines: 80, statements: 80, functions: 80, branches: 70 },
+    },
   },
 })

@@ -2,7 +2,8 @@
 import { join } from 'node:path'
 import { stripVTControlCharacters } from 'node:util'
 import { failuresIn } from './failures.mjs'
-import { main, npm, readSummary, root, runNode, summary } from './steps.mjs'
+import { main, npm, root, runNode, summary } from './steps.mjs'
+import { countStep, printTotals } from './totals.mjs'
 
 const MINUTE_MS = 60_000
 /** Timeouts only catch hangs. The overall one leaves time to print the failures before CI's own limit of 90 minutes. */
@@ -20,6 +21,7 @@ const install = {
 const inRealTime = [
   { name: 'Toxiproxy', minutes: 10, command: () => script('toxiproxy') },
   { name: 'check', minutes: 10, command: () => script('check') },
+  { name: 'workflows', minutes: 10, command: () => script('check-workflows') },
   { name: 'test', minutes: 35, command: () => script('test') },
   { name: 'interop', minutes: 45, command: () => script('test-interop', '--quick') },
   { name: 'chaos', minutes: 20, command: () => script('chaos', '--smoke') },
@@ -36,17 +38,15 @@ const USAGE = '.ci/run: a fresh install, then every step; one last line adds the
 
 await main(async () => {
   const results = [await run(install)]
-  if (results[0].counts.failed === 0) {
+  if (results[0].counts.tests.failed === 0) {
     const real = inTurn(inRealTime)
     const simulated = await inTurn(inSimulatedTime, real)
     results.push(...(await real), ...simulated)
     for (const { name, text } of simulated) console.log(`\n== ${name}\n${text.trimEnd()}`)
   }
-  const lines = results.map(({ name, counts, seconds }) => `${name}: ${summary(counts)} in ${seconds} s`)
+  const lines = results.map(({ name, counts, seconds }) => `${name}: ${summary(counts.tests)} in ${seconds} s`)
   console.log(`\n${[...lines, ...results.flatMap(({ failures }) => failures)].join('\n')}`)
-  const sum = (key) => results.reduce((all, { counts }) => all + counts[key], 0)
-  console.log(summary({ passed: sum('passed'), failed: sum('failed'), skipped: sum('skipped') }))
-  return sum('failed') === 0 ? 0 : 1
+  return printTotals(results.map(({ counts }) => counts))
 }, USAGE)
 
 async function inTurn(steps, others) {
@@ -71,11 +71,5 @@ async function run({ name, command, minutes }, others) {
   const late = time.signal.aborted ? ['ended, as its time was up'] : []
   const failures = [...failuresIn(text), ...late].map((line) => `${name}: ${line}`)
   const seconds = Math.round((performance.now() - startedMs) / 1000)
-  return { name, text, counts: counted(code, text), failures, seconds }
-}
-
-/** An exit code other than 0 is a failure, whatever the step counted. */
-function counted(code, output) {
-  const counts = readSummary(output) ?? { passed: code === 0 ? 1 : 0, failed: 0, skipped: 0 }
-  return code !== 0 && counts.failed === 0 ? { ...counts, failed: 1 } : counts
+  return { name, text, counts: countStep(code, text), failures, seconds }
 }

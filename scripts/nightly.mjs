@@ -1,19 +1,29 @@
 import { join } from 'node:path'
-import { main, readSummary, root, runNode, summary } from './steps.mjs'
+import { main, root, runNode } from './steps.mjs'
+import { countStep, printTotals } from './totals.mjs'
 
 const killsAndLinks = ['--family', 'kill', '--family', 'network']
 const killsAndPower = ['--family', 'kill', '--family', 'power']
 
-const steps = [
+const tests = [
   { name: 'check', args: [] },
   { name: 'test', args: ['--coverage'] },
   { name: 'test', args: ['test/sim/ten-minutes'], env: { TEN_MINUTES_SEEDS: '1000' } },
   { name: 'test-interop', args: [] },
+]
+
+const simulation = [
   { name: 'sim', args: ['--campaign', '--seeds', '100000'] },
   { name: 'sim', args: ['--campaign', '--scope', 'node', '--seeds', '2000'] },
   { name: 'sim-mutants', args: [] },
+]
+
+const chaos = [
   { name: 'chaos', args: ['--rounds', '20', '--record'] },
   { name: 'chaos', args: ['--scenario', 'partition-follower-10min', '--scenario', 'flapping-10min', '--record'] },
+]
+
+const chaosModes = [
   { name: 'chaos', args: [...killsAndPower, '--flush', 'async', '--rounds', '20', '--record'] },
   { name: 'chaos', args: [...killsAndLinks, '--replication', 'async', '--rounds', '10', '--record'] },
   {
@@ -27,23 +37,20 @@ const steps = [
   },
 ]
 
-const USAGE =
-  'npm run nightly: what takes longer than .ci/run may: coverage, campaigns of the simulator, every chaos scenario many times'
+const suites = { tests, simulation, chaos, 'chaos-modes': chaosModes }
+const names = Object.keys(suites)
+
+const USAGE = `npm run nightly: runs the long suites (${names.join(', ')}); set NIGHTLY_SUITE to run only one`
 
 await main(async () => {
-  const total = { passed: 0, failed: 0, skipped: 0 }
-  for (const { name, args, env } of steps) {
+  const only = process.env.NIGHTLY_SUITE
+  if (only && !names.includes(only)) throw new Error(`NIGHTLY_SUITE must be one of ${names.join(', ')}, not ${only}`)
+  const counts = []
+  for (const { name, args, env } of only ? suites[only] : Object.values(suites).flat()) {
     console.log(`\n== ${name}`)
     const output = []
     const code = await runNode(join(root, 'scripts', `${name}.mjs`), args, { capture: output, env })
-    const counts = readSummary(Buffer.concat(output).toString()) ?? {
-      passed: code === 0 ? 1 : 0,
-      failed: 0,
-      skipped: 0,
-    }
-    if (code !== 0 && counts.failed === 0) counts.failed = 1
-    for (const key of Object.keys(total)) total[key] += counts[key]
+    counts.push(countStep(code, Buffer.concat(output).toString()))
   }
-  console.log(summary(total))
-  return total.failed === 0 ? 0 : 1
+  return printTotals(counts)
 }, USAGE)

@@ -36,7 +36,7 @@ async function main(args: readonly string[]): Promise<number> {
   }
   if (options.seed !== undefined) return (await runOne(options, options.seed)) ? 0 : 1
   const report = await runMany(options)
-  console.log(`${report.seeds - report.failures.length} passed, ${report.failures.length} failed, 0 skipped`)
+  console.log(`simulator seeds: ${report.seeds} run, ${report.failures.length} failed`)
   return report.failures.length === 0 ? 0 : 1
 }
 

@@ -63,7 +63,7 @@ async function main(args: readonly string[]): Promise<number> {
   if (survey === undefined && !values['write-page'] && moved.length > 0) {
     console.log(`${moved.length} were found by other seeds than docs/testing.md says: --write-page puts them there`)
   }
-  console.log(`${caught.length} passed, ${found.length - caught.length} failed, 0 skipped`)
+  console.log(`mutants: ${found.length} run, ${found.length - caught.length} survived`)
   return caught.length === found.length ? 0 : 1
 }
 

@@ -12,7 +12,7 @@ function run(name: string, arg: string): { readonly code: number | null; readonl
   return { code: status, out: stdout, err: stderr }
 }
 
-test.each(['build', 'check', 'ci', 'nightly', 'toxiproxy'])(
+test.each(['build', 'check', 'check-workflows', 'ci', 'nightly', 'toxiproxy'])(
   'the script %s takes no options: it says what it does when asked, and starts nothing with one',
   (name) => {
     expect(run(name, '--help')).toMatchObject({ code: 0, out: expect.stringMatching(/^.+: .+\n$/), err: '' })
@@ -58,6 +58,22 @@ function failuresIn(lines: readonly string[]): string[] {
     console.log(JSON.stringify(failuresIn(${JSON.stringify(lines.join('\n'))})))`
   return JSON.parse(spawnSync(process.execPath, ['--input-type=module', '-e', program], { encoding: 'utf8' }).stdout)
 }
+
+test('the totals count a campaign as one test and report its seeds and mutants separately', () => {
+  const steps = [
+    [0, '7 passed, 0 failed, 1 skipped'],
+    [0, 'simulator seeds: 10000 run, 0 failed'],
+    [1, 'simulator seeds: 500 run, 2 failed'],
+    [0, 'mutants: 40 run, 0 survived'],
+    [1, '3 passed, 0 failed, 0 skipped'],
+  ]
+  const program = `import { countStep, printTotals } from '${pathToFileURL(scripts).href}totals.mjs'
+    process.exitCode = printTotals(${JSON.stringify(steps)}.map((step) => countStep(...step)))`
+  expect(spawnSync(process.execPath, ['--input-type=module', '-e', program], { encoding: 'utf8' })).toMatchObject({
+    status: 1,
+    stdout: 'simulator seeds: 10500 run, 2 failed\nmutants: 40 run, 0 survived\n12 passed, 2 failed, 1 skipped\n',
+  })
+})
 
 test('the end of a run says again what failed and why, each once', () => {
   const failed = ['✗ a script (1.0 s)', '    1 of 402 steps:', '        stock 0', '        here  1']

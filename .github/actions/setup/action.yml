@@ -1,0 +1,23 @@
+name: Set up the toolchains
+description: Node.js, plus the JDK and Go that the interop tests, Toxiproxy and actionlint need.
+inputs:
+  node-version:
+    description: The Node.js version.
+    default: "24"
+runs:
+  using: composite
+  steps:
+    - uses: actions/setup-node@v6
+      with:
+        node-version: ${{ inputs.node-version }}
+        cache: npm
+    - uses: actions/setup-java@v5
+      with:
+        distribution: temurin
+        java-version: "17"
+        cache: maven
+        cache-dependency-path: test/interop/java/*.xml
+    - uses: actions/setup-go@v6
+      with:
+        go-version: stable
+        cache-dependency-path: test/interop/go/go.sum

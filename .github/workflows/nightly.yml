@@ -1,0 +1,37 @@
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  nightly:
+    name: ${{ matrix.suite }}
+    runs-on: ubuntu-latest
+    # GitHub stops a job after six hours, so each suite has its own job.
+    timeout-minutes: 355
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: [tests, simulation, chaos, chaos-modes]
+    steps:
+      - uses: actions/checkout@v6
+      - uses: ./.github/actions/setup
+      - run: npm ci
+      - run: npm run nightly
+        env:
+          NIGHTLY_SUITE: ${{ matrix.suite }}
+      - uses: actions/upload-artifact@v6
+        if: ${{ !cancelled() }}
+        with:
+          name: nightly-${{ matrix.suite }}
+          path: |
+            chaos/report.*
+            chaos/tally.json
+            coverage/
+            sim/seeds.txt
+            sim/tally.json

@@ -1,0 +1,34 @@
+// Optional development tools that npm cannot install. They are kept under node_modules; without them, their checks are skipped.
+import { spawnSync } from 'node:child_process'
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { root } from './steps.mjs'
+
+const TOXIPROXY_MODULE = 'github.com/Shopify/toxiproxy/v2/cmd/server@v2.12.0'
+const ACTIONLINT_VERSION = '1.7.12'
+const EXE = process.platform === 'win32' ? '.exe' : ''
+
+/** Returns the path of the Toxiproxy server, or undefined if it cannot be installed (it needs Go and network access). */
+export function installToxiproxy() {
+  const folder = join(root, 'node_modules/.toxiproxy')
+  return install(join(folder, `server${EXE}`), [['go', 'install', TOXIPROXY_MODULE]], { GOBIN: folder })
+}
+
+/** Returns the command that runs actionlint, or undefined if it is not on the PATH and neither micromamba nor Go can install it. */
+export function installActionlint() {
+  if (spawnSync('actionlint', ['-version']).status === 0) return 'actionlint'
+  const prefix = join(root, 'node_modules/.actionlint')
+  const installers = [
+    ['micromamba', 'create', '-y', '-p', prefix, '-c', 'conda-forge', `actionlint=${ACTIONLINT_VERSION}`],
+    ['go', 'install', `github.com/rhysd/actionlint/cmd/actionlint@v${ACTIONLINT_VERSION}`],
+  ]
+  return install(join(prefix, 'bin', `actionlint${EXE}`), installers, { GOBIN: join(prefix, 'bin') })
+}
+
+/** Runs the installers in order until `program` exists. */
+function install(program, installers, env) {
+  for (const [command, ...args] of installers) {
+    if (!existsSync(program)) spawnSync(command, args, { env: { ...process.env, ...env }, stdio: 'ignore' })
+  }
+  return existsSync(program) ? program : undefined
+}
