@@ -35,3 +35,10 @@ export function parseTime(text: string): Date | undefined {
   const time = new Date(text)
   return /^\d{4}-\d\d-\d\d/.test(text) && !Number.isNaN(time.getTime()) ? time : undefined
 }
+
+/** The `-Dtls.*` system properties that RocketMQ's start scripts take from the environment, which is where it configures TLS. */
+export function javaTlsArguments(environment: Readonly<Record<string, string | undefined>>): readonly string[] {
+  return `${environment['JAVA_OPT']} ${environment['JAVA_OPT_EXT']}`
+    .split(/\s+/)
+    .filter((word) => word.startsWith('-Dtls.'))
+}

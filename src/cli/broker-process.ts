@@ -7,6 +7,7 @@ import { systemClock } from '../lib/clock.ts'
 import { errorCode } from '../lib/errors.ts'
 import { logAbout, type Log } from '../lib/log.ts'
 import { systemRandom } from '../lib/prng.ts'
+import { checkAddresses } from './broker-addresses.ts'
 import { supervisorChannel, type SupervisorChannel } from './child-channel.ts'
 import { loadClusterSecret } from './cluster-secret-file.ts'
 import { collectAsANodeNeeds } from './garbage-collection.ts'
@@ -25,7 +26,7 @@ const HOLD_MS = 2 ** 31 - 1
 export interface BrokerProcessOptions {
   readonly verbose: boolean
   /** Where the configuration came from: what is changed while the node runs is written there. */
-  readonly configFile?: string
+  readonly configFile?: string | undefined
   /** Of this program. */
   readonly version?: string | undefined
   /** Stands in for parts of this machine: experiments break its disk and its power on purpose. */
@@ -37,7 +38,7 @@ export async function runBrokerProcess(configuration: BrokerConfiguration, how: 
   // Timers of the clock hold no process, and a node that waits for its folder's lock has nothing else: it would end unsaid.
   const hold = setInterval(() => {}, HOLD_MS)
   try {
-    await run(configuration, how)
+    await run(await checkAddresses(configuration), how)
   } finally {
     clearInterval(hold)
   }
@@ -65,7 +66,10 @@ async function run(
       pid: process.pid,
       version,
       openFilesMax: openFilesMax(),
-      ...(configFile !== undefined && { saveSettings: (changes) => changePropertiesFile(configFile, changes) }),
+      saveSettings(changes) {
+        if (configFile === undefined) throw new Error('the broker was started without a configuration file (-c)')
+        changePropertiesFile(configFile, changes)
+      },
       ...machine,
       onStatus: (status) => supervisor?.tell({ type: 'status', status }),
     })

@@ -6,6 +6,7 @@ import { join, resolve } from 'node:path'
 import { inspect } from 'node:util'
 import { Admin } from '../client/admin/admin.ts'
 import { startBroker } from '../broker/main.ts'
+import { checkAddresses } from './broker-addresses.ts'
 import { brokerKeys, readBrokerOptions, type BrokerConfiguration } from '../broker/options/options.ts'
 import type { BrokerStatus, RunningBroker } from '../broker/running-broker.ts'
 import { clockOfOneNode, systemClock } from '../lib/clock.ts'
@@ -281,7 +282,7 @@ class InProcessCluster implements Cluster {
     const { log = silentLog } = this.#options
     let broker: RunningBroker | undefined
     const configuration = this.#configure(member.plan)
-    member.last = startBroker(configuration, {
+    member.last = startChecked(configuration, {
       clusterSecret: loadClusterSecret(configuration.options),
       log: logAbout({ broker: member.broker, node: member.id }, log),
       clock: clockOfOneNode(systemRandom),
@@ -325,3 +326,6 @@ class InProcessCluster implements Cluster {
 
 const describe = (status: BrokerStatus | undefined): string =>
   status === undefined ? 'not running' : `${status.role}${status.isReady ? '' : ', not ready'}`
+
+const startChecked: typeof startBroker = async (configuration, parts) =>
+  startBroker(await checkAddresses(configuration), parts)

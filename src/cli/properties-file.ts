@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { editProperties } from '../lib/edited-properties.ts'
 import { parseProperties, type Properties, type PropertyEntry } from '../lib/properties.ts'
-import { nodeTextFiles } from '../namesrv/text-files.ts'
+import { decodeText, nodeTextFiles } from '../namesrv/text-files.ts'
 
 /** Longer keys are nobody's, and are quoted in messages. */
 const KEY_CHARS_MAX = 60
@@ -20,7 +20,7 @@ export function readPropertiesFile(path: string, isKnown: (key: string) => boole
 
 /** Sets keys of a file and leaves its other lines as they are, comments too. Throws what the system says. */
 export function changePropertiesFile(path: string, changes: ReadonlyMap<string, string>): void {
-  nodeTextFiles.write(path, editProperties(readFileSync(path, 'utf8'), changes))
+  nodeTextFiles.write(path, editProperties(decodeText(readFileSync(path)), changes))
 }
 
 function readBytes(path: string): Buffer {
@@ -34,17 +34,13 @@ function readBytes(path: string): Buffer {
 
 function textOf(bytes: Buffer, path: string): string {
   if (bytes.includes(0)) throw notMeant(path, 'it has a byte 0')
-  try {
-    return new TextDecoder('utf-8', { fatal: true }).decode(bytes)
-  } catch (error) {
-    throw notMeant(path, 'it is not UTF-8 text', error)
-  }
+  return decodeText(bytes).replace(/^(?:\uFEFF|\xEF\xBB\xBF)/, '')
 }
 
 function shortened(entry: PropertyEntry): PropertyEntry {
   return entry.key.length > KEY_CHARS_MAX ? { ...entry, key: `${entry.key.slice(0, KEY_CHARS_MAX)}…` } : entry
 }
 
-function notMeant(path: string, why: string, cause?: unknown): Error {
-  return new Error(`${path} is not a .properties file of a server: ${why}`, { cause })
+function notMeant(path: string, why: string): Error {
+  return new Error(`${path} is not a .properties file of a server: ${why}`)
 }

@@ -48,7 +48,7 @@ export function nearestName(given: string, names: Iterable<string>): string | un
 }
 
 /** Letters to insert, delete or replace (Levenshtein). */
-function editsBetween(a: string, b: string): number {
+export function editsBetween(a: string, b: string): number {
   let above = Array.from({ length: b.length + 1 }, (_, at) => at)
   for (let i = 1; i <= a.length; i++) {
     const row = [i]

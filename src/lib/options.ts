@@ -30,6 +30,8 @@ export interface Option<T> {
   readonly doc: string
   /** A password, or with one in it: shown to nobody, as configurations are to whoever may read them. */
   readonly isSecret?: boolean | undefined
+  /** The inclusive bounds of a numeric option. */
+  readonly range?: { readonly min: number; readonly max: number }
 }
 
 export type OptionTable = Readonly<Record<string, Option<unknown>>>
@@ -69,6 +71,7 @@ type NumberRow = Row<number> & {
 function number({ min, max, pattern, what, ...row }: NumberRow): Option<number> {
   return option({
     ...row,
+    range: { min, max },
     allowed: max === Number.MAX_SAFE_INTEGER ? `${what} from ${min} up` : `${what} from ${min} to ${max}`,
     parse: (text) => {
       const value = pattern.test(text) ? Number(text) : Number.NaN
@@ -111,7 +114,7 @@ export function string(row: Row<string> & { readonly pattern?: RegExp; readonly 
 }
 
 /** Anything else, by functions of its own. */
-export function option<T>(row: Row<T> & Pick<Option<T>, 'allowed' | 'parse' | 'format'>): Option<T> {
+export function option<T>(row: Row<T> & Pick<Option<T>, 'allowed' | 'parse' | 'format' | 'range'>): Option<T> {
   return { scope: 'process', ...row }
 }
 

@@ -10,6 +10,9 @@ export interface PropertyEntry {
   readonly source: string
   /** Of the file, from 1; 0 for what stands in none. */
   readonly line: number
+  /** An earlier line that gave the key a different value. */
+  readonly overriddenLine?: number
+  readonly hasTrailingSpace?: boolean
 }
 
 /** A file's entries in order of appearance, each key once: the last one wins, as in Java. */
@@ -26,8 +29,18 @@ export interface Properties {
 export function parseProperties(text: string, source: string): Properties {
   const byKey = new Map<string, PropertyEntry>()
   for (const node of new ParsedProperties(text).getProperties()) {
+    const value = node.value.trim()
+    const earlier = byKey.get(node.key)
+    const overriddenLine = earlier?.value === value ? earlier.overriddenLine : earlier?.line
     byKey.delete(node.key)
-    byKey.set(node.key, { key: node.key, value: node.value.trim(), source, line: node.startingLineNumber })
+    byKey.set(node.key, {
+      key: node.key,
+      value,
+      source,
+      line: node.startingLineNumber,
+      ...(overriddenLine !== undefined && { overriddenLine }),
+      ...(node.value !== node.value.trimEnd() && { hasTrailingSpace: true }),
+    })
   }
   return { source, entries: [...byKey.values()] }
 }

@@ -3,6 +3,7 @@
  * defaults.
  */
 import { clusterSecretOptions } from '../lib/cluster-secret.ts'
+import { type FilePolicy, isRequested, reviewFile } from '../lib/file-policy.ts'
 import {
   boolean,
   formatOptions,
@@ -19,7 +20,7 @@ import { type Properties, propertiesOf } from '../lib/properties.ts'
 import { ServerKeys } from '../lib/server-keys.ts'
 import { isAddressRange } from '../remoting/address-ranges.ts'
 import { userOption } from '../remoting/user-option.ts'
-import { tlsOptions, tlsRules } from '../remoting/tls/options.ts'
+import { tlsConfigFileRefusal, tlsOptions, tlsRules } from '../remoting/tls/options.ts'
 
 export const namesrvOptionTable = {
   listenPort: integer({ default: 9876, max: 65_535, doc: 'Where brokers and clients connect; 0: any free port.' }),
@@ -150,6 +151,14 @@ const withoutMeaning: readonly (readonly [why: string, keys: string])[] = [
       tls.client.authServer tls.client.trustCertPath
     `,
   ],
+  [
+    'only for the embedded controller (enableControllerInNamesrv)',
+    `
+      controllerType controllerDLegerGroup controllerDLegerPeers controllerDLegerSelfId controllerStorePath
+      controllerThreadPoolNums controllerRequestThreadPoolQueueCapacity electMasterMaxRetryCount
+      enableElectUncleanMaster mappedFileSize notifyBrokerRoleChanged processReadEvent scanInactiveMasterInterval
+    `,
+  ],
   ['there is no installation folder', 'rocketmqHome productEnvName'],
   ['a stop is always graceful and short', 'enableShutdownGracefully shutdownWaitTimeSeconds'],
 ]
@@ -171,6 +180,33 @@ export const namesrvKeys = new ServerKeys({
   unsupported,
 })
 
+export const namesrvFilePolicy: FilePolicy = {
+  table: namesrvOptionTable,
+  keys: namesrvKeys,
+  lenient: new Set([
+    'listenPort',
+    'orderMessageEnable',
+    'returnOrderTopicConfigToBroker',
+    'scanNotActiveBrokerInterval',
+    'enableAllTopicList',
+    'enableTopicList',
+    'needWaitForService',
+    'waitSecondsForService',
+    'deleteTopicWithBrokerRegistration',
+    'supportActingMaster',
+    'serverChannelMaxIdleTimeSeconds',
+  ]),
+  safety: /^(?:bindAddress|configBlackList|clusterSecret\w*|tls\.config\.file|tls\.server\..*)$/,
+  refusals: [
+    tlsConfigFileRefusal,
+    {
+      keys: ['tls.enable', 'useTLS'],
+      applies: (value, setting) => isRequested(value) && setting('tls.server.mode') === '',
+      why: 'the name server would accept only plain text. Set tls.server.mode (docs/tls.md).',
+    },
+  ],
+}
+
 export interface NamesrvConfiguration {
   readonly options: NamesrvOptions
   /** One line for every key that changes nothing though it should. */
@@ -187,7 +223,8 @@ export interface NamesrvMachine {
 }
 
 /** The effective options. @throws `OPTIONS_INVALID`, one line for every value that is impossible. */
-export function readNamesrvOptions(properties: Properties, machine: NamesrvMachine): NamesrvConfiguration {
+export function readNamesrvOptions(file: Properties, machine: NamesrvMachine): NamesrvConfiguration {
+  const { properties, warnings } = reviewFile(namesrvFilePolicy, file)
   const read = readOptions(namesrvOptionTable, properties)
   refuseProblems(
     namesrvOptionTable,
@@ -205,7 +242,7 @@ export function readNamesrvOptions(properties: Properties, machine: NamesrvMachi
     configStorePath:
       machine.configFile ?? (read.configStorePath === '' ? `${folder}/namesrv.properties` : read.configStorePath),
   }
-  return { options, warnings: namesrvKeys.warnings(properties) }
+  return { options, warnings: [...warnings, ...namesrvKeys.warnings(properties)] }
 }
 
 /** Every honoured option with its effective value, in the order of the table. */

@@ -1,5 +1,12 @@
 /** The two small files of a name server, read and written whole. Only this file of the room touches the disk. */
+import { isUtf8 } from 'node:buffer'
 import {
+  accessSync,
+  constants,
+  fstatSync,
+  ftruncateSync,
+  rmSync,
+  writeSync,
   closeSync,
   fchmodSync,
   fsyncSync,
@@ -20,16 +27,25 @@ export interface TextFiles {
   read(path: string): string | undefined
   /**
    * Replaces the file, or the one that a link of this name stands for: after a crash it holds the old text or the new one, whole. Who
-   * may read it may as before: there may be passwords in it. Throws what the disk says.
+   * may read it may as before: there may be passwords in it. A file that is writable but cannot be replaced (a bind
+   * mount, a read-only directory) is overwritten in place, which is not atomic. Throws what the disk says.
    */
   write(path: string, text: string): void
 }
+
+/** UTF-8 if it is valid, else ISO 8859-1 as Java reads it: many RocketMQ files have comments in GBK. */
+export function decodeText(bytes: Buffer): string {
+  return bytes.toString(isUtf8(bytes) ? 'utf8' : 'latin1')
+}
+
+/** Errors of creating a sibling or of renaming it over the file, after which the file itself may still be writable. */
+const NOT_REPLACEABLE: ReadonlySet<unknown> = new Set(['EBUSY', 'EXDEV', 'EACCES', 'EPERM', 'EROFS'])
 
 /** Synchronous: the files are small, changes are rare, and an answer may only leave when they are on disk. */
 export const nodeTextFiles: TextFiles = {
   read(path) {
     try {
-      return readFileSync(path, 'utf8')
+      return decodeText(readFileSync(path))
     } catch (error) {
       if (errorCode(error) === 'ENOENT') return undefined
       throw error
@@ -41,19 +57,48 @@ export const nodeTextFiles: TextFiles = {
     const folder = dirname(file)
     const temporary = `${file}.tmp`
     mkdirSync(folder, { recursive: true, mode: PRIVATE_DIRECTORY })
-    syncedWrite(temporary, text, mode ?? PRIVATE_FILE)
-    renameSync(temporary, file)
+    // A rename would get around the permissions of a read-only file.
+    if (mode !== undefined) accessSync(file, constants.W_OK)
+    const isLatin1 = mode !== undefined && !isUtf8(readFileSync(file)) && !/[\u0100-\uffff]/.test(text)
+    const bytes = Buffer.from(text, isLatin1 ? 'latin1' : 'utf8')
+    try {
+      syncedWrite(temporary, bytes, mode ?? PRIVATE_FILE)
+      renameSync(temporary, file)
+    } catch (error) {
+      if (statSync(temporary, { throwIfNoEntry: false })?.isFile() === true) rmSync(temporary)
+      if (mode === undefined || !NOT_REPLACEABLE.has(errorCode(error))) throw error
+      return overwrite(file, bytes)
+    }
     syncFolder(folder)
   },
 }
 
-function syncedWrite(path: string, text: string, mode: number): void {
+/** Never truncates first, and pads with line feeds, which JSON and `.properties` ignore: the file is valid between the steps. */
+function overwrite(path: string, bytes: Buffer): void {
+  const file = openSync(path, 'r+')
+  const writeAt = (position: number, data: Buffer): void => {
+    for (let done = 0; done < data.length; ) done += writeSync(file, data, done, data.length - done, position + done)
+  }
+  try {
+    const { size } = fstatSync(file)
+    // Growing first makes a full disk fail before the old content is touched.
+    writeAt(size, Buffer.alloc(Math.max(0, bytes.length - size), '\n'))
+    writeAt(0, Buffer.concat([bytes, Buffer.alloc(Math.max(0, size - bytes.length), '\n')]))
+    fsyncSync(file)
+    ftruncateSync(file, bytes.length)
+    fsyncSync(file)
+  } finally {
+    closeSync(file)
+  }
+}
+
+function syncedWrite(path: string, bytes: Buffer, mode: number): void {
   const file = openSync(path, 'w', mode)
   try {
     // What the process masks is taken from a mode that it asks for; and the file may be there, from before a crash.
     fchmodSync(file, mode)
     // Not `writeSync`: a disk that fills up may take a part and say so, and half a file would replace a whole one.
-    writeFileSync(file, text)
+    writeFileSync(file, bytes)
     fsyncSync(file)
   } finally {
     closeSync(file)

@@ -68,7 +68,7 @@ describe('the configuration of a running node', () => {
       },
       log: { ...silentLog, warn: (fields) => warnings.push(JSON.stringify(fields)) },
     })
-    fails.configuration.update('maxMessageSize=1024\n')
+    expect(fails.configuration.update('maxMessageSize=1024\n').unsaved).toContain('lost on restart: read-only')
     expect(fails.configuration.options.maxMessageSize).toBe(1024)
     expect(warnings).toEqual(['{"keys":"maxMessageSize","reason":"read-only file system"}'])
   })

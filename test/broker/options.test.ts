@@ -1,6 +1,5 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
-import { identityOf } from '../../src/broker/node/node-identity.ts'
 import { selfOf } from '../../src/broker/node/register-request.ts'
 import { brokerOptionTable } from '../../src/broker/options/options-table.ts'
 import { brokerKeys, readBrokerOptions, type BrokerConfiguration } from '../../src/broker/options/options.ts'
@@ -140,14 +139,6 @@ describe('the properties of a broker', () => {
     expect(read('brokerIP1=fd00::1\nbindAddress=0.0.0.0').options.bindAddress).toBe('0.0.0.0')
   })
 
-  test('that tell clients a name give message ids an address of the machine', () => {
-    const { options } = read('brokerIP1=broker.example')
-    expect(identityOf(options)).toMatchObject({
-      address: 'broker.example:10911',
-      storeHost: { ip: Uint8Array.of(192, 0, 2, 1), port: 10_911 },
-    })
-  })
-
   test('may advertise, listen and dial at addresses of their own', () => {
     const own =
       'brokerIP1=broker.example\nraftAdvertisedPort=1234\nraftListen=127.0.0.1:7000\nraftPeerAddresses=n2=[::1]:7002\n'
@@ -190,10 +181,8 @@ describe('the properties of a broker', () => {
   test.each([
     ['listenPort=99999', 'broker.conf:1: listenPort is "99999", it must be an integer from 1 to 65535'],
     ['\nflushDiskType=SYNC', 'broker.conf:2: flushDiskType is "SYNC", it must be SYNC_FLUSH or ASYNC_FLUSH'],
-    ['deleteWhen=24', 'broker.conf:1: deleteWhen is "24", it must be hours from 00 to 23 with ";" between them'],
     ['brokerRole=SLAVE', 'broker.conf: brokerId is 0, it must be above 0 with brokerRole=SLAVE'],
     ['brokerRole=SLAVE\nbrokerId=1', 'broker.conf: namesrvAddr is not set, it must be set for a slave'],
-    ['brokerId=1', 'broker.conf:1: brokerId is "1", it must be 0 with brokerRole=ASYNC_MASTER'],
     [
       'listenPort=65535',
       'broker.conf: haListenPort is 0, it must be another port than listenPort, and one that exists',
@@ -208,10 +197,12 @@ describe('the properties of a broker', () => {
     ],
     [`${dledger(0)}preferredLeaderId=n9`, 'preferredLeaderId is "n9", it must be ids in dLegerPeers (n0, n1, n2)'],
     [`${dledger(0)}raftPeerAddresses=n0=a:1`, 'it must be ids of the other members in dLegerPeers'],
-    ['dLegerPeers=n0-a:1;n0-b:2', 'it must be n0-host:port;n1-host:port;… with ids and addresses that differ'],
+    [
+      `${dledger(0)}dLegerPeers=n0-a:1;n0-b:2`,
+      'it must be n0-host:port;n1-host:port;… with ids and addresses that differ',
+    ],
     [dledger(0).replace('40911', '30911'), 'it must be another port than the one in dLegerPeers'],
     ['raftHeartbeatMs=400', 'raftElectionTimeoutMinMs is 500, it must be at least twice raftHeartbeatMs (400)'],
-    ['msgTraceTopicName=a.b', 'it must be the name of a topic'],
     ['storePathCommitLog=/a,/b', 'it must be one folder'],
     ['tls.server.mode=on', 'tls.server.mode is "on", it must be disabled, permissive or enforcing'],
     ['tls.server.mode=permissive', 'tls.server.certPath is not set, it must be set unless tls.server.mode is disabled'],
@@ -254,7 +245,7 @@ describe('the properties of a broker', () => {
 
   test('that name members count only in a group that elects, and say so: the node would lead beside that group', () => {
     const members = 'dLegerSelfId=n1\ndLegerPeers=n0-h0:1;n1-h1:1'
-    expect(read(members).warnings).toEqual([
+    expect(read(`${members}\nenableDLegerCommitLog=false`).warnings).toEqual([
       'broker.conf:1: dLegerSelfId changes nothing without enableDLegerCommitLog=true',
       'broker.conf:2: dLegerPeers changes nothing without enableDLegerCommitLog=true',
     ])
@@ -278,6 +269,7 @@ describe('the properties of a broker', () => {
       'raftListen',
       'raftPeerAddresses',
       'tls.enable',
+      'configBlackList',
       // All servers read these alike.
       ...Object.keys(tlsOptions),
     ]

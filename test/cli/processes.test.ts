@@ -130,16 +130,16 @@ test('up says which option of a node is impossible, at the start and while it ru
   const up = raftmq(...args)
   await up.said(READY)
   const file = join(dir, 'data', 'broker-a', 'n0', 'broker.properties')
-  appendFileSync(file, 'maxMessageSize=much\n')
+  appendFileSync(file, 'maxInFlightBytes=much\n')
   process.kill(pidsOf(up.output())[0] ?? 0, 'SIGKILL')
-  const reason = /maxMessageSize is "much", it must be an integer/
+  const reason = /maxInFlightBytes is "much", it must be an integer/
   await up.said(reason)
-  expect(up.errors()).toMatch(/broker-a n0 died \(exit code 1: .*broker\.properties:\d+: maxMessageSize is "much"/)
+  expect(up.errors()).toMatch(/broker-a n0 died \(exit code 1: .*broker\.properties:\d+: maxInFlightBytes is "much"/)
   up.child.kill('SIGTERM')
   expect(await up.exit).toBe(0)
   const again = raftmq(...args)
   expect(await again.exit).toBe(1)
-  expect(again.errors()).toMatch(/^raftmq: broker-a n0 did not start: .*maxMessageSize is "much"/m)
+  expect(again.errors()).toMatch(/^raftmq: broker-a n0 did not start: .*maxInFlightBytes is "much"/m)
 }, 60_000)
 
 test('up names the first port in use and the option to change, and leaves no folder behind', async () => {
@@ -295,8 +295,8 @@ test('a server goes on where nobody reads its log, as where a service of logs ha
 test.each([
   [2, ['nothing'], "error: unknown command 'nothing'"],
   [2, ['up', '--nodes', '9'], 'It must be an integer from 1 to 7.'],
-  [2, ['broker'], "error: required option '-c, --configFile <file>' not specified"],
-  [2, ['broker'], '(raftmq broker --help shows its options)'],
+  [2, ['broker', '-c'], "error: option '-c, --configFile <file>' argument missing"],
+  [2, ['broker', '-c'], '(raftmq broker --help shows its options)'],
   [2, ['mode', 'set', '--broker', 'a'], 'error: nothing to change: give --flush, --replication or both'],
   [2, ['group', 'reset', 'g', '-t', 't', '--to', '5'], 'error: a queueOffset is a place of one queue'],
   [2, ['message', 'find', '-t', 't'], 'error: either --key or --tag is wanted'],

@@ -80,7 +80,7 @@ test('a file that cannot be meant as a server’s is refused with its name', asy
   expect(await read('# only a comment')).toBe('nothing went wrong')
   expect(await read('strange=1\nlistenPort=1')).toBe('nothing went wrong')
   expect(await read('listenPort=1\0')).toBe(`${file} is not a .properties file of a server: it has a byte 0`)
-  expect(await read(Buffer.from([0x61, 0x3d, 0xff]))).toContain('it is not UTF-8 text')
+  expect(await read(Buffer.from('# \xd6\xd0\nlistenPort=1', 'latin1'))).toBe('nothing went wrong')
   expect(await read(`\n${'x'.repeat(500)}=1`)).toBe(
     `${file} is not a .properties file of a server: no key in it is known; the first, in line 2, is "${'x'.repeat(60)}…"`,
   )

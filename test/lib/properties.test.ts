@@ -15,7 +15,7 @@ describe('a .properties text', () => {
   test('names a key twice and means the last one, as Java does', () => {
     expect(parseProperties('a=1\nb=2\na=3', 'f').entries).toEqual([
       { key: 'b', value: '2', source: 'f', line: 2 },
-      { key: 'a', value: '3', source: 'f', line: 3 },
+      { key: 'a', value: '3', source: 'f', line: 3, overriddenLine: 1 },
     ])
   })
 

@@ -77,7 +77,7 @@ test('a file that the disk takes in pieces, as one that fills up does, is writte
     write.mockRestore()
     syncBuiltinESMExports()
   })
-  write.mockImplementation((file, text) => writeSync(file, text.slice(0, 3)))
+  write.mockImplementation((file, data: string | Buffer, offset) => writeSync(file, Buffer.from(data), offset ?? 0, 3))
   syncBuiltinESMExports()
   nodeTextFiles.write(join(folder, 'a'), 'brokerName=a')
   expect(readFileSync(join(folder, 'a'), 'utf8')).toBe('brokerName=a')

@@ -34,8 +34,8 @@ test('the file given is where changes go', () => {
 })
 
 test('an impossible value is named with file, line, key and what is allowed', () => {
-  expect(() => read('bindAddress=0.0.0.0\nlistenPort=ninety')).toThrow(
-    'namesrv.conf:2: listenPort is "ninety", it must be an integer from 0 to 65535',
+  expect(() => read('bindAddress=0.0.0.0\nlistenPort=99999')).toThrow(
+    'namesrv.conf:2: listenPort is "99999", it must be an integer from 0 to 65535',
   )
 })
 

@@ -5,8 +5,7 @@ import { formatAddress } from '../options/options-values.ts'
 
 /** As its options say. Message ids need an address, also where clients are told a name. */
 export function identityOf(options: BrokerOptions): BrokerIdentity {
-  const told = ipBytes(options.brokerIP1)
-  const ip = told.every((byte) => byte === 0) ? ipBytes(options.localAddress) : told
+  const ip = ipBytes(options.storeHostAddress)
   return {
     clusterName: options.brokerClusterName,
     brokerName: options.brokerName,

@@ -28,7 +28,7 @@ export type GroupChange = Partial<Pick<BrokerOptions, (typeof ofGroup)[number]>>
 export interface LiveConfigurationNeeds {
   readonly clock: Clock
   readonly log: Log
-  /** Writes changed keys into the file that the next start reads; throws what the disk says. Undefined: there is none. */
+  /** Writes changed keys into the file that the next start reads; throws if it cannot. Undefined: the embedding program owns the settings. */
   readonly saveSettings?: ((changes: ReadonlyMap<string, string>) => void) | undefined
 }
 
@@ -85,13 +85,16 @@ export class LiveConfiguration {
 
   /**
    * Takes all entries of a `.properties` text, or none. Throws BROKER_INVALID_PARAMETER. Returns what is left to be done
-   * by the group: its keys are not changed here.
+   * by the group: its keys are not changed here. `unsaved` is set if the change applies but will be lost on restart.
    */
-  update(text: string): GroupChange {
+  update(text: string): GroupChange & { readonly unsaved?: string } {
     const { entries } = parse(text)
     const values: Record<string, unknown> = {}
     const group: Record<string, unknown> = {}
     for (const { key, value } of entries) {
+      if (this.options.configBlackList.split(';').some((listed) => listed.trim() === key)) {
+        throw refusal('BROKER_NO_PERMISSION', `${key} cannot be changed remotely: it is in configBlackList`)
+      }
       const option = optionOf(key)
       const parsed = option.parse(value)
       if (parsed === undefined) {
@@ -108,9 +111,9 @@ export class LiveConfiguration {
     for (const [key, value] of changes) this.#effective.set(key, value)
     this.#counter++
     this.#changedMs = this.#need.clock.nowMs()
-    if (changes.length > 0) this.#save(new Map(changes))
+    const unsaved = changes.length > 0 ? this.#save(new Map(changes)) : undefined
     this.#changed()
-    return group
+    return unsaved === undefined ? group : { ...group, unsaved }
   }
 
   /** The one rule of `options.ts` between a key that may change and another: its file would not start the node again. */
@@ -121,13 +124,15 @@ export class LiveConfiguration {
     throw refusal('BROKER_INVALID_PARAMETER', `maxMessageSize=${bytes} is impossible: ${why}`)
   }
 
-  /** A file that cannot be written (a read-only mount) refuses no change, as in RocketMQ (Configuration.persist). */
-  #save(changes: ReadonlyMap<string, string>): void {
+  /** Returns why it failed. The change still applies, as in RocketMQ, so that a node with a read-only file can be drained. */
+  #save(changes: ReadonlyMap<string, string>): string | undefined {
     try {
       this.#need.saveSettings?.(changes)
+      return undefined
     } catch (error) {
       const fields = { keys: [...changes.keys()].join(', '), reason: errorMessage(error) }
-      this.#need.log.warn(fields, 'changed settings count until the next start only: their file was not written')
+      this.#need.log.warn(fields, 'changed settings were not saved and will be lost on restart')
+      return `applied, but not saved, so it will be lost on restart: ${fields.reason}`
     }
   }
 }

@@ -28,7 +28,13 @@ export const durability = {
     scope: 'group',
     doc: 'ASYNC_FLUSH: bytes written and not yet on disk; at the bound acknowledgements wait for the fsync.',
   }),
-  maxUnflushedMs: integer({ default: 500, min: 10, max: 60_000, scope: 'group', doc: 'The same as an age.' }),
+  maxUnflushedMs: integer({
+    default: 500,
+    min: 10,
+    max: 60_000,
+    scope: 'group',
+    doc: 'The same as an age. If unset, a shorter flushIntervalCommitLog or flushCommitLogThoroughInterval lowers it.',
+  }),
   maxUnreplicatedBytes: integer({
     default: 64 * MiB,
     min: 64 * KiB,

@@ -103,7 +103,8 @@ export const messageOptions = {
   brokerPermission: option({
     default: 6,
     allowed: '2 (write), 4 (read) or 6 (both)',
-    parse: (text) => (/^[246]$/.test(text) ? Number(text) : undefined),
+    // Bit 0 is PERM_INHERIT, which means nothing for a broker.
+    parse: (text) => (/^[2-7]$/.test(text) ? Number(text) & 6 : undefined),
     format: String,
     scope: 'group',
     isLive: true,

@@ -95,7 +95,7 @@ export const withoutMeaning: readonly (readonly [why: string, keys: string])[] =
   ],
   [
     'a majority of the members decides; of a SYNC_MASTER inSyncReplicas',
-    'totalReplicas minInSyncReplicas enableAutoInSyncReplicas allAckInSyncStateSet',
+    'totalReplicas minInSyncReplicas enableAutoInSyncReplicas',
   ],
   [
     'only with enableControllerMode or enableSlaveActingMaster',
@@ -169,7 +169,7 @@ export const withoutMeaning: readonly (readonly [why: string, keys: string])[] =
   [
     'where RocketMQ itself is installed',
     `
-      rocketmqHome brokerConfigPath configBlackList isBrokerContainer isInBrokerContainer configName
+      rocketmqHome brokerConfigPath isBrokerContainer isInBrokerContainer configName
       clusterName
     `,
   ],
@@ -179,6 +179,7 @@ export const withoutMeaning: readonly (readonly [why: string, keys: string])[] =
       commercialBaseCount commercialSizePerMsg accountStatsEnable accountStatsPrintZeroValues
       maxStatsIdleTimeInMinutes enableDetailStat autoDeleteUnusedStats isolateLogEnable
       enableScheduleMessageStats printChannelGroups printChannelGroupsMinNum estimateAccumulation
+      commercialEnable commercialBigCount commercialTimerCount commercialTransCount
       enablePopLog popConsumerKVServiceLog timerProgressLogIntervalMs timerMetricSmallThreshold
     `,
   ],
@@ -237,12 +238,15 @@ export const unsupported: readonly (readonly [why: string, defaults: string])[] 
   ['no certificate is made up', 'tls.test.mode.enable=false'],
   ['the keys of that file stand in this one', 'tls.config.file='],
   ['tls.enable says it', 'useTLS=false'],
+  ['RocketMQ 4 only; a SYNC_MASTER has haMaxGapNotInSync', 'haSlaveFallbehindMax=268435456'],
+  ['RocketMQ 4 only; there are no filter servers', 'filterServerNums=0'],
+  ['RocketMQ 4 only; see messageDelayLevel', 'maxDelayTime=40'],
   ['no SOCKS proxy', 'socksProxyConfig={}'],
   [
     'groups elect by Raft: no controller and no acting master',
     `
       enableControllerMode=false enableSlaveActingMaster=false enableRemoteEscape=false
-      lockInStrictMode=false
+      lockInStrictMode=false allAckInSyncStateSet=false
     `,
   ],
   ['the CommitLog of a group lies in storePathCommitLog, too', 'storePathDLedgerCommitLog='],

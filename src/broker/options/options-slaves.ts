@@ -1,6 +1,6 @@
 /** Masters and slaves, as RocketMQ's files without DLedger and controller have them (`docs/durability.md`). */
 import { boolean, integer, optional } from '../../lib/options.ts'
-import { address, host } from './options-values.ts'
+import { address, advertisedHost } from './options-values.ts'
 
 const MiB = 1024 * 1024
 
@@ -12,7 +12,7 @@ export const slaveOptions = {
     doc: 'Where a master and its slaves reach each other. Not asked with enableDLegerCommitLog.',
   }),
   brokerIP2: optional(
-    host({ default: '', doc: 'The host that a master and its slaves are told for that.' }),
+    advertisedHost({ default: '', doc: 'The host that a master and its slaves are told for that.' }),
     'brokerIP1',
   ),
   haMasterAddress: optional(

@@ -11,7 +11,18 @@ import { metricsOptions } from './options-metrics.ts'
 import { slaveOptions } from './options-slaves.ts'
 import { tlsOptions } from '../../remoting/tls/options.ts'
 import { timedOptions } from './options-timed.ts'
-import { address, addresses, dialAddresses, host, hours, name, NODE_ID, peerPlaces, port } from './options-values.ts'
+import {
+  address,
+  addresses,
+  advertisedHost,
+  dialAddresses,
+  host,
+  hours,
+  name,
+  NODE_ID,
+  peerPlaces,
+  port,
+} from './options-values.ts'
 
 const KiB = 1024
 const MiB = 1024 * KiB
@@ -30,6 +41,7 @@ const identity = {
   ),
   brokerId: integer({
     default: 0,
+    min: -1,
     doc: 'Of a master 0, of a slave its number. In a group a node registers as 0 while it leads and as 1 + the number in its id while it follows.',
   }),
   brokerRole: oneOf(['ASYNC_MASTER', 'SYNC_MASTER', 'SLAVE'], {
@@ -46,14 +58,14 @@ const network = {
   }),
   bindAddress: optional(
     host({ default: '', doc: 'The address to listen on, for clients and for peers.' }),
-    '`0.0.0.0`; `::` with an IPv6 address as brokerIP1',
+    '`0.0.0.0`; `::` with an IPv6 address as brokerIP1, or for this node in dLegerPeers',
   ),
   brokerIP1: optional(
-    host({
+    advertisedHost({
       default: '',
-      doc: 'The host that clients are told. It also stands in message ids; where it is a name, the first address of this machine does.',
+      doc: 'The host advertised to clients. Message ids carry its address, so a name must resolve at start-up.',
     }),
-    'the first address of this machine',
+    'bindAddress if that is a specific address, else the first address of this machine',
   ),
   raftAdvertisedPort: optional(
     port({ default: 1, doc: 'The port that clients are told, where it differs from listenPort (NAT, proxies).' }),
@@ -229,6 +241,10 @@ export const brokerOptionTable = {
   'tls.enable': boolean({
     default: false,
     doc: 'Whether this node, too, speaks TLS to name servers and to the nodes of its group. With tls.server.mode=enforcing it always does.',
+  }),
+  configBlackList: string({
+    default: '',
+    doc: 'Keys that UPDATE_BROKER_CONFIG must not change, separated by ";".',
   }),
   ...durability,
   ...store,

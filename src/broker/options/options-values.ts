@@ -1,4 +1,5 @@
 /** The kinds of values that only broker properties have. */
+import { isDialable, isHost, isLoopback, canonicalIp } from '../../lib/hosts.ts'
 import { integer, option, string, type Option, type Row } from '../../lib/options.ts'
 import { topicFault } from '../../message/topic-name.ts'
 
@@ -15,21 +16,37 @@ export interface PeerPlace extends Address {
 /** Ids that DLedger takes: the number makes the brokerId a follower registers with. */
 /** Slaves get new ones for years, of which none comes again. */
 export const NODE_ID = /^n\d{1,9}$/
-const HOST = /^(?:\[[0-9a-fA-F:.]+\]|[A-Za-z0-9](?:[A-Za-z0-9._-]*[A-Za-z0-9])?)$/
+
+const withoutBrackets = (text: string): string => text.replace(/^\[(.*)\]$/, '$1')
 
 /** `host:port`; an IPv6 address in brackets. Undefined for anything else. */
 export function parseAddress(text: string): Address | undefined {
   const colon = text.lastIndexOf(':')
   const [host, port] = [text.slice(0, Math.max(colon, 0)), text.slice(colon + 1)]
-  if (!HOST.test(host) || !/^\d{1,5}$/.test(port) || Number(port) < 1 || Number(port) > 65_535) return undefined
-  return { host: host.startsWith('[') ? host.slice(1, -1) : host, port: Number(port) }
+  if (!isHost(withoutBrackets(host)) || host.includes(':') !== host.startsWith('[')) return undefined
+  if (!/^\d{1,5}$/.test(port) || Number(port) < 1 || Number(port) > 65_535) return undefined
+  return { host: withoutBrackets(host), port: Number(port) }
 }
 
 export const formatAddress = ({ host, port }: Address): string => `${host.includes(':') ? `[${host}]` : host}:${port}`
 
 /** Where RocketMQ puts a port behind an address itself, its files have an IPv6 address in brackets. */
 export const host = (row: Row<string>): Option<string> =>
-  option({ ...row, allowed: 'a text', parse: (text) => text.replace(/^\[(.*)\]$/, '$1'), format: String })
+  option({
+    ...row,
+    allowed: 'a host name or IP address, without a port',
+    parse: (text) => [withoutBrackets(text)].find(isHost),
+    format: String,
+  })
+
+/** A host that others are told to connect to. */
+export const advertisedHost = (row: Row<string>): Option<string> =>
+  option({
+    ...row,
+    allowed: 'one host name or IP address that others can connect to (not 0.0.0.0), without a port',
+    parse: (text) => [withoutBrackets(text)].find(isDialable),
+    format: String,
+  })
 
 export const port = (row: Row<number>): Option<number> => integer({ ...row, min: 1, max: 65_535 })
 
@@ -49,7 +66,8 @@ export const addresses = (row: Row<readonly Address[]>): Option<readonly Address
 export const peerPlaces = (row: Row<readonly PeerPlace[]>): Option<readonly PeerPlace[]> =>
   option({
     ...row,
-    allowed: 'n0-host:port;n1-host:port;… with ids and addresses that differ, seven members at most',
+    allowed:
+      'n0-host:port;n1-host:port;… with ids and addresses that differ, seven members at most, and no wildcard address',
     parse: (text) => {
       const peers = every(text, ';', (part) => parsePlace(part, '-'))
       return peers !== undefined && peers.length <= 7 && distinct(peers) ? peers : undefined
@@ -125,19 +143,23 @@ function parsePlace(text: string, separator: string): PeerPlace | undefined {
   const at = text.indexOf(separator)
   const id = text.slice(0, Math.max(at, 0)).trim()
   const place = parseAddress(text.slice(at + 1).trim())
-  return NODE_ID.test(id) && place !== undefined ? { id, ...place } : undefined
+  return NODE_ID.test(id) && place !== undefined && isDialable(place.host) ? { id, ...place } : undefined
 }
 
 function distinct(peers: readonly PeerPlace[]): boolean {
-  return (
-    new Set(peers.map(({ id }) => id)).size === peers.length && new Set(peers.map(formatAddress)).size === peers.length
-  )
+  // n1 and n01 would register with the same brokerId.
+  const numbers = peers.map(({ id }) => Number(id.slice(1)))
+  const places = peers.map(({ host, port }) => {
+    return `${canonicalIp(host) ?? (isLoopback(host) ? '127.0.0.1' : host.toLowerCase())} ${port}`
+  })
+  return new Set(numbers).size === peers.length && new Set(places).size === peers.length
 }
 
 function every<T>(text: string, separator: string | RegExp, parse: (part: string) => T | undefined): T[] | undefined {
-  const parts = text.split(separator).map((part) => part.trim())
-  // A list may end with its separator, as people write them.
-  if (parts.at(-1) === '') parts.pop()
+  const parts = text
+    .split(separator)
+    .map((part) => part.trim())
+    .filter((part) => part !== '')
   const values = parts.map(parse).filter((value) => value !== undefined)
   return values.length === parts.length && values.length > 0 ? values : undefined
 }

@@ -2,6 +2,8 @@
  * The configuration of a broker node: from a RocketMQ `.properties` file to the typed values that the node is built
  * with. `options-table.ts` has the keys that are honoured, `options-rocketmq.ts` the others that RocketMQ has.
  */
+import { type FilePolicy, reviewFile } from '../../lib/file-policy.ts'
+import { isWildcard } from '../../lib/hosts.ts'
 import {
   invalidOptions,
   must,
@@ -13,6 +15,7 @@ import {
 } from '../../lib/options.ts'
 import { placeOf, type Properties, type PropertyEntry } from '../../lib/properties.ts'
 import { ServerKeys } from '../../lib/server-keys.ts'
+import { brokerFileRules } from './options-policy.ts'
 import { unsupported, withoutMeaning } from './options-rocketmq.ts'
 import { tlsRules } from '../../remoting/tls/options.ts'
 import { brokerOptionTable } from './options-table.ts'
@@ -36,8 +39,8 @@ export interface BrokerOptions extends Omit<TableValues, Filled | 'namesrvAddr' 
   readonly brokerName: string
   readonly brokerIP1: string
   readonly brokerIP2: string
-  /** As `Machine.localAddress`. */
-  readonly localAddress: string
+  /** The IP address in message ids: brokerIP1, which start-up resolves if it is a name. */
+  readonly storeHostAddress: string
   readonly storePathRootDir: string
   readonly storePathCommitLog: string
   readonly dLegerGroup: string
@@ -91,19 +94,25 @@ export interface BrokerConfiguration {
  * Reads a broker's configuration.
  * @throws `OPTIONS_INVALID`: one line for each impossible value with file, line, key and what is allowed.
  */
-export function readBrokerOptions(properties: Properties, machine: Machine): BrokerConfiguration {
+export function readBrokerOptions(file: Properties, machine: Machine): BrokerConfiguration {
+  const { properties, warnings } = reviewFile(brokerFilePolicy, file)
   const values = readOptions(brokerOptionTable, properties)
   const refuse = (problems: readonly (Problem | undefined)[]): void =>
     refuseProblems(brokerOptionTable, properties, values, problems)
   refuse(rules.map((rule) => rule(values)))
-  const options = resolve(values, machine)
+  const options = resolve({ ...values, maxUnflushedMs: unflushedMs(properties, values) }, machine)
   refuse([lackOfAclFile(options), lackOfNamesrv(options)])
   const filled = { ...values, ...options, raftListen: options.peerListen, raftAdvertisedPort: options.advertised.port }
   return {
     options,
     effective: shownOptions(brokerOptionTable, filled),
     said: new Set(properties.entries.flatMap(({ key, value }) => (value === '' ? [] : [key]))),
-    warnings: [...brokerKeys.warnings(properties), ...strayWarnings(properties, values)],
+    warnings: [
+      ...warnings,
+      ...brokerKeys.warnings(properties),
+      ...strayWarnings(properties, values),
+      ...roleWarnings(values, options),
+    ],
   }
 }
 
@@ -116,19 +125,47 @@ function strayWarnings({ entries }: Properties, { enableDLegerCommitLog }: Table
     .map((entry) => `${placeOf(entry)}: ${entry.key} changes nothing without enableDLegerCommitLog=true`)
 }
 
+function roleWarnings({ brokerId, brokerRole, inSyncReplicas }: TableValues, { role, peers }: BrokerOptions): string[] {
+  const warnings: string[] = []
+  if (role === 'master' && brokerId !== 0) {
+    warnings.push(
+      `brokerId is ${brokerId} with brokerRole=${brokerRole}; using 0, as RocketMQ does. This node is a master: set brokerRole=SLAVE if its brokerName already has one`,
+    )
+  }
+  const majority = Math.floor(peers.length / 2) + 1
+  if (role === undefined && inSyncReplicas > majority) {
+    warnings.push(`inSyncReplicas is ${inSyncReplicas}, but a Raft group waits for a majority; using ${majority}`)
+  }
+  if (role === 'master' && brokerRole === 'ASYNC_MASTER' && inSyncReplicas > 1) {
+    warnings.push(`inSyncReplicas is ${inSyncReplicas}, but only a SYNC_MASTER waits for slaves; using 1`)
+  }
+  return warnings
+}
+
+/** A RocketMQ file that shortens its flush interval asks for a smaller window of loss. */
+function unflushedMs({ entries }: Properties, { maxUnflushedMs }: TableValues): number {
+  if (entries.some(({ key, value }) => key === 'maxUnflushedMs' && value !== '')) return maxUnflushedMs
+  const intervals = entries
+    .filter(({ key }) => key === 'flushIntervalCommitLog' || key === 'flushCommitLogThoroughInterval')
+    .map(({ value }) => Number.parseInt(value, 10))
+    .filter((ms) => ms >= 0)
+  return Math.max(brokerOptionTable.maxUnflushedMs.range?.min ?? 0, Math.min(maxUnflushedMs, ...intervals))
+}
+
 function resolve(values: TableValues, machine: Machine): BrokerOptions {
   const { raftListen, raftAdvertisedPort, ...said } = values
   const brokerName = values.brokerName ?? machine.hostName
   const storePathRootDir = values.storePathRootDir ?? joinPath(machine.homeFolder, 'store')
-  const brokerIP1 = values.brokerIP1 ?? machine.localAddress
+  const bound = values.bindAddress === undefined || isWildcard(values.bindAddress) ? undefined : values.bindAddress
+  const brokerIP1 = values.brokerIP1 ?? bound ?? machine.localAddress
   const brokerIP2 = values.brokerIP2 ?? brokerIP1
-  // Who listens at all addresses of IPv4 is reached at none of IPv6; `::` is both.
-  const bindAddress = values.bindAddress ?? (brokerIP1.includes(':') ? '::' : '0.0.0.0')
   const haListenPort = haPort(values)
   const role = values.enableDLegerCommitLog ? undefined : values.brokerRole === 'SLAVE' ? 'slave' : 'master'
   const nodeId = role === undefined ? (values.dLegerSelfId ?? '') : role === 'master' ? MASTER_NODE_ID : ''
   const peers = role === undefined ? (values.dLegerPeers ?? []) : [{ id: nodeId, host: brokerIP2, port: haListenPort }]
   const self = peers.find(({ id }) => id === nodeId)
+  // 0.0.0.0 accepts only IPv4; `::` accepts both.
+  const bindAddress = values.bindAddress ?? (`${brokerIP1}${self?.host}`.includes(':') ? '::' : '0.0.0.0')
   const dialed = new Map(values.raftPeerAddresses.map((place) => [place.id, place]))
   return {
     ...said,
@@ -136,7 +173,9 @@ function resolve(values: TableValues, machine: Machine): BrokerOptions {
     brokerName,
     brokerIP1,
     brokerIP2,
-    localAddress: machine.localAddress,
+    storeHostAddress: brokerIP1,
+    // BrokerStartup overrides the brokerId of a master.
+    brokerId: role === 'master' ? 0 : values.brokerId,
     haListenPort,
     storePathRootDir,
     storePathCommitLog: values.storePathCommitLog ?? joinPath(storePathRootDir, 'commitlog'),
@@ -203,12 +242,6 @@ const rules: readonly Rule[] = [
       v.enableDLegerCommitLog || v.brokerRole !== 'SLAVE' || v.brokerId > 0,
       'brokerId',
       'above 0 with brokerRole=SLAVE: its number beside its master, which is 0',
-    ),
-  (v) =>
-    must(
-      v.enableDLegerCommitLog || v.brokerRole === 'SLAVE' || v.brokerId === 0,
-      'brokerId',
-      `0 with brokerRole=${v.brokerRole}: only slaves have other numbers`,
     ),
   (v) =>
     must(
@@ -313,3 +346,5 @@ const clientPortIsFree = (v: TableValues): boolean =>
 
 /** What a broker does with each key of a file. */
 export const brokerKeys = new ServerKeys({ server: 'broker', honoured: brokerOptionTable, withoutMeaning, unsupported })
+
+export const brokerFilePolicy: FilePolicy = { ...brokerFileRules, table: brokerOptionTable, keys: brokerKeys }

@@ -25,11 +25,13 @@ export function runtimeInfo(need: RuntimeInfoNeeds): Route<unknown>[] {
       code: RequestCode.UPDATE_BROKER_CONFIG,
       request: EmptyHeader,
       async handle(_header, call: Call) {
-        const { flushDiskType, raftReplication: replication } = configuration.update(call.body.toString())
+        const { flushDiskType, raftReplication: replication, unsaved } = configuration.update(call.body.toString())
         const flush = flushDiskType === undefined ? undefined : flushOf(flushDiskType)
         if (flush !== undefined || replication !== undefined) {
           await need.changeMode({ ...(flush && { flush }), ...(replication && { replication }) })
         }
+        if (unsaved !== undefined)
+          return { code: ResponseCode.SYSTEM_ERROR, remark: unsaved, header: { applied: 'true' } }
         return { code: ResponseCode.SUCCESS }
       },
     }),

@@ -79,7 +79,9 @@ export function tellingChanges(row: Route<unknown>, log: Log): Route<unknown> {
   if (change === undefined) return row
   const [text, shown] = change
   const tell = (call: Call, reply: Reply): Reply => {
-    const what = reply.code === ResponseCode.SUCCESS ? shown(call) : undefined
+    // UPDATE_BROKER_CONFIG fails with `applied` if the change took effect but was not saved.
+    const isApplied = reply.code === ResponseCode.SUCCESS || (reply.header !== undefined && 'applied' in reply.header)
+    const what = isApplied ? shown(call) : undefined
     const user = call.fields.get(AccessField.accessKey)
     if (what !== undefined) log.info({ client: call.connection.remoteAddress, user, ...what }, text)
     return reply

@@ -1,15 +1,14 @@
-import type { Command } from 'commander'
-import { brokerKeys, readBrokerOptions } from '../../broker/options/options.ts'
-import { override } from '../../lib/properties.ts'
+import { type Command, Option } from 'commander'
+import { brokerFilePolicy, brokerKeys } from '../../broker/options/options.ts'
+import { reviewArguments } from '../../lib/file-policy.ts'
+import { javaTlsArguments } from '../arguments.ts'
+import { type BrokerSources, loadBrokerConfiguration } from '../broker-configuration.ts'
 import type { BrokerProcessOptions } from '../broker-process.ts'
 import { describeOptions } from '../option-report.ts'
-import { readPropertiesFile } from '../properties-file.ts'
-import { thisMachine } from '../machine.ts'
 
-interface BrokerFlags {
-  readonly configFile: string
-  readonly namesrvAddr?: string
+interface BrokerFlags extends BrokerSources {
   readonly printConfig?: boolean
+  readonly enableProxy?: boolean
 }
 
 export function register(program: Command): void {
@@ -20,23 +19,36 @@ export function register(program: Command): void {
       'Starts one broker node from a RocketMQ .properties file: a member of a Raft group with enableDLegerCommitLog=true, ' +
         'otherwise a master or a slave (brokerRole). Ctrl-C or SIGTERM stops it cleanly.',
     )
-    .requiredOption('-c, --configFile <file>', 'the .properties file')
+    .option('-c, --configFile <file>', 'the .properties file; without it, a single master with default settings')
     .option('-n, --namesrvAddr <addresses>', 'name servers, host:port with ";" between them; wins over the file')
     .option('-p, --printConfig', 'print every key with its value and what becomes of it, and start nothing')
-    .action(async (flags: BrokerFlags) => {
-      await run(flags, { verbose: program.opts()['verbose'] === true, version: program.version() })
+    // The other command-line forms of mqbroker.
+    .addOption(new Option('--printConfigItem').implies({ printConfig: true }).hideHelp())
+    .addOption(new Option('-m, --printImportantConfig').implies({ printConfig: true }).hideHelp())
+    .addOption(new Option('--enable-proxy').hideHelp())
+    .allowExcessArguments()
+    .action(async (flags: BrokerFlags, { args }: Command) => {
+      await run(flags, args, { verbose: program.opts()['verbose'] === true, version: program.version() })
     })
 }
 
-async function run(flags: BrokerFlags, how: Pick<BrokerProcessOptions, 'verbose' | 'version'>): Promise<void> {
-  const file = readPropertiesFile(flags.configFile, (key) => brokerKeys.of(key).class !== 'unknown')
-  const properties = flags.namesrvAddr === undefined ? file : override(file, 'namesrvAddr', flags.namesrvAddr)
-  const configuration = readBrokerOptions(properties, thisMachine())
+async function run(
+  flags: BrokerFlags,
+  args: readonly string[],
+  how: Pick<BrokerProcessOptions, 'verbose' | 'version'>,
+): Promise<void> {
+  const { properties, ...configuration } = await loadBrokerConfiguration(flags)
+  const { effective } = configuration
+  const warnings = [
+    ...configuration.warnings,
+    ...reviewArguments(brokerFilePolicy, [...args, ...javaTlsArguments(process.env)], new Map(effective)),
+    ...(flags.enableProxy === true ? ['--enable-proxy is ignored: gRPC clients need a separate RocketMQ proxy'] : []),
+  ]
   if (flags.printConfig === true) {
-    const { effective } = configuration
+    for (const warning of warnings) process.stderr.write(`warning: ${warning}\n`)
     process.stdout.write(describeOptions({ effective, keys: brokerKeys, said: properties }))
     return
   }
   const { runBrokerProcess } = await import('../broker-process.ts')
-  await runBrokerProcess(configuration, { ...how, configFile: flags.configFile })
+  await runBrokerProcess({ ...configuration, warnings }, { ...how, configFile: flags.configFile })
 }

@@ -1,6 +1,9 @@
-import type { Command } from 'commander'
+import { existsSync } from 'node:fs'
+import { type Command, Option } from 'commander'
+import { reviewArguments } from '../../lib/file-policy.ts'
 import type { Properties } from '../../lib/properties.ts'
-import { namesrvKeys, readNamesrvOptions, shownNamesrvOptions } from '../../namesrv/options.ts'
+import { namesrvFilePolicy, namesrvKeys, readNamesrvOptions, shownNamesrvOptions } from '../../namesrv/options.ts'
+import { javaTlsArguments } from '../arguments.ts'
 import { describeOptions } from '../option-report.ts'
 import { readPropertiesFile } from '../properties-file.ts'
 import { pinoLog } from '../pino-log.ts'
@@ -10,6 +13,7 @@ import { thisMachine } from '../machine.ts'
 
 interface NamesrvFlags {
   readonly configFile?: string
+  readonly namesrvAddr?: string
   readonly printConfigItem?: boolean
 }
 
@@ -18,19 +22,30 @@ export function register(program: Command): void {
     .command('namesrv')
     .summary('start a name server')
     .description('Starts one name server on port 9876, or as a .properties file with RocketMQ’s keys says.')
-    .option('-c, --configFile <file>', 'the .properties file')
+    .option('-c, --configFile <file>', 'the .properties file; default: ~/namesrv/namesrv.properties, if it exists')
     .option('-p, --printConfigItem', 'print every key with its value and what becomes of it, and start nothing')
-    .action(async (flags: NamesrvFlags) => run(flags, program.opts()['verbose'] === true))
+    // mqnamesrv accepts and ignores these.
+    .addOption(new Option('-n, --namesrvAddr <addresses>').hideHelp())
+    .allowExcessArguments()
+    .action(async (flags: NamesrvFlags, { args }: Command) => run(flags, args, program.opts()['verbose'] === true))
 }
 
-async function run({ configFile, printConfigItem = false }: NamesrvFlags, verbose: boolean): Promise<void> {
+async function run(flags: NamesrvFlags, args: readonly string[], verbose: boolean): Promise<void> {
+  const { homeFolder, localAddress } = thisMachine()
+  // UPDATE_NAMESRV_CONFIG writes to this file, so the next start must read it.
+  const configFile = flags.configFile ?? `${homeFolder}/namesrv/namesrv.properties`
   const properties: Properties =
-    configFile === undefined
+    flags.configFile === undefined && !existsSync(configFile)
       ? { source: 'defaults', entries: [] }
       : readPropertiesFile(configFile, (key) => namesrvKeys.of(key).class !== 'unknown')
-  const { homeFolder, localAddress } = thisMachine()
-  const { options, warnings } = readNamesrvOptions(properties, { homeFolder, localAddress, configFile })
-  if (printConfigItem) {
+  const { options, warnings: ofFile } = readNamesrvOptions(properties, { homeFolder, localAddress, configFile })
+  const ignored = [...args, ...javaTlsArguments(process.env)]
+  const warnings = [...ofFile, ...reviewArguments(namesrvFilePolicy, ignored, new Map(shownNamesrvOptions(options)))]
+  if (flags.namesrvAddr !== undefined) {
+    warnings.push(`-n is ignored by a name server, as in RocketMQ; using listenPort=${options.listenPort}`)
+  }
+  if (flags.printConfigItem === true) {
+    for (const warning of warnings) process.stderr.write(`warning: ${warning}\n`)
     process.stdout.write(
       describeOptions({
         effective: shownNamesrvOptions(options),

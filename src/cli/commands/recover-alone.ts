@@ -1,12 +1,11 @@
 /** `raftmq recover --alone`: a group goes on with the one copy of its log that is left. */
 import { LastCopy } from '../../broker/node/last-copy.ts'
-import { brokerKeys, type BrokerOptions, readBrokerOptions } from '../../broker/options/options.ts'
+import type { BrokerOptions } from '../../broker/options/options.ts'
 import { formatAddress, parseAddress } from '../../broker/options/options-values.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { systemRandom } from '../../lib/prng.ts'
 import { nodeSockets, type Place } from '../../remoting/sockets.ts'
-import { thisMachine } from '../machine.ts'
-import { readPropertiesFile } from '../properties-file.ts'
+import { loadBrokerConfiguration } from '../broker-configuration.ts'
 import { bytesText, note, notingLog, table, tell } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
 
@@ -22,8 +21,7 @@ const CONNECT_MS = 2_000
 
 export async function recoverAlone(flags: AloneFlags, io: ClientIo): Promise<void> {
   const { configFile, unsafe = false, confirm = false } = flags
-  const file = readPropertiesFile(configFile, (key) => brokerKeys.of(key).class !== 'unknown')
-  const { options } = readBrokerOptions(file, thisMachine())
+  const { options } = await loadBrokerConfiguration({ configFile })
   const { nodeId, brokerName } = options
   const parts = { log: notingLog(io), clock: io.clock, random: systemRandom, pid: process.pid }
   const copy = await LastCopy.open(options, parts)

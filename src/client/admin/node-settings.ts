@@ -12,7 +12,8 @@ const ofGroup: ReadonlySet<string> = new Set(['flushDiskType', 'raftReplication'
 
 /**
  * Tells the leader, which refuses what is impossible, then all other nodes that name servers know. Errors: those of the
- * leader; that of the first other node that did not take it, which names all who did not.
+ * leader; that of the first other node that did not take it, which names all who did not; `CLIENT_REFUSED` if nodes
+ * applied the change but could not save it.
  */
 export async function changeSettings(
   at: AdminConnection,
@@ -21,14 +22,20 @@ export async function changeSettings(
 ): Promise<void> {
   const group = await at.brokerOf(broker)
   const leader = leaderAddress(group)
-  succeeded(await at.invoke(leader, requestOf(Object.entries(settings))))
+  const unsaved: string[] = []
+  const tell = async (address: string, request: Request): Promise<void> => {
+    const answer = await at.invoke(address, request)
+    if (answer.fields.get('applied') === 'true') unsaved.push(`${address}: ${answer.remark}`)
+    else succeeded(answer)
+  }
+  await tell(leader, requestOf(Object.entries(settings)))
   const own = Object.entries(settings).filter(([key]) => !ofGroup.has(key))
   if (own.length === 0) return
   const others = [...group.addresses.values()].filter((address) => address !== leader)
   const missed = await Promise.all(
     others.map(async (address) => {
       try {
-        succeeded(await at.invoke(address, requestOf(own)))
+        await tell(address, requestOf(own))
         return []
       } catch (error) {
         if (!isClientError(error)) throw error
@@ -37,10 +44,13 @@ export async function changeSettings(
     }),
   )
   const [first, ...more] = missed.flat()
-  if (first === undefined) return
+  if (first === undefined) {
+    if (unsaved.length > 0) throw clientErrors.create('CLIENT_REFUSED', unsaved.join('; '))
+    return
+  }
   const who = [first, ...more].map(({ address, error }) => `${address} (${error.message})`).join(', ')
   const text = `not changed at ${who}. The leader has the change, and so have the other nodes that it reached: say it again`
-  throw clientErrors.create(first.error.code, text, first.error.cause)
+  throw clientErrors.create(first.error.code, [text, ...unsaved].join('; '), first.error.cause)
 }
 
 /**

@@ -2,6 +2,7 @@
  * How servers speak TLS, in RocketMQ's words (TlsSystemConfig): there they are system properties or stand in a file
  * `tls.properties`, here they are keys like all others.
  */
+import type { Refusal } from '../../lib/file-policy.ts'
 import { boolean, must, oneOf, type OptionValues, type Problem, string } from '../../lib/options.ts'
 import type { CertificatePaths } from './certificate-files.ts'
 
@@ -54,6 +55,12 @@ export const tlsRules: readonly ((values: TlsOptions) => Problem<keyof TlsOption
       'set with tls.server.authClient=true',
     ),
 ]
+
+export const tlsConfigFileRefusal: Refusal = {
+  keys: ['tls.config.file'],
+  applies: () => true,
+  why: 'the TLS settings in that file would not apply. Copy its lines into this file (docs/tls.md).',
+}
 
 export function certificatePaths(options: TlsOptions): CertificatePaths {
   return {
