@@ -8,7 +8,7 @@ import type { RecordDraft } from '../src/message/record.ts'
 import type { CommitLog } from '../src/store/commit-log.ts'
 import { DataFolder } from '../src/store/folder.ts'
 import type { FlushMode } from '../src/store/group-commit.ts'
-import { nodeFileSystem, nodeProcesses } from '../src/store/node-file-system.ts'
+import { nodeFileSystem } from '../src/store/node-file-system.ts'
 import { type CommitLogOptions, DEFAULT_COMMIT_LOG_OPTIONS, openCommitLog } from '../src/store/open-log.ts'
 
 const RECORDS_PER_ENTRY = 1000
@@ -106,8 +106,6 @@ async function openAt(
   const owner = { nodeId: 'n0', group: 'bench' }
   const folder = await DataFolder.open({
     fileSystem: nodeFileSystem,
-    processes: nodeProcesses,
-    clock: systemClock,
     path,
     owner,
   })

@@ -50,6 +50,7 @@ const nodeParts = [
       'src/lib/private-files.ts',
       'src/store/node-file-system.ts',
       'src/message/zstd.ts',
+      'src/store/folder-lock.ts',
       'src/namesrv/text-files.ts',
       'src/remoting/tls/certificate-files.ts',
       'src/client/',
@@ -68,7 +69,7 @@ const nodeParts = [
       'src/remoting/address-ranges.ts',
     ],
   },
-  { part: /^level$/, allowed: ['src/cli/', 'src/store/level-database.ts'] },
+  { part: /^level$/, allowed: ['src/store/level-database.ts', 'src/store/folder-lock.ts'] },
   { part: /^node:(child_process|cluster|worker_threads)/, allowed: ['src/cli/'] },
   { part: /^node:/, allowed: sources.map(({ path }) => path).filter((path) => !path.startsWith('src/raft/')) },
 ]

@@ -180,7 +180,6 @@ export class Cluster {
         bootId: () => `${id}-${machine.boots}`,
         fileSystem: view,
         openDatabase: view.openDatabase,
-        processes: { pid, isAlive: (other) => this.machines.some((each) => each.process?.pid === other) },
         sockets: this.network.socketsOf(running),
         onStatus: ({ role, term, leader, isReady }) => {
           this.note(`${id} is ${role}${isReady ? ', ready,' : ''} in term ${term}, led by ${leader ?? 'nobody'}`)

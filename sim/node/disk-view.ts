@@ -1,7 +1,8 @@
 /** A simulated disk as one process sees it: the ports of the store. Everything takes time, and ends with the process. */
 import { toError } from '../../src/lib/errors.ts'
 import type { OpenDatabase } from '../../src/store/database.ts'
-import type { FileSystem, OpenFile } from '../../src/store/file-system.ts'
+import { storeErrors } from '../../src/store/errors.ts'
+import type { FileSystem, FolderLock, OpenFile } from '../../src/store/file-system.ts'
 import type { ProcessClock } from '../world/process-clock.ts'
 import type { Scheduler } from '../world/scheduler.ts'
 import { folderOf, type Disk } from './disk.ts'
@@ -32,6 +33,7 @@ const CRAMPED_BYTES = 1024
 export class DiskView implements FileSystem {
   readonly #need: DiskViewNeeds
   readonly #disk: Disk
+  readonly #locks = new Set<string>()
 
   constructor(need: DiskViewNeeds) {
     this.#need = need
@@ -43,6 +45,14 @@ export class DiskView implements FileSystem {
     return this.#disk
       .database(folder)
       .view((isWrite) => (isWrite ? this.#changing(folder, WRITE_MS) : this.#after(READ_MS)))
+  }
+
+  /** A machine runs one process at a time: a lock that is still held was leaked by this one. */
+  async lock(path: string): Promise<FolderLock> {
+    await this.mkdir(path)
+    if (this.#locks.has(path)) throw storeErrors.create('STORE_LOCKED', `${path} is in use`)
+    this.#locks.add(path)
+    return { release: () => Promise.resolve(void this.#locks.delete(path)) }
   }
 
   async open(path: string, mode: 'read' | 'write' | 'create' | 'createNew'): Promise<OpenFile> {

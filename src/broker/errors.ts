@@ -13,6 +13,10 @@ export const brokerErrors = defineErrors({
     doc: 'Too much is in flight, or no quorum could take the request in time: nothing was stored. Try again later.',
     retriable: true,
   },
+  BROKER_DISK_FULL: {
+    doc: 'No quorum of the group has disk space for the request: nothing was stored. Reads continue, and writes resume when space is freed.',
+    retriable: true,
+  },
   BROKER_UNDECIDED: {
     doc: 'The request was proposed and its fate was not known in time: it may or may not be stored.',
     retriable: true,

@@ -16,6 +16,7 @@ const brokerReplies: Readonly<Record<BrokerErrorCode, ErrorReply>> = {
     code: ResponseCode.SYSTEM_BUSY,
     remark: (message) => `[PC_SYNCHRONIZED]broker busy, start flow control for a while, not stored: ${message}`,
   },
+  BROKER_DISK_FULL: { code: ResponseCode.SYSTEM_BUSY, remark: (message) => `disk full, not stored: ${message}` },
   BROKER_UNDECIDED: {
     code: ResponseCode.SYSTEM_ERROR,
     remark: (message) => `UNKNOWN, may or may not be stored: ${message}`,

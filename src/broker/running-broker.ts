@@ -6,7 +6,6 @@ import type { Random } from '../lib/prng.ts'
 import type { Sockets } from '../remoting/sockets.ts'
 import type { OpenDatabase } from '../store/database.ts'
 import type { FileSystem } from '../store/file-system.ts'
-import type { Processes } from '../store/node-file-system.ts'
 import type { PlainAcl } from './access/plain-acl.ts'
 import type { Mode } from './group/group-mode.ts'
 import type { Address } from './options/options-values.ts'
@@ -27,9 +26,8 @@ export interface BrokerParts {
   readonly openFilesMax?: number | undefined
   /** The disk of its folder; this machine's where none is handed in. */
   readonly fileSystem?: FileSystem
-  /** Likewise: where the snapshot of its tables is, who else runs beside it, and how it reaches others. */
+  /** Likewise: where the snapshot of its tables is, and how it reaches others. */
   readonly openDatabase?: OpenDatabase
-  readonly processes?: Processes
   /** Tells one run of the machine from the next; null: it cannot. */
   readonly bootId?: () => string | null
   readonly sockets?: Sockets

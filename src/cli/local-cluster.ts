@@ -20,7 +20,8 @@ import {
 } from './cluster-plan.ts'
 import { ensureLocalSecret, localSecretFile } from './cluster-secret-file.ts'
 import { checkPortsAreFree } from './free-ports.ts'
-import { lockFolder, type FolderLock } from './folder-lock.ts'
+import type { FolderLock } from '../store/file-system.ts'
+import { nodeFileSystem } from '../store/node-file-system.ts'
 import { localNamesrvOptions, startNamesrv } from './start-namesrv.ts'
 import { tlsAmongOwn } from './tls-among-own.ts'
 import { supervise, type SupervisedNode, type Supervisor } from './supervisor.ts'
@@ -50,7 +51,7 @@ export interface LocalCluster {
   kill(): void
 }
 
-/** @throws `CLUSTER_INVALID`, `FOLDER_IN_USE`, or the system's error (a port in use, a folder that cannot be written). */
+/** @throws `CLUSTER_INVALID`, `STORE_LOCKED`, or the system's error (a port in use, a folder that cannot be written). */
 export async function startLocalCluster(
   request: LocalClusterRequest,
   need: { readonly clock: Clock; readonly say: (line: string) => void },
@@ -72,7 +73,7 @@ export async function startLocalCluster(
   if (isNew) await checkPortsAreFree(plans, request.namesrvPort)
   makeClusterFolder(dir)
   const namesrvOptions = localNamesrvOptions(dir, request.namesrvPort, localSecretFile(dir))
-  const lock = await lockFolder(dir)
+  const lock = await nodeFileSystem.lock(dir)
   let namesrv: Namesrv | undefined
   let supervisor: Supervisor
   let tls: ClientTls | undefined

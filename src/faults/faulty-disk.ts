@@ -9,7 +9,7 @@
  *     a read-only file system     { on: 'write', code: 'EROFS' }, { on: 'name', code: 'EROFS' }
  */
 import { type Clock, sleep } from '../lib/clock.ts'
-import type { FileSystem, OpenFile, OpenMode } from '../store/file-system.ts'
+import type { FileSystem, FolderLock, OpenFile, OpenMode } from '../store/file-system.ts'
 
 /** `name`: names that are made, changed or removed. */
 export type DiskOperation = 'read' | 'write' | 'sync' | 'name'
@@ -58,6 +58,10 @@ export class FaultyDisk implements FileSystem {
   /** From now on these faults, and no others. What waits already waits on. */
   set(faults: readonly DiskFault[]): void {
     this.#active = faults.map((fault) => ({ fault, left: fault.times ?? Infinity, freeAtMs: 0 }))
+  }
+
+  lock(path: string): Promise<FolderLock> {
+    return this.#disk.lock(path)
   }
 
   async open(path: string, mode: OpenMode): Promise<OpenFile> {

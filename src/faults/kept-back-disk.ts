@@ -5,7 +5,7 @@
  * What it proves: nothing that was claimed depended on bytes that were not synced. What it does not: names are made,
  * changed and removed at once, and a write is lost whole, never torn (the simulator does both).
  */
-import type { FileSystem, OpenFile, OpenMode } from '../store/file-system.ts'
+import type { FileSystem, FolderLock, OpenFile, OpenMode } from '../store/file-system.ts'
 
 type Held =
   | { readonly kind: 'write'; readonly position: number; readonly bytes: Buffer }
@@ -23,6 +23,10 @@ export class KeptBackDisk implements FileSystem {
 
   constructor(disk: FileSystem) {
     this.#disk = disk
+  }
+
+  lock(path: string): Promise<FolderLock> {
+    return this.#disk.lock(path)
   }
 
   async open(path: string, mode: OpenMode): Promise<OpenFile> {

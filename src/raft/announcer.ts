@@ -12,6 +12,7 @@ export class Announcer {
   #truncatedTo: Index | undefined
   #reset: LogState | undefined
   /** Indexes of the memberships told last: the current one, and the committed one. */
+  #isReadOnly = false
   #members: readonly [current: Index, committed: Index] = [-1, -1]
   /** What each learner held when it was told last; -1 of one whose connection broke. */
   #learners: readonly Index[] = []
@@ -52,6 +53,10 @@ export class Announcer {
     if (role.role !== this.#role.role || role.term !== this.#role.term || role.leader !== this.#role.leader) {
       this.#role = role
       this.#events.roleChanged(role)
+    }
+    if ((this.#core.leading?.isReadOnly ?? false) !== this.#isReadOnly) {
+      this.#isReadOnly = !this.#isReadOnly
+      this.#events.readOnly?.(this.#isReadOnly)
     }
     if (node.stable !== this.#stable) {
       this.#stable = node.stable

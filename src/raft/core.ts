@@ -28,12 +28,13 @@ export interface Ready {
   readonly lastIndex: Index
 }
 
-export type ProposeRefusal = 'notLeader' | 'transferring' | 'busy'
+export type ProposeRefusal = 'notLeader' | 'transferring' | 'busy' | 'diskFull'
 
 const refusalCodes: Readonly<Record<ProposeRefusal, ChangeRefusal>> = {
   notLeader: 'RAFT_NOT_LEADER',
   transferring: 'RAFT_TRANSFERRING',
   busy: 'RAFT_BUSY',
+  diskFull: 'RAFT_BUSY',
 }
 
 export interface CoreInit extends Omit<NodeStateInit, 'log' | 'memberships'> {
@@ -148,6 +149,7 @@ export class RaftCore {
   proposeRefusal(): ProposeRefusal | undefined {
     const role = this.#role
     if (!(role instanceof Leader)) return 'notLeader'
+    if (role.isReadOnly) return 'diskFull'
     if (role.transferTarget !== undefined || !this.#node.isFit) return 'transferring'
     const { log, commit, config } = this.#node
     return log.lastIndex - commit >= config.maxUncommittedEntries ? 'busy' : undefined
@@ -167,11 +169,12 @@ export class RaftCore {
     return this.#role.changeMembership(target)
   }
 
-  /** A leader that is unfit hands over, or just stops; nobody campaigns that is. */
+  /** A leader with damaged entries hands over, or just stops; no such node campaigns. For a full disk see `Leader.isReadOnly`. */
   setFitness(change: Partial<Fitness>): void {
-    const wasFit = this.#node.isFit
+    const wasSound = this.#node.isSound
     this.#node.fitness = { ...this.#node.fitness, ...change }
-    if (!wasFit || this.#node.isFit) return
+    this.leading?.yieldIfFull()
+    if (!wasSound || this.#node.isSound) return
     if (this.#role instanceof Candidate) this.#becomeFollower(null)
     if (!(this.#role instanceof Leader)) return
     const successor = this.#role.bestSuccessor()

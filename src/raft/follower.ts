@@ -60,7 +60,7 @@ export class Follower {
   leaderLost(): void {
     this.#leader = null
     this.#leaderContactMs = -Infinity
-    this.hasten(this.#node.config.heartbeatMs)
+    if (!this.#node.fitness.diskFull) this.hasten(this.#node.config.heartbeatMs)
   }
 
   /**
@@ -76,7 +76,7 @@ export class Follower {
   /** A message of this term's leader. Returns true when it asks this node to campaign at once. */
   step(message: FromLeader): boolean {
     this.#heard(message.from)
-    if (message.type === 'timeoutNow') return this.#node.mayCampaign && this.#node.trusted
+    if (message.type === 'timeoutNow') return this.#node.mayCampaign && this.#node.trusted && this.#node.isFit
     this.#take(message)
     return false
   }
@@ -218,7 +218,9 @@ export class Follower {
 
 export function drawDeadline(node: NodeState): number {
   const { electionTimeoutMinMs, electionTimeoutMaxMs } = node.config
-  return node.nowMs + node.random.integer(electionTimeoutMinMs, electionTimeoutMaxMs)
+  // A node with a full disk lets those that have room campaign first.
+  const delayMs = node.fitness.diskFull ? electionTimeoutMaxMs : 0
+  return node.nowMs + delayMs + node.random.integer(electionTimeoutMinMs, electionTimeoutMaxMs)
 }
 
 export function isFromLeader(message: Message): message is FromLeader {

@@ -91,7 +91,19 @@ export class Followers {
     const sinceMs = this.#recentlyMs
     const others = membership.voters.filter((voter) => voter !== id && this.isHeard(voter, sinceMs))
     const filled = others.flatMap((voter) => this.#progress.get(voter) ?? []).filter(({ filling }) => filling === 0)
-    return furthest(filled.filter(({ isDiskGood }) => isDiskGood)) ?? furthest(filled)
+    const withRoom = filled.filter(({ isDiskFull }) => !isDiskFull)
+    return furthest(filled.filter(({ isDiskGood }) => isDiskGood)) ?? furthest(withRoom) ?? furthest(filled)
+  }
+
+  /** Whether full disks keep the voters that are up from storing an entry on a quorum. */
+  get isQuorumFull(): boolean {
+    const { id, membership, fitness } = this.#node
+    let isAnyFull = fitness.diskFull
+    for (const progress of this.#progress.values()) isAnyFull ||= progress.isDiskFull
+    if (!isAnyFull) return false
+    const hasRoom = (voter: NodeId): boolean =>
+      voter === id ? !fitness.diskFull : this.#progress.get(voter)?.isDiskFull === false
+    return !hasQuorum(membership, (voter) => hasRoom(voter) && this.isHeard(voter, this.#recentlyMs))
   }
 
   /** Who was not heard since then may be gone. */

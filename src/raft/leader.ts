@@ -138,8 +138,9 @@ export class Leader {
     const { nowMs, config } = this.#node
     if (this.#transfer?.isOver(nowMs) === true) {
       this.#transfer = undefined
-      if (!this.#node.isFit) return false
+      if (!this.#node.isSound || this.#shouldYield) return false
     }
+    this.yieldIfFull()
     if (nowMs >= this.#quorumCheckMs) {
       this.#quorumCheckMs = nowMs + config.heartbeatMs
       if (!this.#followers.isQuorumHeard(nowMs - config.electionTimeoutMaxMs)) return false
@@ -147,6 +148,25 @@ export class Leader {
     this.#applyFlush()
     if (nowMs >= this.#heartbeatDueMs) this.heartbeat()
     return true
+  }
+
+  /**
+   * No quorum has room for another entry. No other leader could do better, so this one stays: it refuses proposals and goes
+   * on confirming reads, which need heartbeats only.
+   */
+  get isReadOnly(): boolean {
+    return this.#followers.isQuorumFull
+  }
+
+  /** Hands leadership over if the own disk is full and the others can go on without it. */
+  yieldIfFull(): void {
+    if (this.#transfer !== undefined || !this.#shouldYield) return
+    const successor = this.bestSuccessor()
+    if (successor !== undefined) this.transferTo(successor)
+  }
+
+  get #shouldYield(): boolean {
+    return this.#node.fitness.diskFull && !this.isReadOnly
   }
 
   /** Heartbeats to everybody, now. */

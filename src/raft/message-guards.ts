@@ -78,6 +78,7 @@ const bodies: { readonly [Type in Message['type']]: Guard<Body<Type>> } = {
     durable: isIndex,
     filling: isCount,
     diskBad: isTrue,
+    diskFull: isTrue,
     stuckAt: maybe(isIndex),
   }),
   commit: struct({ session: isCount, commit: isIndex }),

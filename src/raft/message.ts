@@ -112,6 +112,8 @@ export interface HeartbeatReply extends Base {
   readonly filling: number
   /** Only from a node that should not be given leadership: its disk is slow, full or damaged, or it is late (`Fitness`). */
   readonly diskBad?: true
+  /** Only from a node that cannot store entries now (`Fitness.diskFull`). */
+  readonly diskFull?: true
   /** Only from a node that can never apply this entry by itself (`Fitness.stuckAt`). */
   readonly stuckAt?: Index
 }

@@ -130,10 +130,10 @@ export class NodeState {
   }
 
   /** What an answer to a heartbeat says of its disk, and of being late. */
-  get ailments(): Pick<HeartbeatReply, 'diskBad' | 'stuckAt'> {
-    const { diskSlow, isLate, stuckAt } = this.fitness
+  get ailments(): Pick<HeartbeatReply, 'diskBad' | 'diskFull' | 'stuckAt'> {
+    const { diskFull, diskSlow, isLate, stuckAt } = this.fitness
     if (!diskSlow && !isLate && this.isFit) return sound
-    return { diskBad: true, ...(stuckAt !== undefined && { stuckAt }) }
+    return { diskBad: true, ...(diskFull && { diskFull }), ...(stuckAt !== undefined && { stuckAt }) }
   }
 
   get clusterId(): string | null {
@@ -170,19 +170,20 @@ export class NodeState {
 
   /** Whether this node may try to lead. */
   get mayCampaign(): boolean {
-    return this.filled && this.isFit && !this.replacing && this.#isNeeded
+    return this.filled && this.isSound && !this.replacing && this.#isNeeded
   }
 
   get isFit(): boolean {
-    return !this.fitness.diskFull && this.#isSound
+    return !this.fitness.diskFull && this.isSound
   }
 
   /** Whether it could bring others up to its log, be it once its disk takes writes. */
   get canGive(): boolean {
-    return this.filled && this.#isSound
+    return this.filled && this.isSound
   }
 
-  get #isSound(): boolean {
+  /** No damaged entry keeps it from leading. */
+  get isSound(): boolean {
     const { damagedFrom, stuckAt } = this.fitness
     return damagedFrom === undefined && stuckAt === undefined
   }

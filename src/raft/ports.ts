@@ -147,6 +147,8 @@ export interface ReplicaEvents {
   committed(index: Index): void
   /** This node's role, the term, and who leads as far as it knows. */
   roleChanged(state: RoleState): void
+  /** This node began or ceased to lead a group in which no quorum has disk space (`Leader.isReadOnly`). */
+  readOnly?(isReadOnly: boolean): void
   /** Entries after `afterIndex` were cut off by another leader. */
   truncated(afterIndex: Index): void
   /**

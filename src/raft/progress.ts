@@ -34,6 +34,8 @@ export class Progress {
   isLost = false
   /** It has said to this leader that its disk is neither slow nor full nor damaged, nor it late, and nothing else since. */
   isDiskGood = false
+  /** Its last heartbeat reply said that it cannot store entries. */
+  isDiskFull = false
   /** It said that it can never apply an entry by itself, and is sent the state until it says that it has it. */
   isHelped = false
   /** Highest commit told to the follower. */

@@ -168,6 +168,7 @@ export class Replication {
   #beaten(progress: Progress, message: HeartbeatReply): void {
     progress.round = Math.max(progress.round, message.round)
     progress.isDiskGood = message.diskBad === undefined
+    progress.isDiskFull = message.diskFull === true
     this.#acked(progress, message.match, message.durable)
     // What it can never apply was dropped here, too: it needs the state that the log begins with.
     if ((message.stuckAt ?? Infinity) <= this.#node.log.start.index) {

@@ -86,7 +86,7 @@ export interface MembershipEntry {
 
 /** Why a node should not lead now. */
 export interface Fitness {
-  /** Its disk takes no writes. */
+  /** Its disk takes no writes. It leads only while no quorum has room, and then read-only (`Leader.isReadOnly`). */
   readonly diskFull: boolean
   /**
    * From here on entries behind the commit are damaged, and no peer gives them again. Who leads with that can bring nobody

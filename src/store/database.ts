@@ -36,6 +36,12 @@ export function databaseFailure(what: string, cause: unknown): Error {
   return Object.assign(new Error(message, { cause }), { code })
 }
 
+/** Gives a LevelDB error about disk space or descriptors the code that a file operation would have; returns others as they are. */
+export function withLackCode(error: unknown): unknown {
+  const code = lackOf(error)
+  return code === undefined ? error : Object.assign(new Error(errorMessage(error), { cause: error }), { code })
+}
+
 function lackOf(cause: unknown): 'ENOSPC' | 'EMFILE' | undefined {
   const text = errorMessage(cause)
   if (/no space left|quota exceeded/i.test(text)) return 'ENOSPC'

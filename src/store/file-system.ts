@@ -42,7 +42,17 @@ export interface OpenFile {
 
 export type ReadableFile = Pick<OpenFile, 'pread'>
 
+export interface FolderLock {
+  /** Idempotent. */
+  release(): Promise<void>
+}
+
 export interface FileSystem {
+  /**
+   * Locks the folder exclusively, creating it if needed, until it is released or the process ends. Rejects with
+   * `STORE_LOCKED` while it is held, by this process or another.
+   */
+  lock(path: string): Promise<FolderLock>
   open(path: string, mode: OpenMode): Promise<OpenFile>
   /** Makes the folder and those above it, durably; nothing when it is there. */
   mkdir(path: string): Promise<void>

@@ -1,7 +1,7 @@
 /**
  * A node's data folder: who works on it, whose it is, and whether it was left in order.
  *
- *     lock         who works on it: JSON {"pid":…,"life":"…"}
+ *     lock         the operating-system lock (`folder-lock.ts`)
  *     identity     whose it is (slot file): JSON {"format":1,"nodeId":…,"group":…,"clusterId":…|null}
  *     clean        left in order: JSON {"end":[offset,index,term,crc,timestampMs],"crc":…}; taken away before anything is
  *                  written
@@ -9,16 +9,13 @@
  */
 import { crc32 } from 'node:zlib'
 import { assert } from '../lib/assert.ts'
-import type { Clock } from '../lib/clock.ts'
 import { errorCode } from '../lib/errors.ts'
 import { storeErrors } from './errors.ts'
-import { type DiskSpace, type FileSystem, readFile } from './file-system.ts'
-import { lock, unlock } from './folder-lock.ts'
+import { type DiskSpace, type FileSystem, type FolderLock, readFile } from './file-system.ts'
 import { isLeftForNew, leaveForNew, moveFormer } from './former-data.ts'
 import { givenBy } from './given-bytes.ts'
 import { LACK_OF_ROOM } from './lack-of-room.ts'
 import { type LogPosition, asPosition, positionFields } from './log-position.ts'
-import type { Processes } from './node-file-system.ts'
 import { segmentOffset } from './segment.ts'
 import { SlotFile } from './slot-file.ts'
 
@@ -32,8 +29,6 @@ export interface FolderOwner {
 
 export interface FolderNeeds {
   readonly fileSystem: FileSystem
-  readonly clock: Clock
-  readonly processes: Processes
   readonly path: string
   /** Where the segments lie, when not in `commitlog` of the folder (RocketMQ storePathCommitLog). */
   readonly segmentFolder?: string | undefined
@@ -52,15 +47,17 @@ export class DataFolder {
   readonly path: string
   readonly #need: FolderNeeds
   readonly #slots: SlotFile
+  readonly #lock: FolderLock
   #identity: Identity | undefined
   #wasLeftInOrder = false
   /** One save after the other: joining may be asked for again while it is under way. */
   #saving: Promise<void> = Promise.resolve()
 
-  private constructor(need: FolderNeeds, slots: SlotFile, identity: Identity | undefined) {
+  private constructor(need: FolderNeeds, lock: FolderLock, slots: SlotFile, identity: Identity | undefined) {
     this.fileSystem = need.fileSystem
     this.path = need.path
     this.#need = need
+    this.#lock = lock
     this.#slots = slots
     this.#identity = identity
   }
@@ -71,7 +68,7 @@ export class DataFolder {
    */
   static async open(need: FolderNeeds): Promise<DataFolder> {
     await need.fileSystem.mkdir(need.path)
-    await lockAll(need)
+    const lock = await lockAll(need)
     try {
       await moveFormer(need.fileSystem, foldersOf(need))
       const isNameless = (await SlotFile.peek(need.fileSystem, `${need.path}/identity`)) === undefined
@@ -79,13 +76,13 @@ export class DataFolder {
       const slots = await SlotFile.open(need.fileSystem, `${need.path}/identity`)
       try {
         const identity = slots.value === undefined ? undefined : decodeIdentity(slots.value, need)
-        return new DataFolder(need, slots, identity)
+        return new DataFolder(need, lock, slots, identity)
       } catch (error) {
         await slots.close()
         throw error
       }
     } catch (error) {
-      await unlockAll(need)
+      await lock.release()
       throw error
     }
   }
@@ -169,7 +166,7 @@ export class DataFolder {
   async close(): Promise<void> {
     await this.#saving
     await this.#slots.close()
-    await unlockAll(this.#need)
+    await this.#lock.release()
   }
 
   async #writeCleanMarker(end: LogPosition): Promise<void> {
@@ -195,23 +192,16 @@ export class DataFolder {
  * With the folder that of the segments, where it lies elsewhere: a file may name another node's, and two that begin there together
  * would take the log from each other.
  */
-async function lockAll(need: FolderNeeds): Promise<void> {
-  await lock(need)
-  const { segmentFolder } = need
-  if (segmentFolder === undefined || isWithin(need.path, segmentFolder)) return
+async function lockAll({ fileSystem, path, segmentFolder }: FolderNeeds): Promise<FolderLock> {
+  const own = await fileSystem.lock(path)
+  if (segmentFolder === undefined || isWithin(path, segmentFolder)) return own
   try {
-    await need.fileSystem.mkdir(segmentFolder)
-    await lock({ ...need, path: segmentFolder })
+    const segments = await fileSystem.lock(segmentFolder)
+    return { release: () => segments.release().finally(() => own.release()) }
   } catch (error) {
-    await unlock(need)
+    await own.release()
     throw error
   }
-}
-
-async function unlockAll(need: FolderNeeds): Promise<void> {
-  const { path, segmentFolder } = need
-  if (segmentFolder !== undefined && !isWithin(path, segmentFolder)) await unlock({ ...need, path: segmentFolder })
-  await unlock(need)
 }
 
 const isWithin = (folder: string, path: string): boolean => path === folder || path.startsWith(`${folder}/`)

@@ -1,4 +1,4 @@
-/** LevelDB. The only file that imports it. */
+/** The `Database` port on LevelDB. */
 import { Level } from 'level'
 import type { Database, DatabaseChange, OpenDatabase } from './database.ts'
 import { restrictFilesIn } from '../lib/private-files.ts'

@@ -1,11 +1,12 @@
-/** The machine's disk. The only file of the store that imports `node:fs`. */
+/** The machine's disk. With `folder-lock.ts`, the only file of the store that imports `node:fs`. */
 import fs from 'node:fs'
 import { dirname, resolve } from 'node:path'
-import { kill, pid, platform } from 'node:process'
+import { platform } from 'node:process'
 import { systemClock } from '../lib/clock.ts'
 import { errorCode, toError } from '../lib/errors.ts'
 import { PRIVATE_DIRECTORY, PRIVATE_FILE } from '../lib/private-files.ts'
 import type { FileSystem, OpenFile, OpenMode } from './file-system.ts'
+import { lockFolder } from './folder-lock.ts'
 import { SmallWrites } from './small-writes.ts'
 
 const FLAGS: Readonly<Record<OpenMode, number>> = {
@@ -188,6 +189,7 @@ async function mkdirUnlessThere(path: string): Promise<void> {
 }
 
 export const nodeFileSystem: FileSystem = {
+  lock: (path) => lockFolder(nodeFileSystem, path),
   open: (path, mode) => openFlags(path, FLAGS[mode], new SmallWrites(systemClock)),
   readSync(path, target, position) {
     const fd = fs.openSync(path, FLAGS.read)
@@ -252,51 +254,6 @@ export const nodeFileSystem: FileSystem = {
     // What is free and kept for root or for others is neither used nor ours, as in the percentages of df and of RocketMQ.
     return { totalBytes: (blocks - bfree + bavail) * bsize, freeBytes: bavail * bsize }
   },
-}
-
-/** Who runs on this machine: for the lock of a data folder. */
-export interface Processes {
-  readonly pid: number
-  /** Tells this process from others that get its id, as after a start of the machine; undefined where no system says it. */
-  readonly life?: string | undefined
-  /** Whether `pid` runs, and is the process of that `life` where one is given. */
-  isAlive(pid: number, life?: string): boolean
-}
-
-export const nodeProcesses: Processes = {
-  pid,
-  get life() {
-    return lifeOf(pid)
-  },
-  isAlive(other, life) {
-    if (!isThere(other)) return false
-    const now = lifeOf(other)
-    return now === undefined || (now !== OVER && (life === undefined || life === now))
-  },
-}
-
-function isThere(other: number): boolean {
-  try {
-    return kill(other, 0)
-  } catch (error) {
-    // Somebody else's process is alive too.
-    return errorCode(error) === 'EPERM'
-  }
-}
-
-/** Of a process that ended and that its parent has not asked for yet: it may be there for good, and holds nothing. */
-const OVER = 'over'
-
-/** The boot of the machine and when in it the process began (proc(5): `stat`, fields 3, 20 and 22, behind the name). */
-function lifeOf(other: number): string | undefined {
-  try {
-    const stat = fs.readFileSync(`/proc/${other}/stat`, 'latin1')
-    const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
-    const [state = '', threads, began] = [fields[0], fields[17], fields[19]]
-    return 'ZX'.includes(state) && Number(threads) <= 1 ? OVER : `${nodeBootId() ?? ''}/${began}`
-  } catch {
-    return undefined
-  }
 }
 
 const BOOT_ID_PATH = '/proc/sys/kernel/random/boot_id'

@@ -2,6 +2,9 @@
  * Room that is kept back beside the segments, in a file of its own. On a disk that something else has filled to the last byte not
  * even the entry could be written by which old segments go, nor what has to be on disk before they do, nor what a node writes when
  * it starts: then it is given away. The file stays, empty, until there is other room: it says so to the next process.
+ *
+ * Where the log has a single segment, half of it is released instead, so that offset commits, POP and elections continue; the other half is
+ * kept for a start.
  */
 import { createCipheriv } from 'node:crypto'
 import { errorCode } from '../lib/errors.ts'
@@ -15,6 +18,10 @@ const STEP_BYTES = 1 << 20
 const STEPS = 16
 /** What a start may write: a lock, and what databases make anew when they are opened. */
 const START_SHARE = 1 / 4
+/** While no segment could go: twice the largest message by default, which may be waiting when half is released. */
+const SMALL_BYTES = 8 << 20
+/** Of a small disk, at most. */
+const DISK_SHARE = 1 / 8
 
 export interface RoomReserveNeeds {
   readonly fileSystem: FileSystem
@@ -56,18 +63,21 @@ export class RoomReserve {
     const found = await fileSystem.stat(`${folder}/${NAME}`)
     if (found === undefined) return
     if (found.size === 0) this.#isGiven = true
-    else if ((await fileSystem.space(folder)).freeBytes < bytes * START_SHARE) await this.give()
+    else if ((await fileSystem.space(folder)).freeBytes < Math.min(found.size, bytes * START_SHARE)) await this.give()
   }
 
-  /** Writes some of it, unless it is whole or the disk has room for little else. */
-  async grow(): Promise<void> {
-    for (let step = 0; step < STEPS && this.#length < this.#need.bytes; step++) if (!(await this.#step())) return
+  /** Writes some of it, unless it is whole or the disk has room for little else. `isSmall`: the log has a single segment. */
+  async grow(isSmall = false): Promise<void> {
+    const bytes = Math.min(this.#need.bytes, isSmall ? SMALL_BYTES : Infinity)
+    for (let step = 0; step < STEPS && this.#length < bytes; step++) if (!(await this.#step(bytes))) return
   }
 
-  async #step(): Promise<boolean> {
-    const { fileSystem, folder, bytes } = this.#need
+  async #step(wantedBytes: number): Promise<boolean> {
+    const { fileSystem, folder } = this.#need
+    const { freeBytes, totalBytes } = await fileSystem.space(folder)
+    const bytes = Math.min(wantedBytes, Math.floor(totalBytes * DISK_SHARE))
     // What was given away, and is not used up yet, is no room.
-    if ((await fileSystem.space(folder)).freeBytes < 1.5 * bytes) return false
+    if (freeBytes < 1.5 * bytes) return false
     this.#isGiven = false
     const file = await fileSystem.open(`${folder}/${NAME}`, 'create')
     try {
@@ -75,7 +85,7 @@ export class RoomReserve {
       const step = Math.max(0, Math.min(STEP_BYTES, bytes - length))
       if (step > 0) await file.writevDurable([noise(step, length)], length)
       this.#length = length + step
-      return true
+      return step > 0
     } catch (error) {
       if (!LACK_OF_ROOM.has(errorCode(error) ?? '')) throw error
       return false
@@ -85,7 +95,19 @@ export class RoomReserve {
   }
 
   /** False: there is none. */
-  async give(): Promise<boolean> {
+  give(): Promise<boolean> {
+    return this.#shrink(0)
+  }
+
+  /** Releases half, once per full disk. False: nothing was released; under a quota or without inodes it would not help. */
+  async giveHalf(): Promise<boolean> {
+    const { fileSystem, folder } = this.#need
+    if (this.#isGiven) return false
+    const half = Math.floor(((await fileSystem.stat(`${folder}/${NAME}`))?.size ?? 0) / 2)
+    return (await fileSystem.space(folder)).freeBytes < half && this.#shrink(half)
+  }
+
+  async #shrink(length: number): Promise<boolean> {
     const { fileSystem, folder } = this.#need
     const found = await fileSystem.stat(`${folder}/${NAME}`)
     if (found === undefined || found.size === 0) return false
@@ -93,7 +115,7 @@ export class RoomReserve {
     this.#length = 0
     const file = await fileSystem.open(`${folder}/${NAME}`, 'write')
     try {
-      await file.truncate(0)
+      await file.truncate(length)
       await file.fdatasync()
     } finally {
       await file.close()

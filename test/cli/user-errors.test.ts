@@ -2,7 +2,6 @@ import { chmodSync, lstatSync, readFileSync, statSync, symlinkSync, writeFileSyn
 import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { lockFolder } from '../../src/cli/folder-lock.ts'
 import { makeFolder } from '../../src/cli/make-folder.ts'
 import { changePropertiesFile, readPropertiesFile } from '../../src/cli/properties-file.ts'
 import { describeError } from '../../src/cli/user-errors.ts'
@@ -87,17 +86,6 @@ test('a file that cannot be meant as a server’s is refused with its name', asy
   expect(await messageOf(() => readPropertiesFile(dir, isKnown))).toBe(`${dir} is a folder, not a file`)
   writeFileSync(file, `listenPort=1\n${'y'.repeat(100)}=2`)
   expect(readPropertiesFile(file, isKnown).entries.map(({ key }) => key)).toEqual(['listenPort', `${'y'.repeat(60)}…`])
-})
-
-test('a folder is locked for one holder, until it lets go', async () => {
-  const dir = temporaryFolder()
-  const lock = await lockFolder(dir)
-  await expect(lockFolder(dir)).rejects.toMatchObject({ code: 'FOLDER_IN_USE' })
-  expect(await messageOf(() => lockFolder(dir))).toBe(
-    `${dir} is in use by process ${process.pid}: end that, or choose another folder`,
-  )
-  await lock.release()
-  await (await lockFolder(dir)).release()
 })
 
 test('a setting that is changed in a file leaves its comments, its other lines, and the link that names it', () => {

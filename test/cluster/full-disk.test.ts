@@ -34,9 +34,14 @@ afterEach(async () => {
 interface Sent {
   readonly topic: string
   readonly properties?: string
+  readonly bytes?: number
 }
 
-async function send(client: RemotingClient, address: string, { topic, properties }: Sent): Promise<boolean> {
+async function send(client: RemotingClient, address: string, sent: Sent): Promise<boolean> {
+  return (await trySend(client, address, sent)).code === ResponseCode.SUCCESS
+}
+
+function trySend(client: RemotingClient, address: string, { topic, properties, bytes = 10_000 }: Sent) {
   const header = {
     producerGroup: 'p',
     topic,
@@ -48,8 +53,8 @@ async function send(client: RemotingClient, address: string, { topic, properties
     flag: 0,
     ...(properties !== undefined && { properties }),
   }
-  const request = { code: RequestCode.SEND_MESSAGE, header, body: Buffer.alloc(10_000) }
-  return (await client.invoke(address, request, 10_000)).code === ResponseCode.SUCCESS
+  const request = { code: RequestCode.SEND_MESSAGE, header, body: Buffer.alloc(bytes) }
+  return client.invoke(address, request, 10_000)
 }
 
 /** A broker by itself, whose log lies on `disk`, in segments of 64 KiB. Resolves with its address once it leads. */

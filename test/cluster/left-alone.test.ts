@@ -44,7 +44,7 @@ const fileOf = ({ id, dir }: ClusterNode): Properties => ({
 })
 
 const untilLeft = (folder: string): Promise<unknown> =>
-  until(`nobody works on ${folder}`, () => !existsSync(join(folder, 'lock')))
+  until(`nobody works on ${folder}`, () => !existsSync(join(folder, 'lock', 'holder')))
 
 async function send(namesrv: string, bodies: readonly string[]): Promise<void> {
   const producer = new Producer({ namesrv, group: 'test-producers' })

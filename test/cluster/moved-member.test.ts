@@ -25,7 +25,7 @@ test('a member that is started at another address follows again once the others 
   if (moved === undefined) throw new Error('three nodes')
   const { id, dir } = moved
   of.kill(moved)
-  await until('nobody works on its folder', () => !existsSync(join(dir, 'store', 'lock')))
+  await until('nobody works on its folder', () => !existsSync(join(dir, 'store', 'lock', 'holder')))
 
   const [listenPort = 0, peerPort = 0] = await unusedPorts(2, systemRandom)
   const place = `127.0.0.1:${peerPort}`

@@ -105,7 +105,7 @@ export class OneCore {
   answer(
     from: string,
     { term, session, round, sent }: Heartbeat,
-    and: Pick<HeartbeatReply, 'diskBad' | 'stuckAt'> = {},
+    and: Pick<HeartbeatReply, 'diskBad' | 'diskFull' | 'stuckAt'> = {},
   ): Message[] {
     const held = { sent, received: sent, match: sent, durable: sent, filling: 0 }
     return this.hear<'heartbeatReply'>(from, { type: 'heartbeatReply', term, session, round, ...held, ...and })

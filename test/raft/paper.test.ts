@@ -435,17 +435,21 @@ describe('what RaftMQ adds', () => {
     expect(node.terms).toEqual([1])
   })
 
-  test('a node with a full disk does not campaign, and a leader with one hands over or stops', () => {
+  test('a node with a full disk campaigns after the others, and a leader with one hands over or stops', () => {
     const follower = new OneCore({ log: [1] })
     follower.core.setFitness({ diskFull: true })
-    follower.wait(5000)
-    expect(follower.core.role).toBe('follower')
+    follower.append('b', { term: 1, after: [1, 1] })
+    follower.core.peerLost('b')
+    expect(only(follower.wait(1000), 'preVote')).toEqual([])
+    expect(only(follower.wait(1100), 'preVote')).not.toEqual([])
     const leader = new OneCore({ log: [1] })
     leader.elect()
     leader.ack('b', 2)
     leader.core.setFitness({ diskFull: true })
     expect(only(leader.drain(), 'timeoutNow')).toMatchObject([{ to: 'b' }])
-    leader.wait(600)
+    leader.wait(400)
+    for (const peer of ['b', 'c']) leader.ack(peer, 2)
+    leader.wait(200)
     expect(leader.core.role).toBe('follower')
   })
 

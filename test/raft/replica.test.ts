@@ -171,19 +171,16 @@ test('what was proposed leaves with flush, without another turn', async () => {
   expect(events.at(-1)).toBe('committed 2')
 })
 
-test('a full disk ends leadership without a successor, and room brings it back', async () => {
+test('a full disk leaves a leader without a successor read-only, until there is room', async () => {
   const { replica, clock, sync } = lone()
   replica.start()
   await sync()
   replica.setFitness({ diskFull: true })
-  expect(replica.proposeRefusal()).toBe('notLeader')
   clock.advance(5000)
   await sync()
-  expect(replica.status().role).toBe('follower')
+  expect([replica.status().role, replica.proposeRefusal()]).toEqual(['leader', 'diskFull'])
   replica.setFitness({ diskFull: false })
-  clock.advance(1100)
-  await sync()
-  expect(replica.status().role).toBe('leader')
+  expect(replica.proposeRefusal()).toBeUndefined()
 })
 
 test('stop waits until the disk is done with what was asked of it', async () => {

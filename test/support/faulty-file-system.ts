@@ -13,7 +13,8 @@
  *     spoil(…)      a sector is not given back any more, until it is written again
  */
 import type { Random } from '../../src/lib/prng.ts'
-import type { FileSystem, OpenFile, OpenMode } from '../../src/store/file-system.ts'
+import { storeErrors } from '../../src/store/errors.ts'
+import type { FileSystem, FolderLock, OpenFile, OpenMode } from '../../src/store/file-system.ts'
 
 export type Operation =
   | 'open'
@@ -73,6 +74,8 @@ export class FaultyFileSystem implements FileSystem {
   changeCount = 0
   /** Called before an operation: a test may hold it back. */
   before: ((operation: Operation, path: string) => Promise<void> | undefined) | undefined
+  /** Folders that are locked. */
+  locks = new Set<string>()
   #names = new Map<string, Inode>()
   #mediumNames = new Map<string, Inode>()
   #pendingNames: NameChange[] = []
@@ -116,6 +119,7 @@ export class FaultyFileSystem implements FileSystem {
   /** The process ends at once. Its open files are closed; what it wrote stays, unsynced as it was. */
   kill(): void {
     this.#life++
+    this.locks = new Set()
     this.#crashAt = Infinity
     this.#failures = []
     this.#openFiles = 0
@@ -204,6 +208,14 @@ export class FaultyFileSystem implements FileSystem {
   }
 
   /* The port. */
+
+  async lock(path: string): Promise<FolderLock> {
+    await this.mkdir(path)
+    const { locks } = this
+    if (locks.has(path)) throw storeErrors.create('STORE_LOCKED', `${path} is in use`)
+    locks.add(path)
+    return { release: () => Promise.resolve(void locks.delete(path)) }
+  }
 
   async open(path: string, mode: OpenMode): Promise<OpenFile> {
     const mayMake = mode === 'create' || mode === 'createNew'

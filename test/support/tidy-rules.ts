@@ -16,7 +16,7 @@ const layers: Readonly<Record<string, readonly string[]>> = {
   report: ['lib'],
   faults: ['lib', 'store'],
   compare: ['lib', 'client', 'load', 'report'],
-  cli: ['lib', 'message', 'remoting', 'broker', 'namesrv', 'client', 'load', 'report', 'faults', 'compare'],
+  cli: ['lib', 'store', 'message', 'remoting', 'broker', 'namesrv', 'client', 'load', 'report', 'faults', 'compare'],
   'index.ts': ['lib', 'broker', 'cli'],
 }
 

@@ -21,7 +21,7 @@ export interface ClientRelayNeeds {
   readonly ownId: string
   readonly clients: Clients
   readonly locator: Pick<LeaderLocator, 'current'>
-  readonly leadership: { readonly isReady: boolean }
+  readonly leadership: { readonly isServing: boolean }
   readonly peers: PeerServices & Pick<Peers, 'tell'>
 }
 
@@ -69,7 +69,7 @@ export class ClientRelay {
     this.#need = need
     const { peers, clients, leadership } = need
     peers.handle(METHOD.report, (from, meta) => {
-      if (leadership.isReady) clients.report(from, fromPeer(isClientReport, meta, 'client report'))
+      if (leadership.isServing) clients.report(from, fromPeer(isClientReport, meta, 'client report'))
       return Promise.resolve({ meta: null })
     })
     peers.handle(METHOD.oneway, (_from, meta, payload) => {
@@ -123,7 +123,7 @@ export class ClientRelay {
 
   /** What others reported is for the one that leads now. */
   leaderChanged(): void {
-    if (!this.#need.leadership.isReady) this.#need.clients.forgetRemote()
+    if (!this.#need.leadership.isServing) this.#need.clients.forgetRemote()
   }
 
   /**

@@ -23,7 +23,7 @@ export interface ClientSessionsNeeds {
   readonly groups: SubscriptionGroups
   readonly proposals: Pick<Proposals, 'command'>
   /** A slave is alone while its master is away: nobody else tells its consumers of each other. */
-  readonly leadership: { readonly isReady: boolean; readonly isAlone: boolean }
+  readonly leadership: { readonly isReady: boolean; readonly isAlone: boolean; readonly isReadOnly: boolean }
   readonly clock: Clock
   readonly options: {
     readonly notifyConsumerIdsChangedEnable: boolean
@@ -88,7 +88,10 @@ export class ClientSessions {
     const apart = leadership.isReady ? subscribedApart(clients, heartbeat) : []
     clients.heartbeat(heartbeat, place)
     if (this.#isNews(origin, heartbeat)) relay.share({ kind: 'heartbeat', connectionId: place.connectionId, heartbeat })
-    await this.#makeWhatIsNeeded(heartbeat.consumers)
+    await this.#makeWhatIsNeeded(heartbeat.consumers).catch((error: unknown) => {
+      // The consumer can read without them; a later heartbeat creates them.
+      if (!leadership.isReadOnly) throw error
+    })
     if (!leadership.isReady) return undefined
     const members = heartbeat.consumers.map((consumer) => clients.membersDigest(consumer.groupName))
     return { members, subscribedApart: apart }
@@ -152,7 +155,11 @@ export class ClientSessions {
   /** One notice for all that changed in a turn: a new leader hears of many clients at once. */
   #groupChanged(group: string): void {
     const { clock, leadership } = this.#need
-    if (!(leadership.isReady || leadership.isAlone) || !this.#need.options.notifyConsumerIdsChangedEnable) return
+    if (
+      !(leadership.isReady || leadership.isAlone || leadership.isReadOnly) ||
+      !this.#need.options.notifyConsumerIdsChangedEnable
+    )
+      return
     if (this.#waiting.has(group)) {
       this.#waiting.set(group, true)
       return

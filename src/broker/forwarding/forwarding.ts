@@ -22,7 +22,7 @@ export interface ForwardingNeeds {
   readonly peers: Pick<Peers, 'request'>
   /** Handles the call on this node after all: it leads now. */
   readonly handleHere: (call: Call) => void
-  /** A node whose disk is full does not lead: mostly why nobody does. */
+  /** Told to a client that finds no leader: elections take longer on full disks. */
   readonly isDiskFull: () => boolean
   readonly clock: Clock
   readonly options: ForwardingOptions
@@ -141,7 +141,7 @@ export class Forwarding {
 
   #endWithoutLeader(journey: Journey, what: string): void {
     const { isDiskFull, ownId } = this.#need
-    const why = isDiskFull() ? `, and the disk of ${ownId} is full: such a node does not lead` : ''
+    const why = isDiskFull() ? `; disk full on ${ownId}` : ''
     this.#end(journey, errorReply(refusal('BROKER_NOT_LEADER', `${what}${why}`)))
   }
 

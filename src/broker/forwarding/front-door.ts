@@ -16,14 +16,15 @@ import type { LeaderLocator } from './leader-locator.ts'
 import { withoutMisreading } from './misread-refusals.ts'
 import type { Peers } from '../peers/peers.ts'
 import type { ServiceHandler } from '../peers/service-handlers.ts'
-import { isAnsweredAlone, whereHandled } from '../processors/where.ts'
+import { isAnsweredAlone, toleratesStaleState, whereHandled } from '../processors/where.ts'
 import { refusedBecause } from '../refused-codes.ts'
-import { errorReplies } from '../response-codes.ts'
+import { diskFull } from '../log/proposal-outcomes.ts'
+import { errorReplies, errorReply } from '../response-codes.ts'
 import type { AccessCheck } from '../access/access-check.ts'
 
 export interface FrontDoorNeeds {
   readonly ownId: string
-  readonly leadership: { readonly isReady: boolean; readonly isAlone: boolean }
+  readonly leadership: { readonly isReady: boolean; readonly isAlone: boolean; readonly isReadOnly: boolean }
   readonly locator: LeaderLocator
   readonly peers: Pick<Peers, 'handle' | 'request'>
   readonly isDiskFull: () => boolean
@@ -162,6 +163,11 @@ export class FrontDoor {
     const { leadership } = this.#need
     if (leadership.isReady || whereHandled(call.code) !== 'leader') return false
     if (leadership.isAlone && isAnsweredAlone(call.code)) return false
+    if (leadership.isReadOnly) {
+      if (toleratesStaleState(call.code)) return false
+      call.respond(errorReply(diskFull()))
+      return true
+    }
     // Forwarded once is enough: the forwarder looks for the leader again.
     if (call.connection instanceof ForwardedOrigin) call.respond(notLeading)
     else this.#forwarding.forward(call, { isChecked: this.#isChecking })

@@ -24,6 +24,7 @@ export class Leadership {
   readonly #listeners: (() => void)[] = []
   #view: LeaderView = { role: 'follower', term: 0, leader: null }
   #appliedTerm = 0
+  #isReadOnly = false
 
   constructor(need: LeadershipNeeds) {
     this.#need = need
@@ -32,6 +33,19 @@ export class Leadership {
   /** True only after an entry of this leader's own term was applied, and while it leads. */
   get isReady(): boolean {
     return this.#view.role === 'leader' && this.#appliedTerm === this.#view.term
+  }
+
+  /** This node leads, and no quorum has disk space for a write. */
+  get isReadOnly(): boolean {
+    return this.#view.role === 'leader' && this.#isReadOnly
+  }
+
+  /**
+   * Clients and peers are directed here. A leader elected on full disks cannot become ready, yet serves what it has applied:
+   * that is all committed, but may lag behind what was acknowledged.
+   */
+  get isServing(): boolean {
+    return this.isReady || this.isReadOnly
   }
 
   /** A slave whose master is away: what it has is all there is to be read. */
@@ -57,6 +71,11 @@ export class Leadership {
     this.#tell()
   }
 
+  readOnlyChanged(isReadOnly: boolean): void {
+    this.#isReadOnly = isReadOnly
+    this.#tell()
+  }
+
   /** The state machine applied an entry of `term`. */
   applied(term: number): void {
     if (term === this.#appliedTerm) return
@@ -66,10 +85,11 @@ export class Leadership {
 
   /**
    * Resolves when everything that was committed anywhere before this call is applied here (Raft thesis §6.4, read
-   * index). Rejects with `BROKER_NOT_LEADER` or `BROKER_BUSY`.
+   * index). Rejects with `BROKER_NOT_LEADER` or `BROKER_BUSY`. Where no barrier can be had (`isAlone`, `isServing`) it resolves
+   * at once: the front door then admits only requests that tolerate a stale answer.
    */
   async readBarrier(): Promise<void> {
-    if (this.isAlone) return
+    if (this.isAlone || (this.isReadOnly && !this.isReady)) return
     if (!this.isReady) throw brokerErrors.create('BROKER_NOT_LEADER', 'this node does not lead')
     let index: number
     try {

@@ -13,7 +13,7 @@ type Status = Pick<ReplicaStatus, 'id' | 'leader' | 'filled' | 'trusted' | 'comm
 
 export interface ReadinessNeeds {
   readonly replica: { status(): Status }
-  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly leadership: Pick<Leadership, 'isServing'>
   readonly peers: PeerServices
 }
 
@@ -36,7 +36,7 @@ export class Readiness {
   async lack(): Promise<string | undefined> {
     const { id, leader, filled, trusted, commitIndex, appliedIndex } = this.#need.replica.status()
     if (leader === null) return 'nobody leads'
-    if (leader === id) return this.#need.leadership.isReady ? undefined : 'this node does not lead yet'
+    if (leader === id) return this.#need.leadership.isServing ? undefined : 'this node does not lead yet'
     if (!filled || !trusted) return 'this node is being filled'
     if (commitIndex - appliedIndex >= LAG_MAX) return 'this node has not applied what is committed'
     return this.#lackBy(leader)

@@ -1,6 +1,7 @@
 /** A bound on requests that wait for the log: what does not fit is refused at the door. */
 import { assert } from '../../lib/assert.ts'
 import { refusal } from '../errors.ts'
+import { diskFull } from './proposal-outcomes.ts'
 
 export class Admission {
   readonly #max: number
@@ -23,10 +24,9 @@ export class Admission {
     return this.#max
   }
 
-  /** Throws BROKER_BUSY when full; otherwise `leave` must be called once. */
+  /** Throws BROKER_BUSY when full, BROKER_DISK_FULL when closed; otherwise `leave` must be called once. */
   enter(): void {
-    if (this.#isClosed())
-      throw refusal('BROKER_BUSY', 'what room the disks have left is for letting go of old segments')
+    if (this.#isClosed()) throw diskFull()
     if (this.#count >= this.#max) throw refusal('BROKER_BUSY', `${this.#count} ${this.#what} wait for the log`)
     this.#count++
   }

@@ -6,6 +6,7 @@
  *   stored                      its entry is committed (sync replication) or stable here (async replication, in bounds); of
  *                               one with a command, applied
  *   BROKER_NOT_LEADER / _BUSY   it was never proposed, or a committed entry of another term holds its index: not stored
+ *   BROKER_DISK_FULL            it was never proposed: no quorum has room
  *   BROKER_UNDECIDED            it was proposed, and its fate was not known in time
  *
  * Losing leadership decides nothing: the next leader may hold the entry and commit it, so the flight waits on.
@@ -15,6 +16,7 @@ import { type Clock, oncePerTurn, type Timer } from '../../lib/clock.ts'
 import { TransitMap } from '../../lib/transit-map.ts'
 import { draftLength, draftMessages, type MessagesDraft } from '../../message/batch-draft.ts'
 import type { RecordDraft } from '../../message/record.ts'
+import type { ProposeRefusal } from '../../raft/core.ts'
 import type { EntryId } from '../../raft/types.ts'
 import { encodeCommand, versionOf } from '../tables/command-codec.ts'
 import { CommitAcks } from './commit-acks.ts'
@@ -23,7 +25,7 @@ import { ExclusiveChanges } from './exclusive-changes.ts'
 import { LogBacklog, SWEEP_PERIOD_MS } from './log-backlog.ts'
 import type { Leadership } from '../group/leadership.ts'
 import type { AckWhen, Command, Proposals, Stored } from '../needs.ts'
-import { busy, notLeader, undecided } from './proposal-outcomes.ts'
+import { busy, diskFull, notLeader, undecided } from './proposal-outcomes.ts'
 import { draftsOf, flightOf, storedOf, type Done, type Draft, type Flight, type Item } from './proposal-flight.ts'
 import { ProposalQueue } from './proposal-queue.ts'
 import type { QueueCounters } from './queue-counters.ts'
@@ -45,11 +47,11 @@ export interface ProposalOptions {
 export interface ProposalsNeeds {
   readonly log: {
     propose(draft: Draft): EntryId | undefined
-    proposeRefusal(): 'notLeader' | 'transferring' | 'busy' | undefined
+    proposeRefusal(): ProposeRefusal | undefined
     /** Sends and writes what was proposed in this turn, now. */
     flush(): void
   }
-  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'isReadOnly' | 'term'>
   readonly counters: QueueCounters
   readonly replication: () => 'sync' | 'async'
   readonly mayBegin: EarlyAcksNeeds['mayBegin']
@@ -153,6 +155,7 @@ export class LocalProposals implements Proposals {
   /** Leadership came or went: what was queued and not proposed is settled now. */
   roleChanged(): void {
     if (this.#need.leadership.isReady) this.#giveUpOlder(this.#need.leadership.term)
+    if (this.#need.leadership.isReadOnly) this.#failSendsInFlight()
     this.#backlog.restart(this.#need.clock.monotonicMs())
     this.#early.roleChanged()
     this.#atCommit.roleChanged()
@@ -191,6 +194,7 @@ export class LocalProposals implements Proposals {
   /** Why so many bytes of records, or a command, would not be taken now. */
   #refusal(bytes: number, isCommand: boolean): Error | undefined {
     const { leadership, log, options, clock } = this.#need
+    if (leadership.isReadOnly) return diskFull()
     if (!leadership.isReady) return notLeader('this node does not lead')
     // One always goes: with all that it brings a message may be larger than its body.
     if (this.inFlightBytes > 0 && this.inFlightBytes + bytes > options.maxInFlightBytes)
@@ -216,6 +220,10 @@ export class LocalProposals implements Proposals {
       const refusal = leadership.isReady ? log.proposeRefusal() : 'notLeader'
       // A window that is full opens with the next commit; a transfer ends with a change of role. Both schedule again.
       if (refusal === 'busy' || refusal === 'transferring') break
+      if (refusal === 'diskFull') {
+        for (const item of this.#queue.takeAll()) this.#drop(item, diskFull())
+        break
+      }
       if (refusal === 'notLeader') {
         for (const item of this.#queue.takeAll()) this.#drop(item, notLeader('leadership moved before it was proposed'))
         return
@@ -258,6 +266,13 @@ export class LocalProposals implements Proposals {
       if (flight.term === term) continue
       this.#land(index, flight)
       for (const item of flight.items) this.#fail(item, undecided('another leader cut it off'))
+    }
+  }
+
+  /** Their entries stay in the log and are written once there is room. Producers are told why now, not at the deadline. */
+  #failSendsInFlight(): void {
+    for (const [, { items }] of this.#flights) {
+      for (const item of items) if (item.command === undefined) this.#fail(item, undecided('disk full'))
     }
   }
 
@@ -313,13 +328,14 @@ export class LocalProposals implements Proposals {
     for (const item of this.#queue.takeExpired(nowMs, this.#backlog.patienceMs, isTransferring)) {
       this.#drop(item, busy('the log did not take it in time'))
     }
+    const late = this.#need.leadership.isReadOnly ? 'disk full' : 'no quorum confirmed it in time'
     const oldest = this.#flights.first()?.[1]
     if (oldest?.isDrained === false && !isTransferring) this.#backlog.waited(oldest.proposedMs, nowMs)
     for (const [, flight] of this.#flights) {
       if ((flight.items[0]?.deadlineMs ?? Infinity) > nowMs) break
       // The flight itself stays: its bytes are in the log until it is decided.
       for (const item of flight.items) {
-        if (item.deadlineMs <= nowMs) this.#fail(item, undecided('no quorum confirmed it in time'))
+        if (item.deadlineMs <= nowMs) this.#fail(item, undecided(late))
       }
     }
     this.#acknowledgeEarly()

@@ -1,6 +1,6 @@
 /**
  * Sees to the room that is kept back on the log's disk (`RoomReserve`). Before old segments can go something has to be
- * written: on a full disk the reserve is given away for that, if it lets any go.
+ * written: on a full disk the reserve is given away for that, if it lets any go. With a single segment, half of it keeps consumers going.
  */
 import { errorCode, toError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
@@ -14,7 +14,7 @@ export interface ReserveKeeperNeeds {
   readonly state: {
     readonly log: Pick<CommitLog, 'segments' | 'isDiskFull'>
     readonly folder: Pick<DataFolder, 'space'>
-    readonly reserve: Pick<RoomReserve, 'isGiven' | 'grow' | 'give' | 'lend'>
+    readonly reserve: Pick<RoomReserve, 'isGiven' | 'grow' | 'give' | 'giveHalf' | 'lend'>
   }
   readonly mover: Pick<LogStartMover, 'isCramped' | 'askLeader' | 'move' | 'whenIdle'>
   /** Whether any segment would go if there were room. */
@@ -48,11 +48,16 @@ export class ReserveKeeper {
     const { log, reserve } = state
     try {
       if (!log.isDiskFull && !mover.isCramped) {
-        // Of a single segment nothing can ever go. But it may be all that is left by what was given away.
-        if (log.segments().length > 1 || reserve.isGiven) await reserve.grow()
+        await reserve.grow(log.segments().length === 1)
       } else {
         await mover.askLeader()
-        if (!(await this.#isOfUse()) || !(await wouldGo())) return
+        if (!(await this.#isOfUse())) return
+        if (!(await wouldGo())) {
+          // With more segments all of it is kept: they may become free to go, and that takes room.
+          if (log.segments().length === 1 && (await reserve.giveHalf()))
+            logger.warn({}, 'disk full: reserved space is released for consumer offsets and POP; sends are refused')
+          return
+        }
         await reserve.lend(async () => {
           if (await reserve.give())
             logger.warn({}, 'the disk is full: room that was kept back is used to let go of old segments')

@@ -49,7 +49,7 @@ export interface RetentionServiceNeeds {
     readonly log: Pick<CommitLog, 'start' | 'end' | 'flushed' | 'segments' | 'dropBefore' | 'isDiskFull'>
     readonly store: Pick<MessageStore, 'logStart' | 'endOffset' | 'moveLogStart' | 'reusableBytes' | 'clockSteps'>
     readonly folder: Pick<DataFolder, 'space'>
-    readonly reserve: Pick<RoomReserve, 'isGiven' | 'grow' | 'give' | 'lend'>
+    readonly reserve: Pick<RoomReserve, 'isGiven' | 'grow' | 'give' | 'giveHalf' | 'lend'>
   }
   /** Whether a leader's state is taking the place of this node's: nothing else changes its log meanwhile. */
   readonly isReplacing: () => boolean

@@ -93,7 +93,7 @@ export class BrokerNode implements RunningBroker {
     const { role, term, leader } = this.#leadership.view
     const isReady =
       role === 'leader'
-        ? this.#leadership.isReady && this.#founding?.isDone === true && this.#registration?.isConfirmed === true
+        ? (this.#founding?.isDone === true || this.#leadership.isReadOnly) && this.#registration?.isConfirmed === true
         : this.#core !== undefined && this.#network.locator.current() !== undefined
     const mode = this.#tables?.mode.current ?? null
     return { role, term, leader, isReady, mode, isDiskFull: this.#state?.log.isDiskFull ?? false }

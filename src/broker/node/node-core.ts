@@ -254,6 +254,7 @@ export class NodeCore {
         this.machine.committed(index, isAwaited)
       },
       roleChanged: (role) => leadership.roleChanged(role),
+      readOnly: (isReadOnly) => leadership.readOnlyChanged(isReadOnly),
       // What a truncation cut off is decided when an entry is committed in its place.
       truncated: () => {},
       stable: (index) => this.#local.stable(index),

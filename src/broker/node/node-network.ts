@@ -200,7 +200,7 @@ export class NodeNetwork {
     const own = (): LeaderView => {
       const { view } = leadership
       // A leader that is not ready is none yet for those who forward.
-      return view.leader === options.nodeId && !leadership.isReady ? { ...view, leader: null } : view
+      return view.leader === options.nodeId && !leadership.isServing ? { ...view, leader: null } : view
     }
     leadership.onChange(() => {
       locator.learn(options.nodeId, own())

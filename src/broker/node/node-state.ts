@@ -28,10 +28,9 @@ import { LostMessages } from '../../store/lost-messages.ts'
 import { TrustFile } from '../../store/trust-file.ts'
 import { HardStateFile, type HardStateFields } from '../../store/hard-state.ts'
 import { openLevelDatabase } from '../../store/level-database.ts'
-import { LACK_OF_ROOM } from '../../store/lack-of-room.ts'
 import type { LogSource } from '../../store/log-source.ts'
 import { MessageStore } from '../../store/message-store.ts'
-import { nodeFileSystem, nodeProcesses, nodeBootId } from '../../store/node-file-system.ts'
+import { nodeFileSystem, nodeBootId } from '../../store/node-file-system.ts'
 import type { BrokerOptions } from '../options/options.ts'
 import type { BrokerParts } from '../running-broker.ts'
 
@@ -83,16 +82,14 @@ export async function openFolder(options: BrokerOptions, parts: BrokerParts): Pr
   const take = (): Promise<DataFolder> =>
     DataFolder.open({
       fileSystem,
-      clock: parts.clock,
-      processes: parts.processes ?? nodeProcesses,
       path: options.storePathRootDir,
       segmentFolder: options.storePathCommitLog,
       owner: { nodeId: options.nodeId, group: options.dLegerGroup },
     })
   // The room that is kept back is another process's, where one works here: it is given away once that is known.
   const folder = await take().catch(async (error: unknown) => {
-    if (!LACK_OF_ROOM.has(errorCode(error) ?? '')) throw error
-    await reserve.open()
+    if (!['ENOSPC', 'EDQUOT'].includes(errorCode(error) ?? '')) throw error
+    await reserve.give()
     return take()
   })
   await reserve.open()

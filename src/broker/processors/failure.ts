@@ -18,5 +18,6 @@ export function fail(recover: Recover, call: Call, error: unknown): void {
  */
 export function failSend(recover: Recover, call: Call, error: unknown): void {
   fail(recover, call, error)
-  if (errorCode(error) === 'BROKER_BUSY') call.letGo?.()
+  const code = errorCode(error)
+  if (code === 'BROKER_BUSY' || code === 'BROKER_DISK_FULL') call.letGo?.()
 }

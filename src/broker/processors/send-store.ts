@@ -46,6 +46,7 @@ const statuses: Readonly<Record<SlaveAnswer, number>> = {
 /** What the log says of sends that fail for what this broker is in: their producers know no more than that it is busy. */
 const troubles: ReadonlyMap<string | undefined, string> = new Map([
   ['BROKER_BUSY', 'sends are refused: the broker is busy'],
+  ['BROKER_DISK_FULL', 'sends are refused: disk full'],
   ['BROKER_UNDECIDED', 'sends are not decided in time: their producers do not know whether they are stored'],
 ])
 

@@ -166,6 +166,27 @@ export function isAnsweredAlone(code: number): boolean {
   return readOnly.has(code)
 }
 
+/** Reads whose answer may lag without harm. Not `LOCK_BATCH_MQ`: a stale table could give a queue to two consumers. */
+const staleTolerant: ReadonlySet<number> = new Set([
+  ...readOnly,
+  RequestCode.QUERY_ASSIGNMENT,
+  RequestCode.PEEK_MESSAGE,
+  RequestCode.GET_ALL_CONSUMER_OFFSET,
+  RequestCode.GET_ALL_TOPIC_CONFIG,
+  RequestCode.GET_TOPIC_CONFIG,
+  RequestCode.GET_TOPIC_STATS_INFO,
+  RequestCode.GET_ALL_SUBSCRIPTIONGROUP_CONFIG,
+  RequestCode.GET_SUBSCRIPTIONGROUP_CONFIG,
+  RequestCode.GET_CONSUME_STATS,
+  RequestCode.GET_CONSUMER_CONNECTION_LIST,
+  RequestCode.QUERY_TOPIC_CONSUME_BY_WHO,
+])
+
+/** Whether a leader that full disks keep from becoming ready answers it (`Leadership.isServing`). */
+export function toleratesStaleState(code: number): boolean {
+  return staleTolerant.has(code)
+}
+
 /** Sent one-way by its client, and yet worth an answer between nodes: it is tried again at the next leader. */
 export function isPursued(code: number): boolean {
   return code === RequestCode.END_TRANSACTION

@@ -97,9 +97,9 @@ function raftRows(
     flushedOffset: log.flushed.offset,
     bytesOnDisk,
     badRanges: log.badRanges().length,
-    diskFull: String(log.isDiskFull),
     namesrvsRejecting: need.namesrvRejections().length,
     namesrvRejections: JSON.stringify(need.namesrvRejections()),
+    diskFull: String(log.isDiskFull || state.reserve.isGiven),
     followers: JSON.stringify(followers),
     // What elections may have lost (losses.ts), oldest first.
     losses: JSON.stringify(tables.losses.all),

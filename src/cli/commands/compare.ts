@@ -9,7 +9,7 @@ import { folderArgument, integerArgument } from '../arguments.ts'
 import { MAX_NODES } from '../cluster-plan.ts'
 import { readComparison, saveComparison } from '../compare-folder.ts'
 import { ComparedGroups } from '../experiments/compared-groups.ts'
-import { lockFolder } from '../folder-lock.ts'
+import { nodeFileSystem } from '../../store/node-file-system.ts'
 import { machineFacts } from '../machine-facts.ts'
 import { makeFolder } from '../make-folder.ts'
 import { note, positive, print, processIo, table } from './client-io.ts'
@@ -57,7 +57,7 @@ async function compare(flags: CompareFlags, io: ClientIo, version: string): Prom
   const parameters = parametersOf(flags)
   const dir = resolve(flags.out)
   makeFolder(dir)
-  const lock = await lockFolder(dir)
+  const lock = await nodeFileSystem.lock(dir)
   try {
     const found = flags.fresh === true ? undefined : readComparison(dir, { parameters, version })
     const total = planOf(parameters).length

@@ -25,7 +25,7 @@ function doorOf({ leads }: { readonly leads: boolean }) {
   const forwarded: unknown[] = []
   const door = new FrontDoor({
     ownId: 'n0',
-    leadership: { isReady: leads, isAlone: false },
+    leadership: { isReady: leads, isAlone: false, isReadOnly: false },
     locator,
     peers: {
       handle: (method, handler) => void services.set(method, handler),

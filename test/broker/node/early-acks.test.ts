@@ -30,7 +30,7 @@ class World {
   readonly clock = new ManualClock()
   readonly proposals: LocalProposals
   readonly sent: Sent[] = []
-  readonly leadership = { isReady: true, term: 1 }
+  readonly leadership = { isReady: true, isReadOnly: false, term: 1 }
   mode: 'sync' | 'async' = 'sync'
   lastIndex = 0
   commit = 0

@@ -44,7 +44,7 @@ function callOf({
 function newDoor({ clock, ...parts }: Pick<FrontDoorNeeds, 'clock'> & Partial<FrontDoorNeeds>): FrontDoor {
   return new FrontDoor({
     ownId: 'n0',
-    leadership: { isReady: false, isAlone: false },
+    leadership: { isReady: false, isAlone: false, isReadOnly: false },
     locator: new LeaderLocator({ ownId: 'n0', clock, maxWaiting: 2 }),
     peers: {
       handle() {},
@@ -87,10 +87,8 @@ describe('a request while nobody leads', () => {
     expect(reply).toMatchObject({ code: 14, remark: 'service not available now, not stored: no leader is known' })
   })
 
-  test('is told when the disk is full, for which nobody may lead', () => {
-    expect(answerWithoutLeader({ isDiskFull: true })?.remark).toContain(
-      'no leader is known, and the disk of n0 is full',
-    )
+  test('is told when the disk is full', () => {
+    expect(answerWithoutLeader({ isDiskFull: true })?.remark).toContain('no leader is known; disk full on n0')
   })
 
   test('for a group’s place is no refusal: old clients would begin at the end of the queue', () => {
@@ -251,7 +249,7 @@ describe('a node that goes on after it stood still', () => {
   /** A leader; `read` gives what becomes of a request that it reads then, and `handled` all codes that were done. */
   function resumed({ stoodMs = 10_000 } = {}) {
     const clock = new ManualClock()
-    const leadership = { isReady: true, isAlone: false }
+    const leadership = { isReady: true, isAlone: false, isReadOnly: false }
     const door = newDoor({ clock, leadership })
     const handled: number[] = []
     const handle = (_header: unknown, { code }: Call): Reply => {

@@ -54,7 +54,6 @@ export class Machine {
       pid: 1,
       fileSystem: this.disk,
       openDatabase: this.#openDatabase,
-      processes: { pid: 1, isAlive: () => false },
       bootId: () => `boot ${this.#boots}`,
     }
   }
@@ -62,6 +61,7 @@ export class Machine {
   async open(): Promise<{ readonly state: NodeState; readonly tables: NodeTables }> {
     const { clock } = this
     const parts = this.process()
+    this.disk.locks.clear()
     const proposals = { commandWithRecords: () => Promise.reject(new Error('nobody leads')) }
     const tables = new NodeTables({
       locks: new QueueLocks({ proposals, clock, leaseMs: 60_000 }),

@@ -106,8 +106,7 @@ test('whoever finds another node at work in the folder leaves it the room that i
   await state.reserve.grow()
   await machine.fillUp()
   const kept = machine.disk.content('/store/commitlog/reserve').length
-  const other = { ...machine.process(), processes: { pid: 2, isAlive: () => true } }
-  await expect(openFolder(options, other)).rejects.toMatchObject({ code: 'STORE_LOCKED' })
+  await expect(openFolder(options, machine.process())).rejects.toMatchObject({ code: 'STORE_LOCKED' })
   expect(machine.disk.content('/store/commitlog/reserve')).toHaveLength(kept)
   await state.abandon()
 })

@@ -20,7 +20,7 @@ interface Setup {
     refusal: 'notLeader' | 'transferring' | 'busy' | undefined
     term: number
   }
-  readonly leadership: { isReady: boolean; term: number }
+  readonly leadership: { isReady: boolean; isReadOnly: boolean; term: number }
   readonly heard: string[]
   readonly send: (topic: string, count?: number, bytes?: number) => void
   mode: 'sync' | 'async'
@@ -29,7 +29,7 @@ interface Setup {
 export function setup(options: Partial<ConstructorParameters<typeof LocalProposals>[0]['options']> = {}): Setup {
   const clock = new ManualClock()
   const log: Setup['log'] = { entries: [], proposing: [], refusal: undefined, term: 3 }
-  const leadership = { isReady: true, term: 3 }
+  const leadership = { isReady: true, isReadOnly: false, term: 3 }
   const heard: string[] = []
   const made: Setup = {
     clock,

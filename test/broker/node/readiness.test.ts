@@ -23,13 +23,13 @@ async function lackOf(
   const progress = byLeader instanceof Error ? {} : { n1: progressOf(byLeader) }
   const leader = new Readiness({
     replica: { status: () => leaderStatus({ id: 'n0', members, progress }) },
-    leadership: { isReady: true },
+    leadership: { isServing: true },
     peers: { handle: (_method, handler) => void (answer = handler), ask: () => Promise.reject(new Error('it leads')) },
   })
   expect(await leader.lack()).toBeUndefined()
   const follower = new Readiness({
     replica: { status: () => leaderStatus({ id: 'n1', members, role: 'follower', leader: 'n0', ...own }) },
-    leadership: { isReady: false },
+    leadership: { isServing: false },
     peers: {
       handle: () => undefined,
       ask: async (_peer, { meta }) => {

@@ -141,6 +141,7 @@ export function begin({ expired = 0, held = 40, voters = ['n0', 'n1'], maxSegmen
             ? Promise.resolve(void (world.reserve = 'kept'))
             : Promise.reject(world.reserveFailure),
         give: () => Promise.resolve((world.reserve = 'given') === 'given'),
+        giveHalf: () => Promise.resolve(false),
         lend: (work) => work(),
       },
     },

@@ -85,6 +85,8 @@ export function createHarness(
   const leadership = {
     isReady: true,
     isAlone: false,
+    isReadOnly: false,
+    isServing: true,
     term: 1,
     view: { role: 'leader' },
     onChange: () => undefined,

@@ -3,7 +3,7 @@
  * changed since a folder's last sync any tail of the changes. Can also fail a chosen operation.
  */
 import type { Random } from '../../../src/lib/prng.ts'
-import type { FileSystem, OpenFile, OpenMode } from '../../../src/store/file-system.ts'
+import type { FileSystem, FolderLock, OpenFile, OpenMode } from '../../../src/store/file-system.ts'
 
 const SECTOR_BYTES = 512
 
@@ -100,6 +100,7 @@ export class CrashDisk implements FileSystem {
     const alive = <Result>(work: () => Promise<Result>): Promise<Result> =>
       life === this.#life ? work() : Promise.reject(failure('EIO', 'a process that crashed'))
     return {
+      lock: () => this.lock(),
       open: (path, mode) => alive(() => this.open(path, mode)),
       mkdir: (path) => alive(() => this.mkdir(path)),
       readSync: (path, target, position) => this.readSync(path, target, position),
@@ -112,6 +113,10 @@ export class CrashDisk implements FileSystem {
       isLink: () => this.isLink(),
       space: () => this.space(),
     }
+  }
+
+  lock(): Promise<FolderLock> {
+    throw new Error('derived state takes no lock')
   }
 
   async open(path: string, mode: OpenMode): Promise<OpenFile> {

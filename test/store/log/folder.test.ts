@@ -5,14 +5,8 @@ import { HardStateFile } from '../../../src/store/hard-state.ts'
 import { SlotFile } from '../../../src/store/slot-file.ts'
 import { codeOf } from '../../support/error-code.ts'
 import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
-import { ManualClock } from '../../support/manual-clock.ts'
-import { pumped } from './log-support.ts'
 
 interface Opening {
-  readonly pid?: number
-  readonly alive?: readonly number[]
-  /** Of all that are alive. */
-  readonly life?: string
   readonly nodeId?: string
   readonly group?: string
   readonly path?: string
@@ -21,97 +15,31 @@ interface Opening {
 
 function open(
   disk: FaultyFileSystem,
-  { pid = 1, alive = [], life, nodeId = 'n0', group = 'broker-a', path = 'data', segmentFolder }: Opening = {},
+  { nodeId = 'n0', group = 'broker-a', path = 'data', segmentFolder }: Opening = {},
 ): Promise<DataFolder> {
-  const clock = new ManualClock()
-  const isAlive = (other: number, since?: string): boolean => alive.includes(other) && since === life
-  const processes = { pid, life, isAlive }
-  const owner = { nodeId, group }
-  return pumped(clock, DataFolder.open({ fileSystem: disk, processes, clock, path, segmentFolder, owner }))
+  return DataFolder.open({ fileSystem: disk, path, segmentFolder, owner: { nodeId, group } })
 }
 
 describe('the lock of a data folder', () => {
-  test('keeps a second process out while the first one lives', async () => {
+  test('is taken before anything is touched, and held until the folder is closed', async () => {
     const disk = new FaultyFileSystem()
-    const folder = await open(disk, { pid: 10 })
-    expect(await codeOf(open(disk, { pid: 11, alive: [10] }))).toBe('STORE_LOCKED')
+    const folder = await open(disk)
+    await folder.begun()
+    await folder.leaveForNew()
+    const before = disk.changeCount
+    expect(await codeOf(open(disk))).toBe('STORE_LOCKED')
+    expect(disk.changeCount).toBe(before)
     await folder.close()
-    await (await open(disk, { pid: 11, alive: [10] })).close()
+    await (await open(disk)).close()
   })
 
-  test('of a dead process is taken over, and so is one with our own id, left by a container before us', async () => {
+  test('covers a log that lies elsewhere: the file of another node may name the same', async () => {
     const disk = new FaultyFileSystem()
-    await open(disk, { pid: 10 })
-    await open(disk, { pid: 11 })
-    await open(disk, { pid: 11, alive: [11] })
-    expect(disk.content('data/lock').toString()).toContain('11')
-  })
-
-  test('is taken over where its process is gone and another one has its id, as after a loss of power', async () => {
-    const disk = new FaultyFileSystem()
-    await open(disk, { pid: 10, life: 'boot 1' })
-    expect(await codeOf(open(disk, { pid: 11, alive: [10], life: 'boot 1' }))).toBe('STORE_LOCKED')
-    await open(disk, { pid: 11, alive: [10], life: 'boot 2' })
-    expect(disk.content('data/lock').toString()).toContain('11')
-  })
-
-  test('is taken over where a take-over was interrupted, also when power took the name of who tried', async () => {
-    for (const guard of ['{"pid":9}', '{"pid":11}', '']) {
-      const disk = new FaultyFileSystem()
-      await open(disk, { pid: 10 })
-      disk.put('data/lock.takeover', Buffer.from(guard))
-      await open(disk, { pid: 11 })
-      expect(disk.content('data/lock').toString()).toContain('11')
-      expect(disk.paths()).not.toContain('data/lock.takeover')
-    }
-  })
-
-  test('keeps the same process from opening the folder twice', async () => {
-    const disk = new FaultyFileSystem()
-    const clock = new ManualClock()
-    const need = {
-      fileSystem: disk,
-      processes: { pid: 1, isAlive: () => true },
-      clock,
-      path: 'data',
-      owner: { nodeId: 'n0', group: 'g' },
-    }
-    const folder = await DataFolder.open(need)
-    expect(await codeOf(DataFolder.open(need))).toBe('STORE_LOCKED')
-    await folder.close()
-    await (await DataFolder.open(need)).close()
-  })
-
-  test('that a crash tore is taken over', async () => {
-    const disk = new FaultyFileSystem()
-    await disk.mkdir('data')
-    disk.put('data/lock', Buffer.alloc(0))
-    await (await open(disk, { alive: [1, 2, 3] })).close()
-  })
-
-  test('goes to exactly one of many that find it stale at once', async () => {
-    for (let seed = 0; seed < 30; seed++) {
-      const disk = new FaultyFileSystem()
-      await open(disk, { pid: 9 })
-      const random = seededRandom(seed)
-      disk.before = async () => {
-        for (let i = random.integer(0, 12); i > 0; i--) await Promise.resolve()
-      }
-      // The first to get it holds it: the others find it alive.
-      const all = [10, 11, 12]
-      const got = await Promise.all(all.map((pid) => codeOf(open(disk, { pid, alive: all }))))
-      expect(got.filter((code) => code === undefined).length, `seed ${seed}: ${String(got)}`).toBe(1)
-    }
-  })
-
-  test('is that of its log, too, where that lies elsewhere: the file of another node may name the same', async () => {
-    const disk = new FaultyFileSystem()
-    const first = await open(disk, { pid: 10, segmentFolder: 'log' })
-    expect(await codeOf(open(disk, { pid: 11, alive: [10], path: 'other', segmentFolder: 'log' }))).toBe('STORE_LOCKED')
-    expect(disk.paths()).not.toContain('other/lock')
+    const first = await open(disk, { segmentFolder: 'log' })
+    expect(await codeOf(open(disk, { path: 'other', segmentFolder: 'log' }))).toBe('STORE_LOCKED')
     await first.close()
-    await (await open(disk, { pid: 11, alive: [10], path: 'other', segmentFolder: 'log' })).close()
-    expect(disk.paths()).not.toContain('log/lock')
+    await (await open(disk, { path: 'other', segmentFolder: 'log' })).close()
+    expect([...disk.locks]).toEqual([])
   })
 
   test('is let go when the folder is refused', async () => {
@@ -120,7 +48,7 @@ describe('the lock of a data folder', () => {
     await folder.begun()
     await folder.close()
     expect(await codeOf(open(disk, { nodeId: 'n1' }))).toBe('STORE_FOREIGN_FOLDER')
-    expect(disk.paths()).not.toContain('data/lock')
+    expect([...disk.locks]).toEqual([])
   })
 })
 

@@ -57,12 +57,12 @@ export interface OpenOptions {
 /** Opens the log of the folder on `disk`, as a node does. */
 export async function openNode(disk: FaultyFileSystem, open: OpenOptions = {}): Promise<OpenedNode> {
   const clock = open.clock ?? new ManualClock()
+  // Each call stands for a new process.
+  disk.locks.clear()
   const folder = await pumped(
     clock,
     DataFolder.open({
       fileSystem: disk,
-      processes: { pid: 1, isAlive: () => false },
-      clock,
       path: FOLDER,
       owner: { nodeId: open.nodeId ?? 'n0', group: 'broker-a' },
     }),
