@@ -3,7 +3,7 @@ import { defineConfig } from 'vitest/config'
 import { BaseSequencer, type TestSpecification } from 'vitest/node'
 
 /** The simulator, and whole clusters: any of them that began last would keep one processor while the others are idle. */
-const LONG = ['/sim/', '/crash', '/cluster/', '/cli/']
+const LONG = ['/test/sim/', '/crash', '/test/cluster/', '/test/cli/']
 
 function rank({ moduleId }: TestSpecification): number {
   const place = LONG.findIndex((part) => moduleId.includes(part))

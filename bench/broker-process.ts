@@ -3,11 +3,11 @@ import { fork, type ChildProcess } from 'node:child_process'
 import { mkdirSync, openSync, closeSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'
-import { readFromChild, type ToChild } from '../src/cli/child-channel.ts'
-import { writeNodeProperties } from '../src/cli/cluster-folder.ts'
-import { HOST, planCluster, type NodePlan } from '../src/cli/cluster-plan.ts'
-import { unusedPorts } from '../src/cli/free-ports.ts'
-import { nodeSurroundings } from '../src/cli/node-environment.ts'
+import { readFromChild, type ToChild } from '../src/host/child-channel.ts'
+import { writeNodeProperties } from '../src/cluster/cluster-directory.ts'
+import { HOST, planCluster, type NodePlan } from '../src/cluster/cluster-plan.ts'
+import { unusedPorts } from '../src/cluster/free-ports.ts'
+import { nodeSurroundings } from '../src/cluster/node-environment.ts'
 import { sleep, systemClock } from '../src/lib/clock.ts'
 import { systemRandom } from '../src/lib/prng.ts'
 import { program } from './command-line.ts'
@@ -15,7 +15,7 @@ import { program } from './command-line.ts'
 const GIVE_UP_MS = 120_000
 const LOOK_EVERY_MS = 2
 
-export interface GroupNeed {
+export interface GroupDeps {
   /** Of each group. */
   readonly nodes: number
   /** Groups; default 1. */
@@ -30,8 +30,8 @@ export interface GroupNeed {
 }
 
 /** The nodes of one or several groups in `dir`, on ports that are free, with their `.properties` written. */
-export async function planGroup(need: GroupNeed): Promise<readonly NodePlan[]> {
-  const { nodes, brokers = 1, dir, flush, replication = 'sync', namesrv, properties = {} } = need
+export async function planGroup(deps: GroupDeps): Promise<readonly NodePlan[]> {
+  const { nodes, brokers = 1, dir, flush, replication = 'sync', namesrv, properties = {} } = deps
   const free = await freePorts(brokers * nodes * 2)
   const ports = (group: number, node: number): NodePlan['ports'] => {
     const at = (group * nodes + node) * 2

@@ -1,5 +1,5 @@
 /** A load without a burden and with it: what both reach, what the burden leaves, and what it weighs. */
-import { median } from '../src/report/statistics.ts'
+import { median } from '../src/tools/report/statistics.ts'
 import { saturating } from './load/loads.ts'
 import { quickWorkload } from './load/workload.ts'
 import type { NodeCluster } from './node-cluster.ts'

@@ -5,11 +5,11 @@
 import { systemClock } from '../src/lib/clock.ts'
 import type { EntryDraft } from '../src/message/entry-frame.ts'
 import type { RecordDraft } from '../src/message/record.ts'
-import type { CommitLog } from '../src/store/commit-log.ts'
-import { DataFolder } from '../src/store/folder.ts'
-import type { FlushMode } from '../src/store/group-commit.ts'
-import { nodeFileSystem } from '../src/store/node-file-system.ts'
-import { type CommitLogOptions, DEFAULT_COMMIT_LOG_OPTIONS, openCommitLog } from '../src/store/open-log.ts'
+import type { CommitLog } from '../src/store/commitlog/commit-log.ts'
+import { DataFolder } from '../src/store/directory/data-directory.ts'
+import type { FlushMode } from '../src/store/commitlog/group-commit.ts'
+import { nodeFileSystem } from '../src/store/fs/node-file-system.ts'
+import { type CommitLogOptions, DEFAULT_COMMIT_LOG_OPTIONS, openCommitLog } from '../src/store/recovery/open-log.ts'
 
 const RECORDS_PER_ENTRY = 1000
 

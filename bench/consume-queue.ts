@@ -7,9 +7,9 @@ import { silentLog } from '../src/lib/log.ts'
 import { entryLength, frameOffset, writeEntry } from '../src/message/entry-frame.ts'
 import { encodeProperties } from '../src/message/properties.ts'
 import type { RecordDraft } from '../src/message/record.ts'
-import type { LogSource } from '../src/store/log-source.ts'
+import type { LogSource } from '../src/store/consumequeue/log-source.ts'
 import { MessageStore } from '../src/store/message-store.ts'
-import { nodeFileSystem } from '../src/store/node-file-system.ts'
+import { nodeFileSystem } from '../src/store/fs/node-file-system.ts'
 
 const RECORDS_PER_ENTRY = 64
 
@@ -22,12 +22,12 @@ export interface ConsumeQueueResult {
 }
 
 /** Dispatches `entries` entries of 64 records over `queues` queues of one topic, then pulls all of them, 32 at a time. */
-export async function benchConsumeQueue(needs: {
+export async function benchConsumeQueue(deps: {
   folder: string
   queues: number
   entries: number
 }): Promise<ConsumeQueueResult> {
-  const { folder, queues, entries } = needs
+  const { folder, queues, entries } = deps
   const frames = makeFrames(queues, entries)
   const store = await MessageStore.open({
     fileSystem: nodeFileSystem,

@@ -2,8 +2,8 @@
 import type { ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { fileURLToPath } from 'node:url'
-import { HOST, type NodePlan } from '../src/cli/cluster-plan.ts'
-import { unusedPorts } from '../src/cli/free-ports.ts'
+import { HOST, type NodePlan } from '../src/cluster/cluster-plan.ts'
+import { unusedPorts } from '../src/cluster/free-ports.ts'
 import { systemRandom } from '../src/lib/prng.ts'
 import type { Bench } from './scenario.ts'
 

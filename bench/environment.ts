@@ -1,7 +1,7 @@
 /** Where and on what a result was measured: no figure is given without it. */
 import { execFileSync } from 'node:child_process'
-import { machineFacts } from '../src/cli/machine-facts.ts'
-import type { MachineFacts } from '../src/report/machine.ts'
+import { machineFacts } from '../src/host/machine-facts.ts'
+import type { MachineFacts } from '../src/tools/report/machine.ts'
 
 export interface Environment extends MachineFacts {
   /** Of the sources; `+` behind it: with changes that are not committed. */

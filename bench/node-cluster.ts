@@ -1,9 +1,9 @@
 /** A name server in this process and groups of nodes as processes of their own: what most scenarios measure. */
 import type { Namesrv } from '../src/namesrv/namesrv.ts'
-import { HOST } from '../src/cli/cluster-plan.ts'
-import { localNamesrvOptions, startNamesrv } from '../src/cli/start-namesrv.ts'
+import { HOST } from '../src/cluster/cluster-plan.ts'
+import { localNamesrvOptions, startNamesrv } from '../src/host/start-namesrv.ts'
 import { silentLog } from '../src/lib/log.ts'
-import { BrokerProcess, freePorts, type GroupNeed, planGroup } from './broker-process.ts'
+import { BrokerProcess, freePorts, type GroupDeps, planGroup } from './broker-process.ts'
 import type { NamedProcess } from './load/cpu-per-message.ts'
 import { type LoadRun, ownLoad, runLoad } from './load/load-process.ts'
 import type { LoadFigures, Workload } from './load/workload.ts'
@@ -41,14 +41,14 @@ export class NodeCluster {
   }
 
   /** Resolves when all nodes say that they are ready for traffic. */
-  static async start(need: Omit<GroupNeed, 'namesrv'>): Promise<NodeCluster> {
+  static async start(deps: Omit<GroupDeps, 'namesrv'>): Promise<NodeCluster> {
     const [port = 0] = await freePorts(1)
-    const server = await startNamesrv(localNamesrvOptions(need.dir, port), silentLog)
+    const server = await startNamesrv(localNamesrvOptions(deps.dir, port), silentLog)
     const address = `${HOST}:${port}`
     const nodes: BrokerProcess[] = []
     const cluster = new NodeCluster({ server, address }, nodes)
     try {
-      for (const plan of await planGroup({ ...need, namesrv: address })) nodes.push(BrokerProcess.start(plan))
+      for (const plan of await planGroup({ ...deps, namesrv: address })) nodes.push(BrokerProcess.start(plan))
       await Promise.all(nodes.map((node) => node.ready()))
       return cluster
     } catch (error) {

@@ -2,8 +2,8 @@
 import type { Environment } from './environment.ts'
 import type { Result } from './results.ts'
 import type { Metric } from './scenario.ts'
-import { machineText } from '../src/report/machine.ts'
-import { markdownTable, spreadText } from '../src/report/text.ts'
+import { machineText } from '../src/tools/report/machine.ts'
+import { markdownTable, spreadText } from '../src/tools/report/text.ts'
 import { barText, isReached, METRIC_HEAD, metricRow, textTable } from './tables.ts'
 
 /** A result for a terminal. */

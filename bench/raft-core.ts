@@ -5,10 +5,10 @@
 import type { Clock } from '../src/lib/clock.ts'
 import { silentLog } from '../src/lib/log.ts'
 import { seededRandom } from '../src/lib/prng.ts'
-import { raftConfig } from '../src/raft/config.ts'
-import type { EntryBytes, Envelope, LogStore, StableStore } from '../src/raft/ports.ts'
-import { Replica } from '../src/raft/replica.ts'
-import { emptyHardState } from '../src/raft/types.ts'
+import { raftConfig } from '../src/raft/protocol/config.ts'
+import type { EntryBytes, Envelope, LogStore, StableStore } from '../src/raft/protocol/ports.ts'
+import { Replica } from '../src/raft/driver/replica.ts'
+import { emptyHardState } from '../src/raft/protocol/types.ts'
 import type { MicroFigure } from './micro-figure.ts'
 
 const ENTRIES = 20_000
@@ -109,12 +109,12 @@ async function group(): Promise<{ loop: Loop; leader: Replica<number>; committed
 }
 
 /** Nanoseconds of processor time for an entry, by entries proposed in a turn. */
-export async function benchRaftCore(need: { readonly samples: number }): Promise<readonly MicroFigure[]> {
+export async function benchRaftCore(deps: { readonly samples: number }): Promise<readonly MicroFigure[]> {
   const figures: MicroFigure[] = []
   for (const perTurn of [1, 8, 32]) {
     const { loop, leader, committed } = await group()
     const values: number[] = []
-    for (let sample = -WARM_UPS; sample < need.samples; sample++) {
+    for (let sample = -WARM_UPS; sample < deps.samples; sample++) {
       const turns = Math.ceil(ENTRIES / perTurn)
       const started = process.cpuUsage()
       let last = 0

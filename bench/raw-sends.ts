@@ -4,13 +4,13 @@
  */
 import { systemClock } from '../src/lib/clock.ts'
 import { silentLog } from '../src/lib/log.ts'
-import { GapMeter } from '../src/load/gap.ts'
-import { LatencyMeter, type LatencySummary } from '../src/load/latency.ts'
-import { openLoop, type Loop } from '../src/load/rate.ts'
+import { GapMeter } from '../src/tools/load/gap.ts'
+import { LatencyMeter, type LatencySummary } from '../src/tools/load/latency.ts'
+import { openLoop, type Loop } from '../src/tools/load/rate.ts'
 import { RemotingClient } from '../src/remoting/client.ts'
 import { RequestCode, ResponseCode } from '../src/remoting/codes.ts'
 
-export interface RawSendsNeeds {
+export interface RawSendsDeps {
   /** `host:port` of the broker. */
   readonly address: string
   readonly topic: string
@@ -47,8 +47,8 @@ export class RawSends {
   #stored = 0
   #busy = 0
 
-  constructor(need: RawSendsNeeds) {
-    const { address, topic, queues, bodyBytes, ratePerSecond, connections = 1 } = need
+  constructor(deps: RawSendsDeps) {
+    const { address, topic, queues, bodyBytes, ratePerSecond, connections = 1 } = deps
     this.#clients = Array.from(
       { length: connections },
       () => new RemotingClient({ clock: systemClock, log: silentLog }),

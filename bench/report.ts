@@ -1,8 +1,8 @@
 /** `report.html`: all results with their plots on one page that needs no network and no script. Pure. */
 import { environmentText } from './pages.ts'
 import type { Result } from './results.ts'
-import { drawFigure, page } from '../src/report/page.ts'
-import { escape } from '../src/report/svg.ts'
+import { drawFigure, page } from '../src/tools/report/page.ts'
+import { escape } from '../src/tools/report/svg.ts'
 import { METRIC_HEAD, isReached, metricRow } from './tables.ts'
 
 const STYLE = `

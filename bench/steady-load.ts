@@ -1,7 +1,7 @@
 /** Sends of 128 B at a fixed rate for some seconds: what others are not to disturb. */
 import type { Producer } from '../src/client/index.ts'
 import { sleep, systemClock } from '../src/lib/clock.ts'
-import { SendLoad } from '../src/load/send-load.ts'
+import { SendLoad } from '../src/tools/load/send-load.ts'
 
 export interface Steady {
   readonly perSecond: number

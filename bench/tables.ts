@@ -1,7 +1,7 @@
 /** Metrics as text: for a terminal, and for the pages of the documentation. Pure. */
 import type { Bar, Metric } from './scenario.ts'
-import { spreadOf } from '../src/report/statistics.ts'
-import { figure, spreadText } from '../src/report/text.ts'
+import { spreadOf } from '../src/tools/report/statistics.ts'
+import { figure, spreadText } from '../src/tools/report/text.ts'
 
 const words = { least: 'at least', most: 'at most', below: 'below' } as const
 

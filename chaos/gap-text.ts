@@ -1,4 +1,4 @@
-import { percentile } from '../src/report/statistics.ts'
+import { percentile } from '../src/tools/report/statistics.ts'
 
 /** Gaps as a text: what half of them, 99 of 100, and all do not exceed, in ms. */
 export function gapText(gapsMs: readonly number[]): string {

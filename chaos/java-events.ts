@@ -11,7 +11,7 @@
  *     T stopped                                 no send is in flight any more
  */
 import { queueKey } from '../src/client/core/message-queue.ts'
-import type { HistoryEvent } from '../src/load/history.ts'
+import type { HistoryEvent } from '../src/tools/load/history.ts'
 import { LIVE_READER } from './traffic.ts'
 
 export type JavaEvent =

@@ -23,7 +23,7 @@ export const USAGE = `npm run chaos -- [options]
   --acks N                  acknowledged before each fault and after it (500)
   --out PATH                the report, .json and .html (chaos/report)
   --keep                    folders with logs, history and stores stay; those of a failure stay anyway
-  --record                  adds to chaos/tally.json and docs/testing.md`
+  --record                  adds to chaos/tally.json and docs/internals/testing.md`
 
 export interface Options {
   /** With no scenario and no family named, all are meant. */

@@ -3,8 +3,8 @@ import { PushConsumer } from '../src/client/index.ts'
 import { queueKey } from '../src/client/core/message-queue.ts'
 import { systemClock } from '../src/lib/clock.ts'
 import { silentLog } from '../src/lib/log.ts'
-import { BODY_BYTES, RecordedLoad } from '../src/load/recorded-load.ts'
-import { Workload } from '../src/load/workload.ts'
+import { BODY_BYTES, RecordedLoad } from '../src/tools/load/recorded-load.ts'
+import { Workload } from '../src/tools/load/workload.ts'
 import { LIVE_READER, type Traffic, type TrafficRequest } from './traffic.ts'
 
 export class OwnTraffic implements Traffic {

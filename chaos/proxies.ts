@@ -3,7 +3,7 @@
  * is told by its own file where to dial (`raftPeerAddresses`) and what to tell clients (`raftAdvertisedPort`).
  */
 import toxiproxyClient from 'toxiproxy-node-client'
-import { HOST, type NodePlan } from '../src/cli/cluster-plan.ts'
+import { HOST, type NodePlan } from '../src/cluster/cluster-plan.ts'
 import { present } from '../src/lib/assert.ts'
 import { freePort, startToxiproxy, type ToxiproxyServer } from './toxiproxy-server.ts'
 

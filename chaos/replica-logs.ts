@@ -2,8 +2,8 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { queueKey } from '../src/client/core/message-queue.ts'
-import type { HistoryEvent } from '../src/load/history.ts'
-import { parseWorkloadBody } from '../src/load/workload.ts'
+import type { HistoryEvent } from '../src/tools/load/history.ts'
+import { parseWorkloadBody } from '../src/tools/load/workload.ts'
 import {
   frameCrc,
   frameEndsSegment,

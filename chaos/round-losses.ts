@@ -2,11 +2,11 @@
  * What each round lost of what was acknowledged, and whether it may have. What goes at once is a *tail*: the end of one
  * leader's log that nobody else had. A round in which several leaders die may lose several, each up to the bound. Pure.
  */
-import { durability } from '../src/broker/options/options-durability.ts'
+import { durability } from '../src/broker/config/options-durability.ts'
 import type { LossStatus } from '../src/cli/commands/loss-text.ts'
-import type { HistoryEvent } from '../src/load/history.ts'
-import { BODY_BYTES } from '../src/load/recorded-load.ts'
-import type { MessageName } from '../src/load/workload.ts'
+import type { HistoryEvent } from '../src/tools/load/history.ts'
+import { BODY_BYTES } from '../src/tools/load/recorded-load.ts'
+import type { MessageName } from '../src/tools/load/workload.ts'
 import type { Mode } from './scenario.ts'
 
 /** Of one tail; nothing: zeros. */
@@ -41,7 +41,7 @@ interface Tail {
   readonly lastSentMs: number
 }
 
-/** What one failure may cost in this mode, by the defaults that the groups here run with (`docs/durability.md`). */
+/** What one failure may cost in this mode, by the defaults that the groups here run with (`docs/concepts/durability.md`). */
 export function lossBound({ flush, replication }: Mode, isPowerCut: boolean): LossBound {
   const { maxUnflushedMs, maxUnflushedBytes, maxUnreplicatedMs, maxUnreplicatedBytes } = durability
   const isUnreplicated = replication === 'async'
@@ -54,14 +54,14 @@ export function lossBound({ flush, replication }: Mode, isPowerCut: boolean): Lo
 }
 
 /** Reads the history once. A tail belongs to the round in which its last message was acknowledged: then it broke off. */
-export async function roundLosses(need: {
+export async function roundLosses(deps: {
   readonly events: AsyncIterable<HistoryEvent> | Iterable<HistoryEvent>
   readonly lost: readonly MessageName[]
   readonly rounds: readonly RoundSeen[]
   readonly declared: readonly LossStatus[]
 }): Promise<readonly RoundLoss[]> {
-  const { rounds, declared } = need
-  const tails = await tailsOf(need.events, need.lost)
+  const { rounds, declared } = deps
+  const tails = await tailsOf(deps.events, deps.lost)
   return rounds.map(({ startMs, lastTerm }, at) => {
     const fromMs = at === 0 ? -Infinity : startMs
     const untilMs = rounds[at + 1]?.startMs ?? Infinity

@@ -1,5 +1,5 @@
 /**
- * What all recorded runs add up to: `chaos/tally.json`, and the table in `docs/testing.md` that is made of it. Paths are
+ * What all recorded runs add up to: `chaos/tally.json`, and the table in `docs/internals/testing.md` that is made of it. Paths are
  * of the checkout that the suite runs in.
  */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
@@ -25,7 +25,7 @@ export interface TallyRow {
 export type Tally = Record<string, TallyRow>
 
 const TALLY = 'chaos/tally.json'
-const PAGE = 'docs/testing.md'
+const PAGE = 'docs/internals/testing.md'
 const BEGIN = '<!-- chaos: begin -->'
 const END = '<!-- chaos: end -->'
 /** Gaps that are kept of a scenario; the oldest go. */

@@ -1,7 +1,7 @@
 /** Clients under which something is broken: sends and a consumer, recorded. The ways are rows of a table. */
-import { GapMeter } from '../src/load/gap.ts'
-import type { HistoryWriter } from '../src/load/history.ts'
-import type { LoadRecord } from '../src/load/load-record.ts'
+import { GapMeter } from '../src/tools/load/gap.ts'
+import type { HistoryWriter } from '../src/tools/load/history.ts'
+import type { LoadRecord } from '../src/tools/load/load-record.ts'
 
 /** Whose clients: see `workloads.ts`. */
 export type WorkloadName = 'own' | 'java' | 'java-quick-pulls' | 'java-from-follower'

@@ -1,9 +1,9 @@
 /** What became of everything, from the history, what was read in the end, and the logs of the nodes. */
 import type { LossStatus } from '../src/cli/commands/loss-text.ts'
-import type { FaultyCluster } from '../src/cli/experiments/faulty-cluster.ts'
-import { checkHistory, type FindingKind, type Report } from '../src/load/checkers.ts'
-import { readHistory, type HistoryEvent } from '../src/load/history.ts'
-import { wasOrdered } from '../src/load/recorded-load.ts'
+import type { FaultyCluster } from '../src/tools/experiments/faulty-cluster.ts'
+import { checkHistory, type FindingKind, type Report } from '../src/tools/load/checkers.ts'
+import { readHistory, type HistoryEvent } from '../src/tools/load/history.ts'
+import { wasOrdered } from '../src/tools/load/recorded-load.ts'
 import { differences, receivedBy, type ReplicaLog } from './replica-logs.ts'
 import { beyondBound, lossBound, roundLosses, type RoundLoss, type RoundSeen } from './round-losses.ts'
 import type { Mode, Scenario } from './scenario.ts'
@@ -19,7 +19,7 @@ export interface Verdict {
   readonly losses: readonly RoundLoss[]
 }
 
-export async function judge(need: {
+export async function judge(deps: {
   readonly scenario: Pick<Scenario, 'keepsBack' | 'skipsLogs' | 'dropsOld' | 'answersAll'>
   readonly workload: WorkloadName
   readonly mode: Mode
@@ -31,7 +31,7 @@ export async function judge(need: {
   /** What the group says itself. */
   readonly declared: readonly LossStatus[]
 }): Promise<Verdict> {
-  const { scenario, workload, mode, historyPath, run, cluster, isRead, rounds, declared } = need
+  const { scenario, workload, mode, historyPath, run, cluster, isRead, rounds, declared } = deps
   // Without everything that was read nothing can be called lost.
   if (!isRead) return { reasons: [], report: undefined, losses: [] }
   const logs = cluster.nodes
@@ -62,15 +62,15 @@ export async function judge(need: {
   return { reasons, report, losses }
 }
 
-async function* everything(need: {
+async function* everything(deps: {
   readonly historyPath: string
   readonly logs: readonly ReplicaLog[]
   readonly run: string
   readonly skipsLive: boolean
 }): AsyncGenerator<HistoryEvent> {
-  for await (const event of readHistory(need.historyPath)) {
-    if (!need.skipsLive || event.type !== 'received' || event.reader !== LIVE_READER) yield event
+  for await (const event of readHistory(deps.historyPath)) {
+    if (!deps.skipsLive || event.type !== 'received' || event.reader !== LIVE_READER) yield event
   }
-  yield* readHistory(`${need.historyPath}.consumer`)
-  for (const log of need.logs) yield* receivedBy(log, need.run)
+  yield* readHistory(`${deps.historyPath}.consumer`)
+  for (const log of deps.logs) yield* receivedBy(log, deps.run)
 }

@@ -4,7 +4,7 @@
  */
 import { existsSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { NodePlan } from '../src/cli/cluster-plan.ts'
+import type { NodePlan } from '../src/cluster/cluster-plan.ts'
 
 const FOLDERS = ['/usr/lib', '/usr/lib64']
 

@@ -1,4 +1,4 @@
-// npm run fuzz -- [--seconds N] [--seed N] …: hostile input against the ports of real processes (docs/testing.md).
+// npm run fuzz -- [--seconds N] [--seed N] …: hostile input against the ports of real processes (docs/internals/testing.md).
 import { join } from 'node:path'
 import { build, buildDev, install, main, root, runNode } from './steps.mjs'
 

@@ -1,10 +1,10 @@
 // The compiler makes a file of every module, and Node takes longer to find and link 500 of them than to run them all: here
-// they become one file for each set of programs that needs them (docs/decisions/0024).
+// they become one file for each set of programs that needs them (docs/internals/decisions/0024).
 import { readdirSync, rmSync } from 'node:fs'
 import { isAbsolute, join, posix, relative, sep } from 'node:path'
 
 /** What is imported or started by its path. */
-const ENTRIES = ['index', 'client/index', 'raft/index', 'cli/main', 'cli/experiments/faulty-broker']
+const ENTRIES = ['index', 'client/index', 'raft/index', 'cli/main', 'tools/experiments/faulty-broker']
 
 /**
  * Replaces the modules that the compiler wrote into `folder`. Their code stays as it is, and in its order: nothing is

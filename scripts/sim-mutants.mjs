@@ -1,4 +1,4 @@
-// npm run sim:mutants -- [options]: plants known bugs one at a time and sees that the simulator finds them (docs/testing.md).
+// npm run sim:mutants -- [options]: plants known bugs one at a time and sees that the simulator finds them (docs/internals/testing.md).
 import { join } from 'node:path'
 import { buildDev, install, main, root, runNode } from './steps.mjs'
 

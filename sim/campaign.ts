@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import type { ChunkReport, World } from './chunk.ts'
 
-export interface CampaignNeeds {
+export interface CampaignDeps {
   /** The program of a worker (`worker.js` of a tree that was built). */
   readonly worker: string
   readonly world: World
@@ -22,21 +22,21 @@ const WORKER_HEAP_MB = 1024
 const LOOK_EVERY_MS = 1_000
 
 /** Resolves when all seeds were run, or enough. A worker that ends by itself counts as a failure of its chunk. */
-export async function runCampaign(need: CampaignNeeds): Promise<void> {
-  const { from, count, chunkSeeds } = need
+export async function runCampaign(deps: CampaignDeps): Promise<void> {
+  const { from, count, chunkSeeds } = deps
   const endSeed = from + count
-  const jobs = Math.min(need.jobs ?? availableParallelism(), Math.ceil(count / chunkSeeds))
+  const jobs = Math.min(deps.jobs ?? availableParallelism(), Math.ceil(count / chunkSeeds))
   let next = from
   let isEnough = false
   const work = async (): Promise<void> => {
-    let worker = start(need.worker)
+    let worker = start(deps.worker)
     while (next < endSeed && !isEnough) {
       const first = next
       next = Math.min(first + chunkSeeds, endSeed)
-      const chunk = { world: need.world, from: first, count: next - first }
+      const chunk = { world: deps.world, from: first, count: next - first }
       const report = await ask(worker, chunk)
-      isEnough = !need.onChunk(report ?? brokenChunk(first, chunk.count), first) || isEnough
-      if (report === undefined) worker = start(need.worker)
+      isEnough = !deps.onChunk(report ?? brokenChunk(first, chunk.count), first) || isEnough
+      if (report === undefined) worker = start(deps.worker)
     }
     worker.disconnect()
   }

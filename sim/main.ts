@@ -1,4 +1,4 @@
-/** `npm run sim -- [options]`: runs seeds and says what they broke. See `docs/testing.md`. */
+/** `npm run sim -- [options]`: runs seeds and says what they broke. See `docs/internals/testing.md`. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { errorMessage } from '../src/lib/errors.ts'
@@ -19,7 +19,7 @@ const files = {
   worker: fileURLToPath(new URL('worker.js', import.meta.url)),
   seeds: inRoot('sim/seeds.txt'),
   tally: inRoot('sim/tally.json'),
-  page: inRoot('docs/testing.md'),
+  page: inRoot('docs/internals/testing.md'),
 }
 
 /** Seeds of one message to a worker: a second or two of work. */

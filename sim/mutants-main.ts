@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
 import { errorMessage } from '../src/lib/errors.ts'
 import { replaceBetween } from '../bench/tables.ts'
-import { markdownTable } from '../src/report/text.ts'
+import { markdownTable } from '../src/tools/report/text.ts'
 import { runCampaign } from './campaign.ts'
 import type { Failure } from './chunk.ts'
 import { plant } from './mutants/plant.ts'
@@ -18,14 +18,14 @@ const USAGE = `npm run sim:mutants -- [options]
   --only TEXT      mutants with this text in their name
   --scope NAME     mutants of this scope
   --survey N       runs N seeds of each, and says how many found it
-  --write-page     puts the table, with the seeds that found them now, into docs/testing.md
+  --write-page     puts the table, with the seeds that found them now, into docs/internals/testing.md
 
-The seed at which docs/testing.md says that a mutant was found is tried first: a change of the code can make
+The seed at which docs/internals/testing.md says that a mutant was found is tried first: a change of the code can make
 another seed the one that finds it, and then all are tried in turn, which takes minutes.`
 
 const tree = fileURLToPath(new URL('../', import.meta.url))
 const root = fileURLToPath(new URL('../../', import.meta.url))
-const page = join(root, 'docs/testing.md')
+const page = join(root, 'docs/internals/testing.md')
 const CHUNK_SEEDS = { core: 10, node: 2 } as const
 
 interface Found {
@@ -61,7 +61,9 @@ async function main(args: readonly string[]): Promise<number> {
   const caught = found.filter(({ failures }) => failures.length > 0)
   const moved = caught.filter(({ mutant, failures: [first] }) => first?.seed !== noted.get(mutant.name))
   if (survey === undefined && !values['write-page'] && moved.length > 0) {
-    console.log(`${moved.length} were found by other seeds than docs/testing.md says: --write-page puts them there`)
+    console.log(
+      `${moved.length} were found by other seeds than docs/internals/testing.md says: --write-page puts them there`,
+    )
   }
   console.log(`mutants: ${found.length} run, ${found.length - caught.length} survived`)
   return caught.length === found.length ? 0 : 1
@@ -117,7 +119,7 @@ async function hunt(mutant: Mutant, { survey, noted }: Hunt): Promise<Found> {
 }
 
 function writePage(found: readonly Found[]): void {
-  if (!existsSync(page)) throw new Error('there is no docs/testing.md')
+  if (!existsSync(page)) throw new Error('there is no docs/internals/testing.md')
   const rows = found.map(({ mutant, failures: [first], seeds }) => [
     mutant.name,
     mutant.known,

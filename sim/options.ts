@@ -30,7 +30,7 @@ export const USAGE = `npm run sim -- [options]
   --flush sync|async        likewise
   --replication sync|async  likewise, of whole nodes
   --jobs N                  worker processes (one a processor)
-  --campaign                goes on where the last campaign ended, and adds to sim/tally.json and docs/testing.md`
+  --campaign                goes on where the last campaign ended, and adds to sim/tally.json and docs/internals/testing.md`
 
 /** Throws a `TypeError` that says what cannot be. */
 export function readOptions(args: readonly string[]): Options | 'help' {

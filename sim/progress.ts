@@ -1,5 +1,5 @@
 /** How far a long run is: one line that changes for a person, a line now and then for a file. */
-export interface ProgressNeeds {
+export interface ProgressDeps {
   readonly what: string
   readonly count: number
 }
@@ -7,16 +7,16 @@ export interface ProgressNeeds {
 const LINE_EVERY_MS = 30_000
 
 export class Progress {
-  readonly #need: ProgressNeeds
+  readonly #deps: ProgressDeps
   readonly #startMs = performance.now()
   #lineMs = 0
 
-  constructor(need: ProgressNeeds) {
-    this.#need = need
+  constructor(deps: ProgressDeps) {
+    this.#deps = deps
   }
 
   show(done: number, failed: number): void {
-    const { what, count } = this.#need
+    const { what, count } = this.#deps
     const elapsedMs = performance.now() - this.#startMs
     const leftS = Math.round(((elapsedMs / done) * (count - done)) / 1000)
     const line = `${done} of ${count} ${what}, ${failed} failed, about ${leftS} s left`

@@ -21,15 +21,15 @@ export async function shrink(shrinking: Shrinking): Promise<ReadonlySet<number>>
 }
 
 class Search {
-  readonly #need: Shrinking
+  readonly #deps: Shrinking
   #without: Set<number>
   #kept: number[]
   #runs = 0
 
-  constructor(need: Shrinking) {
-    this.#need = need
-    this.#without = new Set(need.request.without)
-    this.#kept = Array.from({ length: need.failed.steps + 1 }, (_, at) => at).filter((step) => !this.#without.has(step))
+  constructor(deps: Shrinking) {
+    this.#deps = deps
+    this.#without = new Set(deps.request.without)
+    this.#kept = Array.from({ length: deps.failed.steps + 1 }, (_, at) => at).filter((step) => !this.#without.has(step))
   }
 
   get without(): ReadonlySet<number> {
@@ -37,7 +37,7 @@ class Search {
   }
 
   get isOver(): boolean {
-    return this.#runs >= this.#need.runsMax
+    return this.#runs >= this.#deps.runsMax
   }
 
   /** Tries to do without each piece of `size` steps, from the end on. */
@@ -55,7 +55,7 @@ class Search {
 
   async #stillFails(without: ReadonlySet<number>): Promise<boolean> {
     this.#runs++
-    const { run, request, failed } = this.#need
+    const { run, request, failed } = this.#deps
     return (await run({ ...request, without, trace: undefined })).violation?.rule === failed.violation?.rule
   }
 }

@@ -1,8 +1,8 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { families } from '../src/broker/metrics/broker-metrics.ts'
-import { brokerOptionTable } from '../src/broker/options/options-table.ts'
-import { brokerKeys } from '../src/broker/options/options.ts'
+import { brokerOptionTable } from '../src/broker/config/options-table.ts'
+import { brokerKeys } from '../src/broker/config/options.ts'
 import type { ErrorSpec } from '../src/lib/errors.ts'
 import { documentOptions } from '../src/lib/options.ts'
 import type { KeyKnowledge, ServerKeys } from '../src/lib/server-keys.ts'
@@ -10,7 +10,7 @@ import { namesrvKeys, namesrvOptionTable } from '../src/namesrv/options.ts'
 
 // The pages are made by these tests: npm test -- test/docs.test.ts -u writes them anew.
 
-test('docs/options.md says what the option tables say', async () => {
+test('docs/reference/options.md says what the option tables say', async () => {
   const page = [
     '# Options',
     '',
@@ -38,10 +38,10 @@ test('docs/options.md says what the option tables say', async () => {
     '',
     ...others('Name server', namesrvKeys),
   ].join('\n')
-  await expect(`${page.trimEnd()}\n`).toMatchFileSnapshot('../docs/options.md')
+  await expect(`${page.trimEnd()}\n`).toMatchFileSnapshot('../docs/reference/options.md')
 })
 
-test('docs/metrics.md names every figure', async () => {
+test('docs/reference/metrics.md names every figure', async () => {
   const page = [
     '# Metrics',
     '',
@@ -50,7 +50,7 @@ test('docs/metrics.md names every figure', async () => {
     'A node with `metricsExporterType=PROM` in its file answers Prometheus at `http://brokerIP1:5557/metrics`',
     '(`metricsPromExporterHost`, `metricsPromExporterPort`; nodes on one host need a port each). Where that port is taken the',
     'node says so in its log and works without. To try it with `raftmq up`, add both keys to a node’s `broker.properties`',
-    'in its folder, and start again. Where the node speaks TLS, this port does, too: [`https` for Prometheus](tls.md#prometheus).',
+    'in its folder, and start again. Where the node speaks TLS, this port does, too: [`https` for Prometheus](../operations/tls.md#prometheus).',
     '',
     '```yaml',
     'scrape_configs:',
@@ -68,21 +68,21 @@ test('docs/metrics.md names every figure', async () => {
     '| --- | --- | --- |',
     ...families.map(({ name, type, help }) => `| \`${name}\` | ${type} | ${help} |`),
     '',
-    'What is worth an alarm is in [alerts.yml](alerts.yml), as rules for Prometheus that say what to do.',
+    'What is worth an alarm is in [alerts.yml](../operations/alerts.yml), as rules for Prometheus that say what to do.',
     '',
     '## Readiness',
     '',
     '`GET /ready` at the same port answers 200 where the node has what its group has, and 503 with the reason otherwise. Wait for it before',
-    'the next node is restarted, as [Kubernetes](deployment.md#in-containers) does by a `readinessProbe`. The port for clients tells nothing of',
+    'the next node is restarted, as [Kubernetes](../operations/deployment.md#in-containers) does by a `readinessProbe`. The port for clients tells nothing of',
     'that: it is open from the start, and passes requests on. No `livenessProbe` is needed: a node that cannot go on ends by itself, and one',
     'that reads a long log must not be ended for that. A probe shows no certificate: where this port asks for one, it needs a',
-    '[mode of its own](tls.md#prometheus).',
+    '[mode of its own](../operations/tls.md#prometheus).',
   ].join('\n')
-  await expect(`${page}\n`).toMatchFileSnapshot('../docs/metrics.md')
+  await expect(`${page}\n`).toMatchFileSnapshot('../docs/reference/metrics.md')
 })
 
 test('alarms are about figures that there are', () => {
-  const text = readFileSync(new URL('../docs/alerts.yml', import.meta.url), 'utf8')
+  const text = readFileSync(new URL('../docs/operations/alerts.yml', import.meta.url), 'utf8')
   const asked = new Set(text.match(/\b(?:raftmq|rocketmq)_\w+/g))
   const known = new Set(families.map(({ name }) => name))
   expect(asked.size).toBeGreaterThan(10)
@@ -119,7 +119,7 @@ function others(who: string, { others: known }: ServerKeys): readonly string[] {
   ]
 }
 
-test('docs/errors.md has every error with its code', async () => {
+test('docs/reference/errors.md has every error with its code', async () => {
   const tables = await errorTables()
   const page = [
     '# Errors',
@@ -139,7 +139,7 @@ test('docs/errors.md has every error with its code', async () => {
         .map(([code, { retriable, doc }]) => `| \`${code}\` | ${retriable ? 'yes' : 'no'} | ${doc} |`),
     ]),
   ].join('\n')
-  await expect(`${page}\n`).toMatchFileSnapshot('../docs/errors.md')
+  await expect(`${page}\n`).toMatchFileSnapshot('../docs/reference/errors.md')
 })
 
 test('no two errors have the same code', async () => {

@@ -7,7 +7,7 @@ import { beforeAll, expect, test } from 'vitest'
 
 const root = fileURLToPath(new URL('../', import.meta.url))
 
-const samples = ['README.md', 'docs/client.md'].flatMap((page) => {
+const samples = ['README.md', 'docs/client/guide.md'].flatMap((page) => {
   const text = readFileSync(join(root, page), 'utf8')
   return [...text.matchAll(/^```ts\n(.*?)^```$/gms)].map(([, sample = '']) => sample)
 })
@@ -65,7 +65,7 @@ beforeAll(() => {
   rmSync(dir, { recursive: true })
 }, 60_000)
 
-test('the samples of the README and of docs/client.md compile under strict TypeScript, and one that is wrong would not', () => {
+test('the samples of the README and of docs/client/guide.md compile under strict TypeScript, and one that is wrong would not', () => {
   expect(samples.length).toBeGreaterThan(1)
   expect(complaints.filter((one) => !/(?:wrong|vague)\.mts/.test(one))).toEqual([])
   expect(complaints).toContainEqual(expect.stringContaining('wrong.mts(3,8): error TS2345'))

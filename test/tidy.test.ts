@@ -29,7 +29,7 @@ const sources = typescript.filter(({ path }) => path.startsWith('src/'))
 /** Where programs begin, and what the package exports. */
 const roots = [
   'src/cli/main.ts',
-  'src/cli/experiments/faulty-broker.ts',
+  'src/tools/experiments/faulty-broker.ts',
   'src/index.ts',
   'src/client/index.ts',
   'src/raft/index.ts',
@@ -48,13 +48,13 @@ const nodeParts = [
     allowed: [
       'src/cli/',
       'src/lib/private-files.ts',
-      'src/store/node-file-system.ts',
+      'src/store/fs/node-file-system.ts',
       'src/message/zstd.ts',
-      'src/store/folder-lock.ts',
+      'src/store/directory/directory-lock.ts',
       'src/namesrv/text-files.ts',
       'src/remoting/tls/certificate-files.ts',
       'src/client/',
-      'src/load/history.ts',
+      'src/tools/load/history.ts',
     ],
   },
   {
@@ -64,12 +64,12 @@ const nodeParts = [
       'src/cli/',
       'src/remoting/sockets.ts',
       'src/remoting/tls/',
-      'src/broker/access/address-patterns.ts',
-      'src/broker/clients/born-host.ts',
+      'src/broker/auth/address-patterns.ts',
+      'src/broker/sessions/born-host.ts',
       'src/remoting/address-ranges.ts',
     ],
   },
-  { part: /^level$/, allowed: ['src/store/level-database.ts', 'src/store/folder-lock.ts'] },
+  { part: /^level$/, allowed: ['src/store/metadata/level-database.ts', 'src/store/directory/directory-lock.ts'] },
   { part: /^node:(child_process|cluster|worker_threads)/, allowed: ['src/cli/'] },
   { part: /^node:/, allowed: sources.map(({ path }) => path).filter((path) => !path.startsWith('src/raft/')) },
 ]
@@ -203,18 +203,20 @@ describe('the checkers', () => {
 
   test('see an import that points upwards, types included', () => {
     const offender = file(
-      'src/raft/core.ts',
+      'src/raft/core/core.ts',
       "import type { S } from '../store/segment.ts'\nimport '../lib/assert.ts'\n",
     )
     expect(brokenLayers([offender])).toEqual([
-      'src/raft/core.ts imports src/store/segment.ts: raft must not know store',
+      'src/raft/core/core.ts imports src/store/segment/segment.ts: raft must not know store',
     ])
     expect(brokenLayers([file('src/cli/main.ts', "import '../../test/support/until.ts'")])).toHaveLength(1)
-    const upwards = file('src/broker/tables/topics.ts', "import { PullHold } from '../clients/pull-hold.ts'")
+    const upwards = file('src/broker/metadata/topics.ts', "import { PullHold } from '../clients/pull-hold.ts'")
     expect(brokenInnerRooms([upwards])).toEqual([
-      'src/broker/tables/topics.ts imports src/broker/clients/pull-hold.ts: tables must not use clients',
+      'src/broker/metadata/topics.ts imports src/broker/consume/pull-hold.ts: tables must not use clients',
     ])
-    expect(brokenInnerRooms([file('src/broker/errors.ts', "import { Peers } from './peers/peers.ts'")])).toHaveLength(1)
+    expect(
+      brokenInnerRooms([file('src/broker/common/errors.ts', "import { Peers } from './peers/peers.ts'")]),
+    ).toHaveLength(1)
   })
 
   test('see who imports a room that is for tests alone', () => {
@@ -256,11 +258,11 @@ describe('the checkers', () => {
 
   test('see a part of Node where it does not belong', () => {
     const files = [
-      file('src/raft/core.ts', "import fs from 'node:fs'"),
-      file('src/store/node-file-system.ts', "import 'node:fs'"),
+      file('src/raft/core/core.ts', "import fs from 'node:fs'"),
+      file('src/store/fs/node-file-system.ts', "import 'node:fs'"),
     ]
-    const parts = [{ part: /^node:fs/, allowed: ['src/store/node-file-system.ts'] }]
-    expect(forbiddenNodeParts(files, parts)).toEqual(['src/raft/core.ts imports node:fs'])
+    const parts = [{ part: /^node:fs/, allowed: ['src/store/fs/node-file-system.ts'] }]
+    expect(forbiddenNodeParts(files, parts)).toEqual(['src/raft/core/core.ts imports node:fs'])
   })
 
   test.each([
@@ -272,13 +274,13 @@ describe('the checkers', () => {
     'new Date()',
     'performance.now()',
   ])('see the world touched by %s', (use) => {
-    expect(worldTouches([file('src/raft/core.ts', `// ${use}\nconst x = '${use}'\n${use}\n`)], [])).toHaveLength(1)
+    expect(worldTouches([file('src/raft/core/core.ts', `// ${use}\nconst x = '${use}'\n${use}\n`)], [])).toHaveLength(1)
     expect(worldTouches([file('src/lib/clock.ts', use)], ['src/lib/clock.ts'])).toEqual([])
   })
 
   test('do not take a method or a field for the world', () => {
     const text = 'socket.setTimeout(1)\nnew Date(ms)\nthis.process.exit\nclock.performance.now()\n'
-    expect(worldTouches([file('src/raft/core.ts', text)], [])).toEqual([])
+    expect(worldTouches([file('src/raft/core/core.ts', text)], [])).toEqual([])
   })
 
   test('see what was left behind, and paths of a machine', () => {

@@ -1,6 +1,6 @@
 /** A client that misbehaves, as a process: NAME NAMESRV BROKER_PORT TOPIC. Prints a line once it began; goes on until it is ended. */
 import { connect } from 'node:net'
-import { HOST } from '../../src/cli/cluster-plan.ts'
+import { HOST } from '../../src/cluster/cluster-plan.ts'
 import { PushConsumer } from '../../src/client/index.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'

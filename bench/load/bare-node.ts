@@ -13,7 +13,7 @@ import { once } from 'node:events'
 import { constants, openSync, writeFileSync, writeSync, writev } from 'node:fs'
 import { connect, createServer, type Socket } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { HOST } from '../../src/cli/cluster-plan.ts'
+import { HOST } from '../../src/cluster/cluster-plan.ts'
 import { onRequests } from './successes.ts'
 
 /** A frame as long as that of a message of 128 B with its header. */

@@ -17,8 +17,8 @@ export interface Consumers {
 }
 
 /** Resolves with the process when all of them run. */
-export async function startConsumers(bench: Bench, need: Consumers): Promise<ChildProcess> {
-  const { namesrv, topic, consumers, members } = need
+export async function startConsumers(bench: Bench, deps: Consumers): Promise<ChildProcess> {
+  const { namesrv, topic, consumers, members } = deps
   const args = [program, namesrv, topic, String(consumers), String(members)]
   const child = bench.children.start(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'] })
   await new Promise<void>((resolve, reject) => {

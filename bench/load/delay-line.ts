@@ -5,7 +5,7 @@
 import { once } from 'node:events'
 import { connect, createServer, type Socket } from 'node:net'
 import { createInterface } from 'node:readline'
-import { HOST } from '../../src/cli/cluster-plan.ts'
+import { HOST } from '../../src/cluster/cluster-plan.ts'
 
 /** On the way in one direction of one connection; above it the sender waits: a long wide link has no less. */
 const MAX_HELD_BYTES = 64 * 1024 * 1024

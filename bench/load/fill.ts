@@ -20,9 +20,9 @@ export function noRoomFor(bytes: number, dir: string): string | undefined {
 export async function fillTopic(
   bench: Bench,
   cluster: NodeCluster,
-  need: { readonly topic: string; readonly bytes: number; readonly bodyBytes: number },
+  deps: { readonly topic: string; readonly bytes: number; readonly bodyBytes: number },
 ): Promise<number> {
-  const { topic, bytes, bodyBytes } = need
+  const { topic, bytes, bodyBytes } = deps
   const endMs = systemClock.monotonicMs() + 10_000 + (bytes / SLOWEST_BYTES_PER_SECOND) * 1_000
   let messages = 0
   while (messages * bodyBytes < bytes) {

@@ -4,7 +4,7 @@
  */
 import { Producer } from '../../src/client/index.ts'
 import { sleep, systemClock as clock } from '../../src/lib/clock.ts'
-import { SendLoad } from '../../src/load/send-load.ts'
+import { SendLoad } from '../../src/tools/load/send-load.ts'
 import { topicNames } from './topic-names.ts'
 import { readWorkloadArgument, type Workload } from './workload.ts'
 

@@ -1,5 +1,5 @@
 /** Contenders that are no brokers: they say how much is to be had on a machine. */
-import { HOST } from '../../src/cli/cluster-plan.ts'
+import { HOST } from '../../src/cluster/cluster-plan.ts'
 import { type Started, startBareGroup, startProgram } from '../bare-group.ts'
 import type { Children } from '../children.ts'
 import type { Contender, Running } from './contender.ts'

@@ -135,7 +135,7 @@ const WARM_SECONDS = {
 } as const
 
 /** The same stock Java client against RaftMQ and a RocketMQ; `timesFaster` is for both loads at saturation. */
-function underJava(need: {
+function underJava(deps: {
   readonly name: string
   readonly key: string
   readonly contender: Contender
@@ -143,7 +143,7 @@ function underJava(need: {
   readonly latency?: number
   readonly workloads?: readonly Workload[]
 }): Comparison {
-  const { name, key, contender, timesFaster, latency, workloads = [sync64, async1000, one, paced] } = need
+  const { name, key, contender, timesFaster, latency, workloads = [sync64, async1000, one, paced] } = deps
   const saturating = workloads.filter((workload) => workload === sync64 || workload === async1000)
   const first = workloads.includes(readAll) ? readsBefore : [whileNew]
   const all = [...first, ...workloads]
@@ -170,13 +170,13 @@ function underJava(need: {
 }
 
 /** Our own client against our nodes, and NATS's against its own. */
-function underOwnClients(need: {
+function underOwnClients(deps: {
   readonly name: string
   readonly flush: 'sync' | 'async'
   readonly nats: Contender
   readonly bars: { readonly pipeline: number; readonly callers64: number; readonly pipeline1k: number }
 }): Comparison {
-  const { name, flush, nats, bars } = need
+  const { name, flush, nats, bars } = deps
   const ours = `${RAFTMQ} ${flush} flush`
   const theirs = flush === 'sync' ? 'NATS always synced' : 'NATS'
   const workloads = [pipeline, callers64, each64, pipeline1k, oneInFlight]

@@ -1,10 +1,10 @@
 /** What the turns of a comparison say together: ratios with their bars, everybody's own figures, plots. Pure. */
 import { meanOfRole } from '../load/cpu-per-message.ts'
 import type { Workload } from '../load/workload.ts'
-import type { Plot } from '../../src/report/plot.ts'
+import type { Plot } from '../../src/tools/report/plot.ts'
 import type { Bar, Measured, Metric } from '../scenario.ts'
-import { median, spreadOf } from '../../src/report/statistics.ts'
-import { figure as text } from '../../src/report/text.ts'
+import { median, spreadOf } from '../../src/tools/report/statistics.ts'
+import { figure as text } from '../../src/tools/report/text.ts'
 import { isReached } from '../tables.ts'
 import type { Comparison, Entrant, FigureName, Relation } from './comparisons.ts'
 import { type Judged, ratiosOf } from '../rounds.ts'
@@ -143,13 +143,13 @@ const isRate = ({ ratePerSecond, clients, inFlight, consume }: Workload): boolea
 /** Everybody side by side: rates of one plot, latencies of another. */
 function plotsOf({ title, entrants }: Comparison, turns: Turns): readonly Plot[] {
   const all = [...new Set(entrants.flatMap(({ workloads }) => workloads))]
-  const plot = (need: {
+  const plot = (deps: {
     readonly what: string
     readonly y: Plot['y']
     readonly figure: FigureName
     readonly workloads: readonly Workload[]
   }): readonly Plot[] => {
-    const { what, y, figure, workloads } = need
+    const { what, y, figure, workloads } = deps
     if (workloads.length === 0) return []
     const bars = entrants.map(({ key }) => ({
       name: key,

@@ -4,7 +4,7 @@
  * sends one-way without end, and one that consumes slowly.
  */
 import { join } from 'node:path'
-import { FaultyCluster } from '../../src/cli/experiments/faulty-cluster.ts'
+import { FaultyCluster } from '../../src/tools/experiments/faulty-cluster.ts'
 import { Producer } from '../../src/client/index.ts'
 import { startBadClient, type BadClientName } from '../bad-client.ts'
 import { rssMegabytesOf } from '../process-usage.ts'

@@ -2,12 +2,12 @@
 import { join } from 'node:path'
 import { PushConsumer } from '../../src/client/index.ts'
 import { systemClock as clock } from '../../src/lib/clock.ts'
-import { ConsumeLoad } from '../../src/load/consume-load.ts'
+import { ConsumeLoad } from '../../src/tools/load/consume-load.ts'
 import { fillTopic, gigabytes, noRoomFor } from '../load/fill.ts'
 import { paced, saturating } from '../load/loads.ts'
 import { type LoadFigures, quickWorkload, type Workload } from '../load/workload.ts'
 import { NodeCluster } from '../node-cluster.ts'
-import { median } from '../../src/report/statistics.ts'
+import { median } from '../../src/tools/report/statistics.ts'
 import type { Bench, Measured, Scenario, Skipped } from '../scenario.ts'
 
 const NODES = 3

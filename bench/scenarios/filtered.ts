@@ -1,8 +1,8 @@
 /** Scenario `filtered`: messages pulled through an SQL92 filter, against the same without one. */
 import { Producer, PushConsumer, sql, type Filter } from '../../src/client/index.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
-import { ConsumeLoad } from '../../src/load/consume-load.ts'
-import { SendLoad } from '../../src/load/send-load.ts'
+import { ConsumeLoad } from '../../src/tools/load/consume-load.ts'
+import { SendLoad } from '../../src/tools/load/send-load.ts'
 import { burdenedMetrics, largestMegabytes } from '../burden.ts'
 import { NodeCluster, TOPIC } from '../node-cluster.ts'
 import type { Bench, Measured, Scenario } from '../scenario.ts'

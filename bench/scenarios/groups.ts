@@ -12,7 +12,7 @@ import { keepingNothing, NodeCluster, TOPIC } from '../node-cluster.ts'
 import { needsRound, ratiosOf } from '../rounds.ts'
 import type { Bar, Bench, Measured, Scenario } from '../scenario.ts'
 import { cpuMicrosOf } from '../process-usage.ts'
-import { median } from '../../src/report/statistics.ts'
+import { median } from '../../src/tools/report/statistics.ts'
 
 const COUNTS = [1, 2, 3, 4]
 const GROUPS = 4
@@ -75,7 +75,7 @@ interface Turn {
 const turnText = ({ rate, microsPerMessage }: Turn): string =>
   `${Math.round(rate)}/s, ${microsPerMessage.toFixed(1)} µs a message`
 
-interface TurnNeed {
+interface TurnDeps {
   /** A new one. */
   readonly topic: string
   /** The groups that it lies on. The others are idle, and not counted. */
@@ -83,7 +83,7 @@ interface TurnNeed {
   readonly time: Partial<Pick<Workload, 'warmSeconds' | 'seconds'>>
 }
 
-async function takeTurn(bench: Bench, cluster: NodeCluster, { topic, brokers, time }: TurnNeed): Promise<Turn> {
+async function takeTurn(bench: Bench, cluster: NodeCluster, { topic, brokers, time }: TurnDeps): Promise<Turn> {
   const admin = new Admin({ namesrv: cluster.namesrv })
   try {
     for (const broker of brokers) await admin.createTopic({ topic, broker, queues: QUEUES_OF_A_GROUP })

@@ -4,11 +4,11 @@
  * needs for it, and how soon everything is well again.
  */
 import { join } from 'node:path'
-import { FaultyCluster } from '../../src/cli/experiments/faulty-cluster.ts'
-import { HOST } from '../../src/cli/cluster-plan.ts'
+import { FaultyCluster } from '../../src/tools/experiments/faulty-cluster.ts'
+import { HOST } from '../../src/cluster/cluster-plan.ts'
 import { Producer } from '../../src/client/index.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
-import { SendLoad } from '../../src/load/send-load.ts'
+import { SendLoad } from '../../src/tools/load/send-load.ts'
 import { rssMegabytesOf } from '../process-usage.ts'
 import { type RawReport, RawSends } from '../raw-sends.ts'
 import type { Bench, Measured, Scenario } from '../scenario.ts'

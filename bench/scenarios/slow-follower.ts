@@ -4,13 +4,13 @@
  * nobody is to notice.
  */
 import { join } from 'node:path'
-import { FaultyCluster } from '../../src/cli/experiments/faulty-cluster.ts'
+import { FaultyCluster } from '../../src/tools/experiments/faulty-cluster.ts'
 import { Producer } from '../../src/client/index.ts'
 import { root } from '../command-line.ts'
 import { DelayLines } from '../delay-lines.ts'
 import { environmentOf } from '../environment.ts'
 import type { Bench, Measured, Metric, Scenario } from '../scenario.ts'
-import { median } from '../../src/report/statistics.ts'
+import { median } from '../../src/tools/report/statistics.ts'
 import { STEADY_TOPIC, steadyLoad, type Steady } from '../steady-load.ts'
 
 const SLOWER = 50

@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
 import { LocalProcesses } from '../../chaos/local-processes.ts'
-import { localNamesrvOptions, startNamesrv } from '../../src/cli/start-namesrv.ts'
+import { localNamesrvOptions, startNamesrv } from '../../src/host/start-namesrv.ts'
 import { ClientCore } from '../../src/client/core/client-core.ts'
 import { Producer } from '../../src/client/index.ts'
 import { resolveClientOptions } from '../../src/client/core/options.ts'

@@ -2,7 +2,7 @@
 import { Producer } from '../../src/client/index.ts'
 import { errorMessage } from '../../src/lib/errors.ts'
 import { systemClock } from '../../src/lib/clock.ts'
-import { closedLoop } from '../../src/load/rate.ts'
+import { closedLoop } from '../../src/tools/load/rate.ts'
 import { burdenedMetrics, largestMegabytes, saturatingRates } from '../burden.ts'
 import { NodeCluster } from '../node-cluster.ts'
 import type { Bench, Measured, Scenario } from '../scenario.ts'

@@ -3,10 +3,10 @@ import { join } from 'node:path'
 import { LocalProcesses } from '../../chaos/local-processes.ts'
 import { Admin, Producer } from '../../src/client/index.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
-import { GapMeter } from '../../src/load/gap.ts'
-import { SendLoad } from '../../src/load/send-load.ts'
+import { GapMeter } from '../../src/tools/load/gap.ts'
+import { SendLoad } from '../../src/tools/load/send-load.ts'
 import type { Bench, Measured, Scenario } from '../scenario.ts'
-import { percentile } from '../../src/report/statistics.ts'
+import { percentile } from '../../src/tools/report/statistics.ts'
 
 const TRANSFERS = 50
 const RATE_PER_SECOND = 5_000

@@ -6,7 +6,7 @@ import { type OutgoingMessage, Producer, PushConsumer } from '../../src/client/i
 import { present } from '../../src/lib/assert.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
-import type { Feature, FeatureNeeds } from './feature.ts'
+import type { Feature, FeatureDeps } from './feature.ts'
 import { Sends } from './sends.ts'
 
 const LANES = 2
@@ -27,17 +27,17 @@ const delays: readonly ((delayMs: number, nowMs: number) => { readonly delay: De
 export class Delayed implements Feature {
   readonly topic = 'delayed'
   readonly sends: Sends
-  readonly #need: FeatureNeeds
+  readonly #deps: FeatureDeps
   readonly #producer: Producer
   readonly #consumer: PushConsumer
   readonly #duesMs = new Map<string, number>()
 
-  constructor(need: FeatureNeeds) {
-    const { namesrv } = need
-    this.#need = need
+  constructor(deps: FeatureDeps) {
+    const { namesrv } = deps
+    this.#deps = deps
     this.#producer = new Producer({ namesrv, group: 'schedulers', log: silentLog })
     this.#consumer = new PushConsumer({ namesrv, group: 'sleepers', from: 'first', log: silentLog })
-    this.sends = new Sends({ ...need, letter: 'd', lanes: LANES, send: (id) => this.#send(id) })
+    this.sends = new Sends({ ...deps, letter: 'd', lanes: LANES, send: (id) => this.#send(id) })
   }
 
   async start(): Promise<void> {
@@ -50,7 +50,7 @@ export class Delayed implements Feature {
   }
 
   #send(id: string): ReturnType<Producer['send']> {
-    const { random } = this.#need
+    const { random } = this.#deps
     const delayMs = random.integer(DELAY_MS.shortest, DELAY_MS.longest)
     const say = present(delays[random.integer(0, delays.length - 1)], 'a way to say it')
     const { delay, dueMs } = say(delayMs, systemClock.nowMs())
@@ -59,7 +59,7 @@ export class Delayed implements Feature {
   }
 
   #arrived(id: string): void {
-    const { tell, broken } = this.#need
+    const { tell, broken } = this.#deps
     const earlyMs = (this.#duesMs.get(id) ?? 0) - systemClock.nowMs()
     tell(`${id} is delivered, ${-earlyMs} ms after its time`)
     if (earlyMs > ROUNDING_MS) broken(`${id} is delivered ${earlyMs} ms before its time`)

@@ -2,7 +2,7 @@
 import type { Random } from '../../src/lib/prng.ts'
 import type { Sends } from './sends.ts'
 
-export interface FeatureNeeds {
+export interface FeatureDeps {
   readonly namesrv: string
   /** The group whose nodes are asked. */
   readonly brokerName: string

@@ -1,7 +1,7 @@
 /** The workloads beside the plain one: which of them a scenario has, it says. */
 import type { Mode, Scenario } from '../scenario.ts'
 import { Delayed } from './delayed.ts'
-import type { Feature, FeatureNeeds } from './feature.ts'
+import type { Feature, FeatureDeps } from './feature.ts'
 import { Pops } from './pops.ts'
 import { Retries } from './retries.ts'
 import { Stories } from './stories.ts'
@@ -10,15 +10,15 @@ import { Transactions } from './transactions.ts'
 export type FeatureName = 'delayed' | 'transactions' | 'pops' | 'retries' | 'stories'
 
 export interface FeatureKind {
-  readonly make: (need: FeatureNeeds) => Feature
+  readonly make: (deps: FeatureDeps) => Feature
   /** Keys of `broker.properties` that make it quick. */
   readonly properties?: readonly (readonly [key: string, value: string])[]
 }
 
 export const features: Readonly<Record<FeatureName, FeatureKind>> = {
-  delayed: { make: (need) => new Delayed(need) },
+  delayed: { make: (deps) => new Delayed(deps) },
   transactions: {
-    make: (need) => new Transactions(need),
+    make: (deps) => new Transactions(deps),
     properties: [
       ['transactionTimeOut', '300'],
       ['transactionCheckInterval', '300'],
@@ -26,9 +26,9 @@ export const features: Readonly<Record<FeatureName, FeatureKind>> = {
       ['transactionCheckMax', '1000'],
     ],
   },
-  pops: { make: (need) => new Pops(need) },
-  retries: { make: (need) => new Retries(need) },
-  stories: { make: (need) => new Stories(need) },
+  pops: { make: (deps) => new Pops(deps) },
+  retries: { make: (deps) => new Retries(deps) },
+  stories: { make: (deps) => new Stories(deps) },
 }
 
 const isFeature = (name: string): name is FeatureName => Object.hasOwn(features, name)

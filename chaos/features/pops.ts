@@ -8,10 +8,10 @@ import type { Popped } from '../../src/client/pop/pop-requests.ts'
 import { present } from '../../src/lib/assert.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
-import { untilAnswered } from '../../src/load/patience.ts'
-import { PopClient } from '../../src/load/pop-client.ts'
-import { type Hold, PopLedger } from '../../src/load/pop-ledger.ts'
-import type { Feature, FeatureNeeds } from './feature.ts'
+import { untilAnswered } from '../../src/tools/load/retry-until.ts'
+import { PopClient } from '../../src/tools/load/pop-client.ts'
+import { type Hold, PopLedger } from '../../src/tools/load/pop-ledger.ts'
+import type { Feature, FeatureDeps } from './feature.ts'
 import { Sends } from './sends.ts'
 
 const GROUP = 'workers'
@@ -25,7 +25,7 @@ const holdFrom = (fromMs: number): Hold => ({ fromMs, untilMs: fromMs + INVISIBL
 export class Pops implements Feature {
   readonly topic = 'tasks'
   readonly sends: Sends
-  readonly #need: FeatureNeeds
+  readonly #deps: FeatureDeps
   readonly #producer: Producer
   readonly #connection: AdminConnection
   readonly #client: PopClient
@@ -35,9 +35,9 @@ export class Pops implements Feature {
   #addresses: readonly string[] = []
   #isClosed = false
 
-  constructor(need: FeatureNeeds) {
-    const { namesrv, brokerName } = need
-    this.#need = need
+  constructor(deps: FeatureDeps) {
+    const { namesrv, brokerName } = deps
+    this.#deps = deps
     this.#producer = new Producer({ namesrv, group: 'clerks', log: silentLog })
     this.#connection = new AdminConnection({ namesrv, log: silentLog })
     this.#client = new PopClient({
@@ -51,7 +51,7 @@ export class Pops implements Feature {
       invisibleMs: INVISIBLE_MS,
     })
     this.sends = new Sends({
-      ...need,
+      ...deps,
       letter: 'p',
       lanes: LANES,
       send: (id) => this.#producer.send({ topic: this.topic, body: id }),
@@ -93,7 +93,7 @@ export class Pops implements Feature {
 
   /** Acknowledges soon, late, or never; or keeps it for longer first. */
   async #handle(popped: Popped, askedMs: number): Promise<void> {
-    const { random, tell } = this.#need
+    const { random, tell } = this.#deps
     const id = popped.message.body.toString()
     let current = popped
     let hold = holdFrom(popped.popTimeMs)
@@ -119,11 +119,11 @@ export class Pops implements Feature {
   }
 
   async #look(): Promise<void> {
-    const { addresses } = await this.#connection.brokerOf(this.#need.brokerName)
+    const { addresses } = await this.#connection.brokerOf(this.#deps.brokerName)
     if (addresses.size > 0) this.#addresses = [...addresses.values()]
   }
 
   #anyAddress(): string {
-    return present(this.#addresses[this.#need.random.integer(0, this.#addresses.length - 1)], 'a group has nodes')
+    return present(this.#addresses[this.#deps.random.integer(0, this.#addresses.length - 1)], 'a group has nodes')
   }
 }

@@ -7,7 +7,7 @@ import { present } from '../../src/lib/assert.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { dlqTopic } from '../../src/message/topic-name.ts'
-import type { Feature, FeatureNeeds } from './feature.ts'
+import type { Feature, FeatureDeps } from './feature.ts'
 import { Sends } from './sends.ts'
 
 const GROUP = 'triers'
@@ -24,7 +24,7 @@ const ROUNDING_MS = 1
 export class Retries implements Feature {
   readonly topic = 'trials'
   readonly sends: Sends
-  readonly #need: FeatureNeeds
+  readonly #deps: FeatureDeps
   readonly #producer: Producer
   readonly #consumer: PushConsumer
   readonly #undertaker: PushConsumer
@@ -32,14 +32,14 @@ export class Retries implements Feature {
   /** When the handler of a delivery failed first, by message and times it was sent back before. */
   readonly #failedMs = new Map<string, number>()
 
-  constructor(need: FeatureNeeds) {
-    const { namesrv } = need
+  constructor(deps: FeatureDeps) {
+    const { namesrv } = deps
     const options = { namesrv, from: 'first', log: silentLog } as const
-    this.#need = need
+    this.#deps = deps
     this.#producer = new Producer({ namesrv, group: 'clients', log: silentLog })
     this.#consumer = new PushConsumer({ ...options, group: GROUP, maxReconsumeTimes: MAX_RECONSUME_TIMES })
     this.#undertaker = new PushConsumer({ ...options, group: 'undertakers', rebalanceIntervalMs: LOOK_EVERY_MS })
-    this.sends = new Sends({ ...need, letter: 'r', lanes: LANES, send: (id) => this.#send(id) })
+    this.sends = new Sends({ ...deps, letter: 'r', lanes: LANES, send: (id) => this.#send(id) })
   }
 
   async start(): Promise<void> {
@@ -53,13 +53,13 @@ export class Retries implements Feature {
   }
 
   #send(id: string): ReturnType<Producer['send']> {
-    const drawn = failures[this.#need.random.integer(0, failures.length - 1)]
+    const drawn = failures[this.#deps.random.integer(0, failures.length - 1)]
     this.#failures.set(id, present(drawn, 'one of some'))
     return this.#producer.send({ topic: this.topic, body: id })
   }
 
   #handle({ body, reconsumeTimes }: ReceivedMessage, context: MessageContext): void {
-    const { tell, broken } = this.#need
+    const { tell, broken } = this.#deps
     const id = body.toString()
     const nowMs = systemClock.nowMs()
     const dueMs = (this.#failedMs.get(`${id}/${reconsumeTimes - 1}`) ?? Infinity) + AGAIN.delayMs
@@ -74,7 +74,7 @@ export class Retries implements Feature {
   }
 
   #buried(id: string): void {
-    const { tell, broken } = this.#need
+    const { tell, broken } = this.#deps
     tell(`${id} lies with the dead letters`)
     if (this.#failures.get(id) !== Infinity) broken(`${id} lies with the dead letters, and had not failed too often`)
     this.sends.ended(id)

@@ -1,10 +1,10 @@
 /** What a feature sends, and what became of each: what it was told, and whether the message had the end that it was sent for. */
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { errorCode } from '../../src/lib/errors.ts'
-import type { SentMessage } from '../../src/load/stored-once.ts'
-import type { FeatureNeeds } from './feature.ts'
+import type { SentMessage } from '../../src/tools/load/stored-once.ts'
+import type { FeatureDeps } from './feature.ts'
 
-export interface SendsNeeds extends Pick<FeatureNeeds, 'random' | 'tell'> {
+export interface SendsDeps extends Pick<FeatureDeps, 'random' | 'tell'> {
   /** Ids begin with it. */
   readonly letter: string
   /** Each sends one message after the other. */
@@ -16,15 +16,15 @@ export interface SendsNeeds extends Pick<FeatureNeeds, 'random' | 'tell'> {
 const LONGEST_PAUSE_MS = 100
 
 export class Sends {
-  readonly #need: SendsNeeds
+  readonly #deps: SendsDeps
   readonly #all = new Map<string, SentMessage>()
   readonly #ended = new Set<string>()
   #lanes: readonly Promise<void>[] = []
   #count = 0
   #isOver = false
 
-  constructor(need: SendsNeeds) {
-    this.#need = need
+  constructor(deps: SendsDeps) {
+    this.#deps = deps
   }
 
   /** Those whose send was decided. */
@@ -48,7 +48,7 @@ export class Sends {
   }
 
   start(): void {
-    this.#lanes = Array.from({ length: this.#need.lanes }, (_, lane) => this.#run(lane))
+    this.#lanes = Array.from({ length: this.#deps.lanes }, (_, lane) => this.#run(lane))
   }
 
   /** Resolves when the last send was decided. */
@@ -63,7 +63,7 @@ export class Sends {
   }
 
   async #run(lane: number): Promise<void> {
-    const { letter, random } = this.#need
+    const { letter, random } = this.#deps
     while (!this.#isOver) {
       await this.#send(`${letter}${++this.#count}`, lane)
       await sleep(systemClock, random.next() * LONGEST_PAUSE_MS)
@@ -71,7 +71,7 @@ export class Sends {
   }
 
   async #send(id: string, lane: number): Promise<void> {
-    const { tell, send } = this.#need
+    const { tell, send } = this.#deps
     tell(`${id} is sent`)
     try {
       const { mayBeTwice } = await send(id, lane)

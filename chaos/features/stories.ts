@@ -6,9 +6,9 @@
 import { type MessageContext, Producer, PushConsumer, type ReceivedMessage } from '../../src/client/index.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
-import { KeyOrder } from '../../src/load/key-order.ts'
+import { KeyOrder } from '../../src/tools/load/key-order.ts'
 import { PropertyName } from '../../src/message/properties.ts'
-import type { Feature, FeatureNeeds } from './feature.ts'
+import type { Feature, FeatureDeps } from './feature.ts'
 import { Sends } from './sends.ts'
 
 const KEYS = 6
@@ -18,20 +18,20 @@ const LONGEST_STEP_MS = 10
 export class Stories implements Feature {
   readonly topic = 'stories'
   readonly sends: Sends
-  readonly #need: FeatureNeeds
+  readonly #deps: FeatureDeps
   readonly #producer: Producer
   readonly #consumers: readonly PushConsumer[]
   readonly #order = new KeyOrder()
   /** Of each key: the step that is being handled. */
   readonly #underWay = new Map<string, string>()
 
-  constructor(need: FeatureNeeds) {
-    const { namesrv } = need
+  constructor(deps: FeatureDeps) {
+    const { namesrv } = deps
     const options = { namesrv, group: 'listeners', from: 'first', ordered: true, log: silentLog } as const
-    this.#need = need
+    this.#deps = deps
     this.#producer = new Producer({ namesrv, group: 'narrators', log: silentLog })
     this.#consumers = [0, 1].map(() => new PushConsumer(options).subscribe(this.topic))
-    this.sends = new Sends({ ...need, letter: 's', lanes: KEYS, send: (id, lane) => this.#send(id, `key ${lane}`) })
+    this.sends = new Sends({ ...deps, letter: 's', lanes: KEYS, send: (id, lane) => this.#send(id, `key ${lane}`) })
   }
 
   async start(): Promise<void> {
@@ -53,7 +53,7 @@ export class Stories implements Feature {
   async #handle({ body, properties }: ReceivedMessage, context: MessageContext): Promise<void> {
     const id = body.toString()
     const key = properties.get(PropertyName.SHARDING_KEY) ?? ''
-    const { random, tell, broken } = this.#need
+    const { random, tell, broken } = this.#deps
     const isFailing = random.next() < 0.1
     tell(`${id} is delivered${isFailing ? ', and its handler fails' : ''}`)
     const before = this.#order.passedOver(id, (one) => this.sends.all.get(one)?.isLasting === true)

@@ -10,7 +10,7 @@ import {
   type TransactionState,
 } from '../../src/client/index.ts'
 import { silentLog } from '../../src/lib/log.ts'
-import type { Feature, FeatureNeeds } from './feature.ts'
+import type { Feature, FeatureDeps } from './feature.ts'
 import { Sends } from './sends.ts'
 
 const LANES = 3
@@ -18,7 +18,7 @@ const LANES = 3
 export class Transactions implements Feature {
   readonly topic = 'payments'
   readonly sends: Sends
-  readonly #need: FeatureNeeds
+  readonly #deps: FeatureDeps
   readonly #producer: TransactionProducer
   readonly #consumer: PushConsumer
   /** What becomes of each, drawn before it is sent. */
@@ -26,9 +26,9 @@ export class Transactions implements Feature {
   /** Those of which somebody said, or is saying, that they are committed. */
   readonly #committed = new Set<string>()
 
-  constructor(need: FeatureNeeds) {
-    const { namesrv } = need
-    this.#need = need
+  constructor(deps: FeatureDeps) {
+    const { namesrv } = deps
+    this.#deps = deps
     this.#producer = new TransactionProducer({
       namesrv,
       group: 'tellers',
@@ -36,7 +36,7 @@ export class Transactions implements Feature {
       check: ({ body }) => this.#answer(body.toString(), 'a check'),
     })
     this.#consumer = new PushConsumer({ namesrv, group: 'bookkeepers', from: 'first', log: silentLog })
-    this.sends = new Sends({ ...need, letter: 't', lanes: LANES, send: (id) => this.#send(id) })
+    this.sends = new Sends({ ...deps, letter: 't', lanes: LANES, send: (id) => this.#send(id) })
   }
 
   async start(): Promise<void> {
@@ -53,13 +53,13 @@ export class Transactions implements Feature {
   }
 
   #send(id: string): Promise<TransactionResult> {
-    this.#ends.set(id, this.#need.random.next() < 0.6 ? 'commit' : 'rollback')
+    this.#ends.set(id, this.#deps.random.next() < 0.6 ? 'commit' : 'rollback')
     return this.#producer.send({ topic: this.topic, body: id }, () => this.#answer(id, 'its producer'))
   }
 
   /** What is said of it now; often that nobody knows yet. */
   #answer(id: string, who: string): TransactionState {
-    const { random, tell, broken } = this.#need
+    const { random, tell, broken } = this.#deps
     const end = this.#ends.get(id)
     if (end === undefined) broken(`a broker asks about ${id}, which nobody sent`)
     const state = end === undefined || random.next() < 0.4 ? 'unknown' : end
@@ -71,7 +71,7 @@ export class Transactions implements Feature {
   }
 
   #arrived(id: string): void {
-    const { tell, broken } = this.#need
+    const { tell, broken } = this.#deps
     tell(`${id} is delivered`)
     if (!this.#committed.has(id)) broken(`${id} is delivered, and nobody committed it`)
     this.sends.ended(id)

@@ -1,7 +1,7 @@
 /** Disks that fail, fill or slow down. */
 import { present } from '../../src/lib/assert.ts'
-import type { FaultyNode } from '../../src/cli/experiments/faulty-node.ts'
-import type { DiskFault } from '../../src/faults/faulty-disk.ts'
+import type { FaultyNode } from '../../src/tools/experiments/faulty-node.ts'
+import type { DiskFault } from '../../src/tools/faults/faulty-disk.ts'
 import { electing } from '../elections.ts'
 import type { Heal, Scenario, Scene } from '../scenario.ts'
 

@@ -15,7 +15,7 @@ import { join } from 'node:path'
 import { Admin } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import { frameFault, frameLength } from '../../src/message/entry-frame.ts'
-import type { FaultyNode } from '../../src/cli/experiments/faulty-node.ts'
+import type { FaultyNode } from '../../src/tools/experiments/faulty-node.ts'
 import type { Heal, Scenario, Scene } from '../scenario.ts'
 
 /** Kills a node, does something to its folder, and starts it again when healed. */

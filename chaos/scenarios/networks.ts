@@ -2,7 +2,7 @@
 import { Admin } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import { systemClock } from '../../src/lib/clock.ts'
-import type { FaultyNode } from '../../src/cli/experiments/faulty-node.ts'
+import type { FaultyNode } from '../../src/tools/experiments/faulty-node.ts'
 import { electing } from '../elections.ts'
 import type { Proxies, Toxic } from '../proxies.ts'
 import type { Heal, Scenario, Scene } from '../scenario.ts'

@@ -6,7 +6,7 @@
  * an entry is on the disks of a majority when it is committed for the first time. Does not verify what followers answer
  * before they know a commit: nothing is visible then. A commit counts as one of the earliest term in which anybody tells it.
  */
-import type { Index, NodeId, Term } from '../../src/raft/types.ts'
+import type { Index, NodeId, Term } from '../../src/raft/protocol/types.ts'
 import type { Entry } from '../core/disk.ts'
 import { Violation } from '../world/violation.ts'
 

@@ -2,7 +2,7 @@
  * Verifies: one leader a term (Raft §5.2), and one vote a term from one disk, across restarts. Does not verify votes
  * across a wiped disk: there a second vote may be cast, and the first two rules must hold all the same.
  */
-import type { NodeId, Term } from '../../src/raft/types.ts'
+import type { NodeId, Term } from '../../src/raft/protocol/types.ts'
 import { Violation } from '../world/violation.ts'
 
 export class ElectionChecker {

@@ -2,7 +2,7 @@
  * Verifies log matching (Raft §5.3) by induction: wherever an entry (index, term) is written, it has the same content
  * and the same entry before it. Two logs that share an entry therefore share everything before it.
  */
-import type { Index } from '../../src/raft/types.ts'
+import type { Index } from '../../src/raft/protocol/types.ts'
 import type { Entry } from '../core/disk.ts'
 import { Violation } from '../world/violation.ts'
 

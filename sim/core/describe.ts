@@ -1,4 +1,4 @@
-import type { Envelope } from '../../src/raft/ports.ts'
+import type { Envelope } from '../../src/raft/protocol/ports.ts'
 
 /** A message in one line. */
 export function describe({ message, payload }: Envelope): string {

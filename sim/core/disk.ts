@@ -3,8 +3,8 @@
  * process, and not the machine's power. The log and the stable store are two files: their writes are ordered each by
  * itself only.
  */
-import { emptyHardState } from '../../src/raft/types.ts'
-import type { EntryId, HardState, Index, MembershipEntry } from '../../src/raft/types.ts'
+import { emptyHardState } from '../../src/raft/protocol/types.ts'
+import type { EntryId, HardState, Index, MembershipEntry } from '../../src/raft/protocol/types.ts'
 import type { Random } from '../../src/lib/prng.ts'
 
 export interface Entry {

@@ -1,11 +1,11 @@
 /** Who holds what on its disk: whether an entry may be committed, and whether a committed one may be gone. */
-import type { Index, NodeId } from '../../src/raft/types.ts'
+import type { Index, NodeId } from '../../src/raft/protocol/types.ts'
 import { Violation } from '../world/violation.ts'
 import type { CommittedChecker } from '../checkers/committed.ts'
 import type { Entry } from './disk.ts'
 import { isIn, viewOf, type Machine, type Process } from './machine.ts'
 
-export interface HoldingsNeeds {
+export interface HoldingsDeps {
   readonly machine: (id: NodeId) => Machine
   readonly committed: CommittedChecker
   readonly nowMs: () => number
@@ -14,12 +14,12 @@ export interface HoldingsNeeds {
 }
 
 export class Holdings {
-  readonly #need: HoldingsNeeds
+  readonly #deps: HoldingsDeps
   /** Entries may have been committed that were only written. */
   hasBuffered = false
 
-  constructor(need: HoldingsNeeds) {
-    this.#need = need
+  constructor(deps: HoldingsDeps) {
+    this.#deps = deps
   }
 
   isOnMajority(leader: Process, index: Index, entry: Entry): boolean {
@@ -27,7 +27,7 @@ export class Holdings {
     const holds = (id: NodeId): boolean => this.#holds(leader, id, index, entry)
     const majorityOf = (ids: readonly NodeId[]): boolean => ids.filter(holds).length * 2 > ids.length
     // Membership at the leader's end may be newer than at the entry: then either may have decided.
-    return (majorityOf(voters) && (outgoing.length === 0 || majorityOf(outgoing))) || this.#need.hasChanged()
+    return (majorityOf(voters) && (outgoing.length === 0 || majorityOf(outgoing))) || this.#deps.hasChanged()
   }
 
   /**
@@ -35,7 +35,7 @@ export class Holdings {
    * quorum is in no doubt, or one of those that elected it holds what it lacks.
    */
   lackedByElected(elected: Machine): Index | undefined {
-    const { machine, committed } = this.#need
+    const { machine, committed } = this.#deps
     const { voters = [], outgoing = [] } = elected.process?.replica.status().members ?? {}
     const electors = [...new Set([...voters, ...outgoing])]
     const trusted = electors.filter((id) => machine(id).disk.hard.trusted)
@@ -56,13 +56,13 @@ export class Holdings {
   }
 
   #holds(leader: Process, id: NodeId, index: Index, entry: Entry): boolean {
-    const machine = this.#need.machine(id)
+    const machine = this.#deps.machine(id)
     if (isIn(machine.disk, index, entry)) return true
     // Its ack may have left before its machine went down.
     if (this.hasBuffered && (machine.disk.isWritten(index, entry) || !machine.disk.hard.trusted)) return true
     // Its ack of before the wipe is good until the leader hears of a process after it; what is told now was decided
     // earlier in this turn.
-    const met = leader.metMs === this.#need.nowMs() ? 0 : (leader.met.get(id) ?? 0)
+    const met = leader.metMs === this.#deps.nowMs() ? 0 : (leader.met.get(id) ?? 0)
     return machine.ghosts.some((ghost) => met < ghost.until && isIn(ghost.disk, index, entry))
   }
 }

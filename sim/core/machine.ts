@@ -1,7 +1,7 @@
 /** One machine of the simulation: a disk that outlives processes, and at most one process. */
-import type { Replica } from '../../src/raft/replica.ts'
-import type { RoleState } from '../../src/raft/ports.ts'
-import type { Index, NodeId, Term } from '../../src/raft/types.ts'
+import type { Replica } from '../../src/raft/driver/replica.ts'
+import type { RoleState } from '../../src/raft/protocol/ports.ts'
+import type { Index, NodeId, Term } from '../../src/raft/protocol/types.ts'
 import type { ProcessClock } from '../world/process-clock.ts'
 import type { ReplicaView } from '../checkers/committed.ts'
 import { calmDisk, Disk, type DiskFaults, type Entry } from './disk.ts'

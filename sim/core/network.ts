@@ -1,6 +1,6 @@
 /** Links between nodes: delay (and so reordering), loss, duplication, one-way and two-way cuts. */
 import type { Random } from '../../src/lib/prng.ts'
-import type { Envelope } from '../../src/raft/ports.ts'
+import type { Envelope } from '../../src/raft/protocol/ports.ts'
 import type { Counts } from '../world/counts.ts'
 import { Cuts } from '../world/cuts.ts'
 import type { Scheduler } from '../world/scheduler.ts'
@@ -21,7 +21,7 @@ export interface Parcel {
   readonly envelope: Envelope
 }
 
-export interface NetworkNeeds {
+export interface NetworkDeps {
   readonly scheduler: Scheduler
   readonly random: Random
   readonly deliver: (parcel: Parcel) => void
@@ -41,7 +41,7 @@ export class Network {
   /** Drops what it says, for scripted runs. */
   filter: ((parcel: Parcel) => boolean) | undefined
 
-  constructor({ scheduler, random, deliver, counts }: NetworkNeeds) {
+  constructor({ scheduler, random, deliver, counts }: NetworkDeps) {
     this.#scheduler = scheduler
     this.#random = random
     this.#deliver = deliver

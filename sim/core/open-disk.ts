@@ -1,14 +1,21 @@
 /** A disk as one process sees it: the ports of the Raft driver. */
 import type { Random } from '../../src/lib/prng.ts'
-import { raftErrors } from '../../src/raft/errors.ts'
-import type { EntryBytes, LogState, LogStore, ResetMeta, ResetSource, StableStore } from '../../src/raft/ports.ts'
-import type { EntryId, HardState, Index, Membership, MembershipEntry, TermRun } from '../../src/raft/types.ts'
+import { raftErrors } from '../../src/raft/protocol/errors.ts'
+import type {
+  EntryBytes,
+  LogState,
+  LogStore,
+  ResetMeta,
+  ResetSource,
+  StableStore,
+} from '../../src/raft/protocol/ports.ts'
+import type { EntryId, HardState, Index, Membership, MembershipEntry, TermRun } from '../../src/raft/protocol/types.ts'
 import type { Change, Disk, DiskFaults, Entry, Image } from './disk.ts'
 
 /** What a disk is busy with. */
 export type DiskWork = 'save' | 'write' | 'sync' | 'read'
 
-export interface DiskNeeds {
+export interface DiskDeps {
   readonly random: Random
   /** Calls `done` after a while, unless the process is gone by then. */
   readonly later: (delayMs: number, done: () => void, work: DiskWork) => void
@@ -29,7 +36,7 @@ const FLUSH_MS = 150
 
 export class OpenDisk implements LogStore<number>, StableStore {
   readonly #disk: Disk
-  readonly #need: DiskNeeds
+  readonly #deps: DiskDeps
   readonly #faults: () => DiskFaults
   readonly #image: Image
   #changes = 0
@@ -41,9 +48,9 @@ export class OpenDisk implements LogStore<number>, StableStore {
   #isFlushing = false
   #resetUnderWay = false
 
-  constructor(disk: Disk, need: DiskNeeds, faults: () => DiskFaults) {
+  constructor(disk: Disk, deps: DiskDeps, faults: () => DiskFaults) {
     this.#disk = disk
-    this.#need = need
+    this.#deps = deps
     this.#faults = faults
     this.#image = disk.image()
   }
@@ -78,7 +85,7 @@ export class OpenDisk implements LogStore<number>, StableStore {
       const run = runs.at(-1)
       if (run?.term === entry.term) run.last = index
       else runs.push({ term: entry.term, first: index, last: index })
-      const membership = this.#need.memberships[-entry.value - 1]
+      const membership = this.#deps.memberships[-entry.value - 1]
       if (entry.value < 0 && membership !== undefined) memberships.push({ index, membership })
     }
     return { start, runs, memberships }
@@ -93,7 +100,7 @@ export class OpenDisk implements LogStore<number>, StableStore {
   }
 
   appendMembership(id: EntryId, membership: Membership): void {
-    this.#write(id.index, { term: id.term, value: -this.#need.memberships.push(membership) })
+    this.#write(id.index, { term: id.term, value: -this.#deps.memberships.push(membership) })
   }
 
   appendFrames(entries: EntryBytes, runs: readonly TermRun[]): void {
@@ -132,7 +139,7 @@ export class OpenDisk implements LogStore<number>, StableStore {
 
   #bad(why: string): Error {
     const error = raftErrors.create('RAFT_BAD_ENTRIES', why)
-    this.#need.refused(error)
+    this.#deps.refused(error)
     return error
   }
 
@@ -149,7 +156,7 @@ export class OpenDisk implements LogStore<number>, StableStore {
     // A truncation is durable in every mode.
     if (this.#isSyncAsked || this.#cuts.length > 0) return this.#sync('sync', () => this.#syncTo(upTo))
     return new Promise((resolve) => {
-      const { random, later } = this.#need
+      const { random, later } = this.#deps
       const written = (): void => {
         this.#writeTo(upTo)
         this.#flushLater()
@@ -172,11 +179,11 @@ export class OpenDisk implements LogStore<number>, StableStore {
 
   read(first: Index, last: Index, maxBytes: number): EntryBytes | undefined | Promise<EntryBytes | undefined> {
     const { slowReadRate, slowReadMs } = this.#faults()
-    if (this.#need.random.next() >= slowReadRate) return this.#read(first, last, maxBytes)
+    if (this.#deps.random.next() >= slowReadRate) return this.#read(first, last, maxBytes)
     // The bytes are those of now, whatever happens to the log until they arrive.
     const entries = this.#read(first, last, maxBytes)
     return new Promise((resolve) => {
-      this.#need.later(this.#need.random.next() * slowReadMs, () => resolve(entries), 'read')
+      this.#deps.later(this.#deps.random.next() * slowReadMs, () => resolve(entries), 'read')
     })
   }
 
@@ -194,7 +201,7 @@ export class OpenDisk implements LogStore<number>, StableStore {
     const last = image.entries[dropped - 1]
     if (dropped <= 0 || last === undefined) return
     for (let at = 0; at < dropped; at++) {
-      const membership = this.#need.memberships[-(image.entries[at]?.value ?? 0) - 1]
+      const membership = this.#deps.memberships[-(image.entries[at]?.value ?? 0) - 1]
       if (membership !== undefined) image.base = { index: image.start.index + 1 + at, membership }
     }
     image.entries.splice(0, dropped)
@@ -204,14 +211,14 @@ export class OpenDisk implements LogStore<number>, StableStore {
   openReset(): Promise<ResetSource> {
     const { start, base } = this.#image
     if (base === undefined) throw new Error('a log that starts after its beginning stands on a membership')
-    const state = new Float64Array(64).fill(this.#need.digestAt(start.index))
+    const state = new Float64Array(64).fill(this.#deps.digestAt(start.index))
     const bytes = new Uint8Array(state.buffer)
     const meta: ResetMeta = { start, membership: base, byteLength: bytes.byteLength }
     return Promise.resolve({
       meta,
       read: (position: number, length: number) =>
         new Promise<Uint8Array>((resolve) => {
-          this.#need.later(this.#need.random.next(), () => resolve(bytes.slice(position, position + length)), 'sync')
+          this.#deps.later(this.#deps.random.next(), () => resolve(bytes.slice(position, position + length)), 'sync')
         }),
       close() {},
     })
@@ -235,7 +242,7 @@ export class OpenDisk implements LogStore<number>, StableStore {
   #flushLater(): void {
     if (this.#isFlushing || this.#written === this.#synced) return
     this.#isFlushing = true
-    const { random, later } = this.#need
+    const { random, later } = this.#deps
     const upTo = this.#written
     const flushed = (): void => {
       this.#isFlushing = false
@@ -258,7 +265,7 @@ export class OpenDisk implements LogStore<number>, StableStore {
         at += part.byteLength
       }
       const digests = new Float64Array(bytes.buffer)
-      const expected = this.#need.digestAt(meta.start.index)
+      const expected = this.#deps.digestAt(meta.start.index)
       if (at !== meta.byteLength || digests.some((digest) => digest !== expected)) {
         throw new Error(`a reset to ${meta.start.index} brought another state`)
       }
@@ -293,7 +300,7 @@ export class OpenDisk implements LogStore<number>, StableStore {
   #write(index: Index, entry: Entry): void {
     if (index !== this.lastIndex + 1) throw new Error(`entry ${index} is written after ${this.lastIndex}`)
     const prevTerm = this.#image.entries.at(-1)?.term ?? this.#image.start.term
-    this.#need.wrote(index, entry, prevTerm)
+    this.#deps.wrote(index, entry, prevTerm)
     this.#change((image) => image.entries.push(entry))
   }
 
@@ -305,7 +312,7 @@ export class OpenDisk implements LogStore<number>, StableStore {
 
   #sync(work: DiskWork, done: () => void): Promise<void> {
     const { maxSyncMs, slowSyncRate, slowSyncMs } = this.#faults()
-    const { random, later } = this.#need
+    const { random, later } = this.#deps
     const slow = random.next() < slowSyncRate
     const drawnMs = random.next() * (slow ? slowSyncMs : maxSyncMs)
     const delayMs = work === 'sync' ? (this.#disk.nextSyncMs ?? drawnMs) : drawnMs

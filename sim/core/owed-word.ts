@@ -2,7 +2,7 @@
  * What an election by logs in doubt lost is to be told, by whoever leads, until that is in the log for good. A leader that
  * is in no doubt has nothing to tell: nobody may be elected so while a word is owed.
  */
-import type { NodeId, Term } from '../../src/raft/types.ts'
+import type { NodeId, Term } from '../../src/raft/protocol/types.ts'
 import { Violation } from '../world/violation.ts'
 import type { Process } from './machine.ts'
 

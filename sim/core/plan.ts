@@ -1,6 +1,6 @@
 /** What goes wrong in a run, and how often: drawn from the seed, so that runs differ in kind and not only in detail. */
 import type { Random } from '../../src/lib/prng.ts'
-import type { Message } from '../../src/raft/message.ts'
+import type { Message } from '../../src/raft/protocol/message.ts'
 import { schemes } from './schemes.ts'
 import type { Simulation } from './simulation.ts'
 import { troubles, type Trouble } from './troubles.ts'

@@ -1,4 +1,4 @@
-import type { RaftConfig } from '../../src/raft/config.ts'
+import type { RaftConfig } from '../../src/raft/protocol/config.ts'
 
 /** Shorter times than in production: more happens in a run, and its parts stay in proportion. */
 export const quick: Partial<RaftConfig> = {

@@ -1,9 +1,9 @@
 /** What is asked of replicas: to take an entry, and how far one may read. */
-import type { Index, NodeId } from '../../src/raft/types.ts'
+import type { Index, NodeId } from '../../src/raft/protocol/types.ts'
 import { Violation } from '../world/violation.ts'
 import type { Process } from './machine.ts'
 
-export interface RequestsNeeds {
+export interface RequestsDeps {
   readonly processOf: (id: NodeId) => Process | undefined
   /** Highest commit anybody was told of. */
   readonly highestCommit: () => Index
@@ -11,16 +11,16 @@ export interface RequestsNeeds {
 }
 
 export class Requests {
-  readonly #need: RequestsNeeds
+  readonly #deps: RequestsDeps
   #proposed = 0
 
-  constructor(need: RequestsNeeds) {
-    this.#need = need
+  constructor(deps: RequestsDeps) {
+    this.#deps = deps
   }
 
   /** Whether the node took it. */
   propose(id: NodeId): boolean {
-    const running = this.#need.processOf(id)
+    const running = this.#deps.processOf(id)
     let taken = false
     running?.clock.input(() => {
       taken = running.replica.propose(++this.#proposed) !== undefined
@@ -30,7 +30,7 @@ export class Requests {
 
   /** A read sees everything that was committed before it was asked for. */
   readIndex(id: NodeId): void {
-    const { processOf, highestCommit, fail } = this.#need
+    const { processOf, highestCommit, fail } = this.#deps
     const running = processOf(id)
     running?.clock.input(() => {
       const least = highestCommit()

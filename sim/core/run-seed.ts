@@ -1,7 +1,7 @@
 /** One seed of the core scope: Raft's core and driver, and nothing above them. */
 import { seededRandom, type Random } from '../../src/lib/prng.ts'
-import type { RaftConfig } from '../../src/raft/config.ts'
-import type { Membership } from '../../src/raft/types.ts'
+import type { RaftConfig } from '../../src/raft/protocol/config.ts'
+import type { Membership } from '../../src/raft/protocol/types.ts'
 import { violationOf, type Mode, type NodeCount, type SeedReport, type SeedRequest } from '../seed-run.ts'
 import type { Steps } from '../world/steps.ts'
 import { Violation } from '../world/violation.ts'

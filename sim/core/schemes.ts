@@ -3,7 +3,7 @@
  * and no code; the times in it are drawn.
  */
 import type { Random } from '../../src/lib/prng.ts'
-import type { NodeId } from '../../src/raft/types.ts'
+import type { NodeId } from '../../src/raft/protocol/types.ts'
 import { bootLater, isFilled, pick, type Trouble } from './troubles.ts'
 
 export const schemes = {

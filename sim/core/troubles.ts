@@ -1,7 +1,7 @@
 /** What can go wrong, one thing at a time. */
 import type { Random } from '../../src/lib/prng.ts'
-import type { FlushDemand } from '../../src/raft/flush-rule.ts'
-import type { NodeId } from '../../src/raft/types.ts'
+import type { FlushDemand } from '../../src/raft/replication/flush-rule.ts'
+import type { NodeId } from '../../src/raft/protocol/types.ts'
 import type { Simulation } from './simulation.ts'
 
 export type Trouble = (sim: Simulation, random: Random) => void

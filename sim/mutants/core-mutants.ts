@@ -4,17 +4,17 @@ import type { Mutant } from './mutant.ts'
 export const coreMutants: readonly Mutant[] = [
   {
     name: 'acks leave before the sync',
-    file: 'raft/outbox',
+    file: 'raft/driver/outbox',
     find: 'batch.logSequence > this.#logDone',
     replace: 'batch.logSequence < 0',
-    and: { file: 'raft/message', find: 'message.durable <= durable', replace: 'durable < Infinity' },
+    and: { file: 'raft/protocol/message', find: 'message.durable <= durable', replace: 'durable < Infinity' },
     scope: 'core',
     script: 'acks-wait-for-the-disk',
     known: 'DLedger T1',
   },
   {
     name: 'entries of older terms are committed by counting',
-    file: 'raft/leader',
+    file: 'raft/core/leader',
     find: '|| node.log.termAt(match) !== node.term',
     replace: '',
     scope: 'core',
@@ -23,7 +23,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'a vote leaves before it is saved',
-    file: 'raft/outbox',
+    file: 'raft/driver/outbox',
     find: 'batch.hardSequence > this.#hardDone',
     replace: 'batch.hardSequence < 0',
     scope: 'core',
@@ -32,7 +32,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'a vote is forgotten at the restart',
-    file: 'raft/replica',
+    file: 'raft/driver/replica',
     find: 'const hardState = stableStore.load()',
     replace: 'const hardState = { ...stableStore.load(), vote: null }',
     scope: 'core',
@@ -41,7 +41,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'appends of a term that is over are obeyed',
-    file: 'raft/core',
+    file: 'raft/core/core',
     find: 'if (message.term < node.term)',
     replace: "if (message.term < node.term && message.type !== 'append')",
     scope: 'core',
@@ -50,21 +50,21 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'what a restarted peer had matched is kept',
-    file: 'raft/progress',
+    file: 'raft/replication/progress',
     find: 'this.match = 0',
     replace: '',
-    and: { file: 'raft/progress', find: 'this.durable = 0', replace: '' },
+    and: { file: 'raft/replication/progress', find: 'this.durable = 0', replace: '' },
     scope: 'core',
     script: 'restarted-peer-starts-from-nothing',
     known: 'incarnations',
   },
   {
     name: 'the own append counts before it is synced',
-    file: 'raft/followers',
+    file: 'raft/replication/progress-tracker',
     find: 'this.#progress.get(id)?.countedMatch ?? 0)',
     replace: 'id === this.#node.id ? this.#node.log.lastIndex : (this.#progress.get(id)?.countedMatch ?? 0))',
     and: {
-      file: 'raft/followers',
+      file: 'raft/replication/progress-tracker',
       find: 'this.#progress.get(id)?.countedDurable ?? 0)',
       replace: 'id === this.#node.id ? this.#node.log.lastIndex : (this.#progress.get(id)?.countedDurable ?? 0))',
     },
@@ -74,7 +74,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'votes of logs in doubt complete a quorum',
-    file: 'raft/candidate',
+    file: 'raft/core/candidate',
     find: '(this.#doubts.has(voter) ? undefined : this.#votes.get(voter))',
     replace: '(this.#votes.get(voter))',
     scope: 'core',
@@ -83,7 +83,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'doubt ends before the group knows what it cost',
-    file: 'raft/leader',
+    file: 'raft/core/leader',
     find: 'this.#owesWord = doubts.size > 0',
     replace: 'this.#owesWord = false',
     scope: 'core',
@@ -92,21 +92,25 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'an empty node votes',
-    file: 'raft/core',
+    file: 'raft/core/core',
     find: 'node.filled && free',
     replace: 'free',
-    and: { file: 'raft/core', find: 'node.filled && message.term > node.term', replace: 'message.term > node.term' },
+    and: {
+      file: 'raft/core/core',
+      find: 'node.filled && message.term > node.term',
+      replace: 'message.term > node.term',
+    },
     scope: 'core',
     script: 'empty-disk-does-not-vote',
     known: 'NATS 7567, TigerBeetle format hazard',
   },
   {
     name: 'acks of a node that is being filled count',
-    file: 'raft/progress',
+    file: 'raft/replication/progress',
     find: 'return this.#counts ? this.match : 0',
     replace: 'return this.match',
     and: {
-      file: 'raft/progress',
+      file: 'raft/replication/progress',
       find: 'return this.#counts ? this.durable : 0',
       replace: 'return this.durable',
     },
@@ -116,7 +120,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'a payload that was read too late is sent anyway',
-    file: 'raft/shipper',
+    file: 'raft/driver/entry-sender',
     find: 'this.#stopped || core.leading !== leader',
     replace: 'this.#stopped',
     scope: 'core',
@@ -125,7 +129,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'stable does not go back with a truncation',
-    file: 'raft/outbox',
+    file: 'raft/driver/outbox',
     find: 'batch.lastIndex = Math.min(batch.lastIndex, index)',
     replace: 'batch.lastIndex = Math.max(batch.lastIndex, 0)',
     scope: 'core',
@@ -134,7 +138,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'a vote is given to a shorter log',
-    file: 'raft/log-runs',
+    file: 'raft/state/log-runs',
     find: 'last.index >= end',
     replace: 'true',
     scope: 'core',
@@ -142,7 +146,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'no empty entry at an election',
-    file: 'raft/leader',
+    file: 'raft/core/leader',
     find: 'this.#firstIndex = this.#appendEmpty()',
     replace: 'this.#firstIndex = node.log.lastIndex',
     scope: 'core',
@@ -150,7 +154,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'a read is served without asking a quorum',
-    file: 'raft/followers',
+    file: 'raft/replication/progress-tracker',
     find: 'return progress === undefined || progress.filling !== 0 ? 0 : progress.round',
     replace: 'return Infinity',
     scope: 'core',
@@ -159,7 +163,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'a joint change needs the new majority only',
-    file: 'raft/quorum',
+    file: 'raft/membership/quorum',
     find: 'return membership.outgoing.length === 0 ? value : Math.min(value, reached(membership.outgoing, valueOf))',
     replace: 'return value',
     scope: 'core',
@@ -167,7 +171,7 @@ export const coreMutants: readonly Mutant[] = [
   },
   {
     name: 'the commit goes back with a late message',
-    file: 'raft/node-state',
+    file: 'raft/state/node-state',
     find: 'if (index <= this.#commit)',
     replace: 'if (index === this.#commit)',
     scope: 'core',

@@ -4,7 +4,7 @@ import type { Mutant } from './mutant.ts'
 export const nodeMutants: readonly Mutant[] = [
   {
     name: 'requests are answered before an entry of the own term is applied',
-    file: 'broker/group/leadership',
+    file: 'broker/replication/leadership',
     find: '&& this.#appliedTerm === this.#view.term',
     replace: '',
     scope: 'node',
@@ -12,7 +12,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'queueOffsets go on where the last leadership of this node ended',
-    file: 'broker/node/node-core',
+    file: 'server/node-core',
     find: 'this.counters.clear()',
     replace: 'void 0',
     scope: 'node',
@@ -20,15 +20,15 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'consumer offsets are kept outside of the log',
-    file: 'broker/clients/offset-commits',
-    find: 'await this.#need.proposals.command(',
+    file: 'broker/consume/offset-commits',
+    find: 'await this.#deps.proposals.command(',
     replace: 'void (',
     scope: 'node',
     known: 'RocketMQ 7790: offsets roll back at a failover',
   },
   {
     name: 'a node serves what is stable and not committed',
-    file: 'broker/node/node-core',
+    file: 'server/node-core',
     find: 'stable: (index) => this.#local.stable(index),',
     replace: 'stable: (index) => { this.#local.stable(index); this.machine.committed(index) },',
     scope: 'node',
@@ -36,7 +36,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'sync flush is content with a write',
-    file: 'store/log-files',
+    file: 'store/commitlog/log-files',
     find: 'if (ahead === undefined)',
     replace: 'if (ahead === undefined) return Promise.resolve(file.writev(buffers, position)); else if (false)',
     scope: 'node',
@@ -44,7 +44,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'acknowledgements do not wait at the bounds of async flush',
-    file: 'store/group-commit',
+    file: 'store/commitlog/group-commit',
     find: 'while (this.#unflushedShare() >= 1)',
     replace: 'while (this.#unflushedShare() >= Infinity)',
     scope: 'node',
@@ -52,7 +52,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'async flush is never forced by time',
-    file: 'store/group-commit',
+    file: 'store/commitlog/group-commit',
     find: 'return Math.max(bytes, age)',
     replace: 'return Math.max(bytes, Math.min(age, 0))',
     scope: 'node',
@@ -60,7 +60,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a log is trusted after a power cut in async flush',
-    file: 'store/trust-file',
+    file: 'store/directory/trust-file',
     find: 'return bootId === null || bootId !== this.#bootId',
     replace: 'return false',
     scope: 'node',
@@ -68,7 +68,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'an election that may have lost something declares nothing',
-    file: 'broker/group/loss-report',
+    file: 'broker/cluster/loss-report',
     find: '|| this.#declaredTerm === term)',
     replace: '|| term > 0)',
     scope: 'node',
@@ -76,7 +76,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'the word of an operator who goes on without a machine counts for nothing',
-    file: 'raft/core',
+    file: 'raft/core/core',
     find: 'this.#node.acceptsDoubt = new Set(ids)',
     replace: 'this.#node.acceptsDoubt = undefined',
     scope: 'node',
@@ -84,7 +84,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'nobody sets aside what a failover cuts off',
-    file: 'store/lost-messages',
+    file: 'store/recovery/lost-messages',
     find: 'if (kept.length === 0)',
     replace: 'if (kept.length >= 0)',
     scope: 'node',
@@ -92,7 +92,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'nobody tells what was set aside',
-    file: 'broker/group/loss-report',
+    file: 'broker/cluster/loss-report',
     find: 'if (value.term === 0 || term <= value.term ||',
     replace: 'if (value.term >= 0 ||',
     scope: 'node',
@@ -100,7 +100,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'what others have lost with their power is cut off like what nobody had committed',
-    file: 'broker/node/node-core',
+    file: 'server/node-core',
     find: 'if (index >= Math.max(this.machine.committedIndex, store.appliedIndex))',
     replace: 'if (index >= 0)',
     scope: 'node',
@@ -109,26 +109,26 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a loss of power takes back what a node told of its losses',
-    file: 'broker/group/flush-changes',
+    file: 'broker/replication/flush-changes',
     find: 'return isEarlyWord(command) || (',
     replace: 'return (',
-    and: { file: 'broker/group/flush-changes', find: ' || isEarlyWord(command)', replace: '' },
+    and: { file: 'broker/replication/flush-changes', find: ' || isEarlyWord(command)', replace: '' },
     scope: 'node',
     modes: { flush: 'async', replication: 'async' },
     known: 'KIP-966: a loss that nobody is told of',
   },
   {
     name: 'the group is not told that messages which do not wait are acknowledged',
-    file: 'broker/log/early-gate',
+    file: 'broker/replication/early-gate',
     find: ' && earlyTerm === term)',
     replace: ')',
-    and: { file: 'broker/log/early-gate', find: 'await succeeds(group.tell(term))', replace: 'true' },
+    and: { file: 'broker/replication/early-gate', find: 'await succeeds(group.tell(term))', replace: 'true' },
     scope: 'node',
     known: 'Kafka, RocketMQ: what a leader alone acknowledged is gone with its disk, in silence',
   },
   {
     name: 'a follower is sent more than its window',
-    file: 'raft/inflights',
+    file: 'raft/replication/inflights',
     find: 'this.#bytes < this.#window.maxInflightBytes',
     replace: 'this.#bytes < Infinity',
     scope: 'node',
@@ -136,7 +136,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'retention drops what still waits for its time',
-    file: 'broker/log/retention-service',
+    file: 'broker/maintenance/retention-service',
     find: 'await this.#keepBefore(offset, freeBytes)',
     replace: 'Infinity',
     scope: 'node',
@@ -144,9 +144,9 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'followers keep what the group has dropped',
-    file: 'broker/log/log-start-mover',
+    file: 'broker/maintenance/log-start-mover',
     find: 'if (offset > state.store.endOffset)',
-    replace: 'if (!this.#need.leadership.isReady)',
+    replace: 'if (!this.#deps.leadership.isReady)',
     scope: 'node',
     known: 'RocketMQ: each broker deletes by itself, so that a failover moves the minimum of a queue',
   },
@@ -160,7 +160,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'what is acknowledged and not replicated has no bound',
-    file: 'broker/log/early-acks',
+    file: 'broker/replication/early-acks',
     find: 'this.#bytes + item.bytes > bounds.maxUnreplicatedBytes || ',
     replace: '',
     scope: 'node',
@@ -168,7 +168,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'what is taken and not decided has no bound',
-    file: 'broker/log/proposals',
+    file: 'broker/replication/proposals',
     find: 'this.inFlightBytes + bytes > options.maxInFlightBytes',
     replace: 'bytes < 0',
     scope: 'node',
@@ -176,7 +176,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'sends wait without a bound',
-    file: 'broker/log/admission',
+    file: 'broker/replication/admission',
     find: 'this.#count >= this.#max',
     replace: 'this.#max < 0',
     scope: 'node',
@@ -184,15 +184,15 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'pulls are held without a bound',
-    file: 'broker/clients/pull-hold',
-    find: 'this.#count >= this.#need.maxParked',
+    file: 'broker/consume/pull-hold',
+    find: 'this.#count >= this.#deps.maxParked',
     replace: 'this.#count < 0',
     scope: 'node',
     known: 'RocketMQ PullRequestHoldService: holds whatever comes',
   },
   {
     name: 'frames stay in memory once they are written',
-    file: 'store/tail-cache',
+    file: 'store/segment/tail-cache',
     find: 'this.#bytes > this.#maxBytes &&',
     replace: 'this.#bytes < 0 &&',
     scope: 'node',
@@ -208,7 +208,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'delayed messages are delivered at once',
-    file: 'broker/timed/delay-schedule',
+    file: 'broker/schedule/delay-schedule',
     find: 'if (dueMs > clock.monotonicMs()) {',
     replace: 'if (dueMs < 0) {',
     scope: 'node',
@@ -216,7 +216,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'the acknowledgement of a pop is answered before it is in the log',
-    file: 'broker/processors/pop-ack',
+    file: 'gateway/remoting/processors/pop-ack',
     find: 'await change(key, left, popChanges.ack(key, left))',
     replace: 'change(key, left, popChanges.ack(key, left)).catch(() => undefined)',
     scope: 'node',
@@ -232,7 +232,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'a recall is answered before it is in the log',
-    file: 'broker/timed/timer-schedule',
+    file: 'broker/schedule/timer-schedule',
     find: 'await this.#propose(found, [])',
     replace: 'this.#propose(found, []).catch(() => undefined); return true',
     scope: 'node',
@@ -240,7 +240,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'timers that a clock jumps over are left out',
-    file: 'broker/timed/timer-schedule',
+    file: 'broker/schedule/timer-schedule',
     find: 'const due = await timers.due(clock.nowMs(), LIST_TIMERS)',
     replace:
       'const due = (await timers.due(clock.nowMs(), LIST_TIMERS)).filter((timer) => timer.dueMs > clock.nowMs() - 600_000)',
@@ -249,7 +249,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'who consumes a topic that is made anew goes on where it was in the old one',
-    file: 'broker/clients/pull-resets',
+    file: 'broker/consume/pull-resets',
     find: 'this.#add({ topic, group, queueId, to: 0, from: undefined, isAnew: true })',
     replace: 'void 0',
     scope: 'node',
@@ -257,15 +257,15 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'the queues of a topic that is made anew go on where the old ones ended',
-    file: 'broker/node/node-services',
-    find: 'this.#need.core.counters.forgetTopic(topic)',
+    file: 'server/node-services',
+    find: 'this.#deps.core.counters.forgetTopic(topic)',
     replace: 'void 0',
     scope: 'node',
     known: 'RocketMQ removeTopicQueueTable: what it is for',
   },
   {
     name: 'messages are taken behind the deletion of their topic',
-    file: 'broker/log/exclusive-changes',
+    file: 'broker/replication/exclusive-changes',
     find: 'if (closing !== undefined)',
     replace: 'if (closing === null)',
     scope: 'node',

@@ -54,7 +54,7 @@ export async function expectCalm(scene: Scene): Promise<void> {
 
 /**
  * Where one log rotted, its disk was replaced, or its machine never comes back, and power was lost in async flush, fewer logs
- * may be whole than a group needs to go on by itself, and it may wait for its operator (docs/durability.md).
+ * may be whole than a group needs to go on by itself, and it may wait for its operator (docs/concepts/durability.md).
  */
 function callOperator({ cluster, operator, unlucky }: Scene, written: Promise<void>): void {
   let isWaiting = true

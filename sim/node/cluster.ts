@@ -2,7 +2,7 @@
  * Whole nodes of a group, and name servers, in one process: the code that runs in production, on simulated time,
  * network and disks.
  */
-import { startBroker } from '../../src/broker/main.ts'
+import { startBroker } from '../../src/server/main.ts'
 import { errorCode, errorMessage } from '../../src/lib/errors.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { seededRandom, type Random } from '../../src/lib/prng.ts'
@@ -37,7 +37,7 @@ import { StreamNetwork, type Endpoint } from './stream-network.ts'
 import { WallClocks } from './wall-clocks.ts'
 import { WriteLog } from './write-log.ts'
 
-export interface ClusterNeeds {
+export interface ClusterDeps {
   readonly seed: number
   readonly nodes: number
   /** What the files of its nodes say. */
@@ -74,20 +74,20 @@ export class Cluster {
   #pids = 100
   #violation: unknown
 
-  constructor(need: ClusterNeeds) {
-    this.memory = memoryBoundsOf(need.isCrowded === true)
-    this.#settings = { ...need.modes, reservedHours: need.reservedHours ?? RESERVED_HOURS, memory: this.memory }
-    this.modes = new ModeWatch(need.modes)
-    this.random = seededRandom(need.seed)
-    this.trace = new Trace(need.trace)
+  constructor(deps: ClusterDeps) {
+    this.memory = memoryBoundsOf(deps.isCrowded === true)
+    this.#settings = { ...deps.modes, reservedHours: deps.reservedHours ?? RESERVED_HOURS, memory: this.memory }
+    this.modes = new ModeWatch(deps.modes)
+    this.random = seededRandom(deps.seed)
+    this.trace = new Trace(deps.trace)
     const { scheduler, random, counts, trace } = this
     const onUnread = (link: Link, bytes: number): void => this.guard(() => expectWindow(link, bytes))
     this.network = new StreamNetwork({ scheduler, random, counts, trace, onUnread })
     const endpoint = (host: string): Endpoint => this.endpoint(host)
     this.nameServers = NAMESRV_HOSTS.map((host) => new NameServer(host, { network: this.network, endpoint }))
     this.wallClocks = new WallClocks(scheduler)
-    this.copies = new Copies({ scheduler, modes: this.modes, machines: () => this.#machines, voters: need.nodes })
-    const group = Array.from({ length: need.nodes }, (_, at) => placeOf(at))
+    this.copies = new Copies({ scheduler, modes: this.modes, machines: () => this.#machines, voters: deps.nodes })
+    const group = Array.from({ length: deps.nodes }, (_, at) => placeOf(at))
     this.#machines = group.map((place) => this.#machine(place, group))
   }
 

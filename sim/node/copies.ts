@@ -1,5 +1,5 @@
 /**
- * Verifies at each acknowledgement of a send that enough machines held the message by then, as docs/durability.md says it:
+ * Verifies at each acknowledgement of a send that enough machines held the message by then, as docs/concepts/durability.md says it:
  * durably in sync flush; in async flush at a moment at which the node had nothing unsynced that was older or more than its
  * bounds; a majority of them in sync replication, one in async replication or where the message waits for nobody. What a
  * machine held once counts, whatever became of it; an answer that was long on its way is held to nothing more.
@@ -20,7 +20,7 @@ export interface Begun {
   readonly waits: boolean
 }
 
-export interface CopiesNeeds {
+export interface CopiesDeps {
   readonly scheduler: Scheduler
   readonly modes: ModeWatch
   readonly machines: () => readonly Pick<Machine, 'writes'>[]
@@ -29,12 +29,12 @@ export interface CopiesNeeds {
 }
 
 export class Copies {
-  readonly #need: CopiesNeeds
+  readonly #deps: CopiesDeps
   #voters: number
 
-  constructor(need: CopiesNeeds) {
-    this.#need = need
-    this.#voters = need.voters
+  constructor(deps: CopiesDeps) {
+    this.#deps = deps
+    this.#voters = deps.voters
   }
 
   /** Fewest voters that there ever may have been. */
@@ -48,12 +48,12 @@ export class Copies {
   }
 
   began(id: string, { waits = true } = {}): Begun {
-    return { id, waits, modes: this.#need.modes.known }
+    return { id, waits, modes: this.#deps.modes.known }
   }
 
   /** `offsetMessageId` as the broker's answer has it. */
   acknowledged({ id, modes, waits }: Begun, { offsetMessageId }: { readonly offsetMessageId: string }): void {
-    const { machines, scheduler, modes: watch } = this.#need
+    const { machines, scheduler, modes: watch } = this.#deps
     const isKnown = modes !== undefined && modes.epoch === watch.known?.epoch
     const isDurable = isKnown && modes.flush === 'sync'
     const needed = isKnown && modes.replication === 'sync' && waits ? Math.floor(this.#voters / 2) + 1 : 1

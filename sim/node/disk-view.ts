@@ -1,8 +1,8 @@
 /** A simulated disk as one process sees it: the ports of the store. Everything takes time, and ends with the process. */
 import { toError } from '../../src/lib/errors.ts'
-import type { OpenDatabase } from '../../src/store/database.ts'
-import { storeErrors } from '../../src/store/errors.ts'
-import type { FileSystem, FolderLock, OpenFile } from '../../src/store/file-system.ts'
+import type { OpenDatabase } from '../../src/store/metadata/database.ts'
+import { storeErrors } from '../../src/store/common/errors.ts'
+import type { FileSystem, FolderLock, OpenFile } from '../../src/store/fs/file-system.ts'
 import type { ProcessClock } from '../world/process-clock.ts'
 import type { Scheduler } from '../world/scheduler.ts'
 import { folderOf, type Disk } from './disk.ts'
@@ -11,7 +11,7 @@ import { Inode } from './inode.ts'
 import type { Sync, WriteLog } from './write-log.ts'
 import { unpadded } from './unpadded.ts'
 
-export interface DiskViewNeeds {
+export interface DiskViewDeps {
   readonly disk: Disk
   /** Is told what is written and synced. */
   readonly writes: WriteLog
@@ -31,13 +31,13 @@ const AT_ONCE_RATE = 0.5
 const CRAMPED_BYTES = 1024
 
 export class DiskView implements FileSystem {
-  readonly #need: DiskViewNeeds
+  readonly #deps: DiskViewDeps
   readonly #disk: Disk
   readonly #locks = new Set<string>()
 
-  constructor(need: DiskViewNeeds) {
-    this.#need = need
-    this.#disk = need.disk
+  constructor(deps: DiskViewDeps) {
+    this.#deps = deps
+    this.#disk = deps.disk
   }
 
   readonly openDatabase: OpenDatabase = async (folder) => {
@@ -171,14 +171,14 @@ export class DiskView implements FileSystem {
         check()
         await this.#changing(path, 0)
         const medium = inode.sync()
-        const told = this.#need.writes.syncing(path)
+        const told = this.#deps.writes.syncing(path)
         await this.#settling(path, [medium, told])
       },
       truncate: async (length) => {
         check()
         await this.#changing(path, WRITE_MS)
         inode.truncate(length)
-        this.#need.writes.cut(path, length)
+        this.#deps.writes.cut(path, length)
       },
       size: async () => {
         await this.#after(READ_MS)
@@ -192,9 +192,9 @@ export class DiskView implements FileSystem {
   }
 
   #unlink(path: string): void {
-    this.#need.dropped.unlinking(path, this.#disk)
+    this.#deps.dropped.unlinking(path, this.#disk)
     this.#disk.change({ kind: 'unlink', path })
-    this.#need.writes.gone(path)
+    this.#deps.writes.gone(path)
   }
 
   #write(path: string, inode: Inode, bytes: Buffer, position: number, paddingBytes = 0): readonly Sync[] {
@@ -202,7 +202,7 @@ export class DiskView implements FileSystem {
     const grows = Math.max(0, position + bytes.length - inode.size)
     const room = capacityBytes === Infinity ? Infinity : capacityBytes - this.#disk.usedBytes
     const frames = bytes.subarray(0, bytes.length - paddingBytes)
-    if (grows <= room) return [inode.write(position, bytes), this.#need.writes.wrote(path, position, frames)]
+    if (grows <= room) return [inode.write(position, bytes), this.#deps.writes.wrote(path, position, frames)]
     // What fits is written: after a rejection any part may be there.
     inode.write(position, bytes.subarray(0, Math.max(0, bytes.length - (grows - Math.max(0, room)))))
     this.#disk.counts.add('write to a full disk')
@@ -210,7 +210,7 @@ export class DiskView implements FileSystem {
   }
 
   #atOnce(write: () => void): Promise<void> | undefined {
-    if (this.#need.ambush()) return new Promise(() => undefined)
+    if (this.#deps.ambush()) return new Promise(() => undefined)
     try {
       write()
       return undefined
@@ -227,7 +227,7 @@ export class DiskView implements FileSystem {
 
   /** What a change waits for: its time, and whether there is anybody left to do it. */
   async #changing(path: string, delayMs: number): Promise<void> {
-    if (this.#need.ambush()) return new Promise(() => undefined)
+    if (this.#deps.ambush()) return new Promise(() => undefined)
     await this.#after(delayMs)
     if (!this.#disk.faults.isReadOnly) return
     this.#disk.counts.add('write to a read-only disk')
@@ -253,7 +253,7 @@ export class DiskView implements FileSystem {
   }
 
   #after(delayMs: number): Promise<void> {
-    const { scheduler, clock } = this.#need
+    const { scheduler, clock } = this.#deps
     return new Promise((resolve) => {
       scheduler.after(delayMs, () => clock.input(resolve))
     })

@@ -1,5 +1,5 @@
 /**
- * The disk of a simulated machine: outlives its processes, and obeys the rules of `src/store/file-system.ts`. The
+ * The disk of a simulated machine: outlives its processes, and obeys the rules of `src/store/fs/file-system.ts`. The
  * database of the tables (LevelDB in production, which is native code with threads of its own) lies on it as a map that
  * loses what LevelDB may lose.
  *

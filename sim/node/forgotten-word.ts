@@ -1,6 +1,6 @@
 /**
  * In async flush the power of all goes once right after a node said what it had lost, and with it everything that was not
- * synced: the word must not go, too, for the node forgets then that it has something to say (`early-file.ts`).
+ * synced: the word must not go, too, for the node forgets then that it has something to say (`early-ack-file.ts`).
  */
 import type { Random } from '../../src/lib/prng.ts'
 import type { Cluster } from './cluster.ts'

@@ -1,5 +1,5 @@
 /** A simulated machine: a host with a disk that outlives processes, and at most one node that runs on it. */
-import type { RunningBroker } from '../../src/broker/running-broker.ts'
+import type { RunningBroker } from '../../src/server/running-broker.ts'
 import type { ProcessClock } from '../world/process-clock.ts'
 import type { Disk } from './disk.ts'
 import type { WriteLog } from './write-log.ts'

@@ -1,5 +1,5 @@
 /**
- * What the queues should be, made from the bytes of a log alone, as docs/store.md and RocketMQ's MessageDecoder describe
+ * What the queues should be, made from the bytes of a log alone, as docs/internals/store.md and RocketMQ's MessageDecoder describe
  * them: every record of every committed entry is the next one of its queue, from the first that retention left; queues end
  * with their topic. Shares no code with what it judges.
  */

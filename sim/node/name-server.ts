@@ -10,26 +10,26 @@ export const NAMESRV_HOSTS = ['10.0.1.1', '10.0.1.2'] as const
 /** As clients and nodes are told. */
 export const namesrvAddr = NAMESRV_HOSTS.map((host) => `${host}:${PORT}`).join(';')
 
-interface NameServerNeeds {
+interface NameServerDeps {
   readonly network: StreamNetwork
   readonly endpoint: (host: string) => Endpoint
 }
 
 export class NameServer {
   readonly host: string
-  readonly #need: NameServerNeeds
+  readonly #deps: NameServerDeps
   /** Its files. */
   readonly #texts = new Map<string, string>()
   #running: Endpoint | undefined
 
-  constructor(host: string, need: NameServerNeeds) {
+  constructor(host: string, deps: NameServerDeps) {
     this.host = host
-    this.#need = need
+    this.#deps = deps
   }
 
   async start(): Promise<void> {
     if (this.#running !== undefined) return
-    const endpoint = this.#need.endpoint(this.host)
+    const endpoint = this.#deps.endpoint(this.host)
     this.#running = endpoint
     const texts = this.#texts
     const values = { listenPort: PORT, bindAddress: this.host, kvConfigPath: '/kv.json' }
@@ -39,7 +39,7 @@ export class NameServer {
       files: { read: (path) => texts.get(path), write: (path, text) => void texts.set(path, text) },
       clock: endpoint.clock,
       log: silentLog,
-      sockets: this.#need.network.socketsOf(endpoint),
+      sockets: this.#deps.network.socketsOf(endpoint),
     })
     await namesrv.start()
   }
@@ -48,7 +48,7 @@ export class NameServer {
   kill(): void {
     if (this.#running === undefined) return
     this.#running.clock.die()
-    this.#need.network.die(this.#running)
+    this.#deps.network.die(this.#running)
     this.#running = undefined
   }
 }

@@ -1,5 +1,5 @@
 /** The properties of a simulated node: those of a local cluster, with short times and small segments. */
-import { readBrokerOptions, type BrokerConfiguration } from '../../src/broker/options/options.ts'
+import { readBrokerOptions, type BrokerConfiguration } from '../../src/broker/config/options.ts'
 import { propertiesOf } from '../../src/lib/properties.ts'
 import type { Mode } from '../seed-run.ts'
 import type { FlushBounds } from './write-log.ts'

@@ -1,7 +1,7 @@
 /** Who and what takes part in a run of whole nodes. */
 import { ClientHost } from './client-host.ts'
 import type { Feature, MakeFeature } from './features/feature.ts'
-import { Cluster, type ClusterNeeds } from './cluster.ts'
+import { Cluster, type ClusterDeps } from './cluster.ts'
 import type { Machine } from './machine.ts'
 import { Messages } from './messages.ts'
 import { Operator } from './operator.ts'
@@ -18,25 +18,25 @@ export interface Scene {
   readonly unlucky: Machine
 }
 
-export interface SceneNeeds extends ClusterNeeds {
+export interface SceneDeps extends ClusterDeps {
   /** The number of that machine. */
   readonly unlucky: number
   readonly features: readonly MakeFeature[]
 }
 
 /** Nothing is started yet. */
-export function makeScene(need: SceneNeeds): Scene {
-  const cluster = new Cluster(need)
+export function makeScene(deps: SceneDeps): Scene {
+  const cluster = new Cluster(deps)
   const host = new ClientHost(cluster)
-  const unlucky = cluster.machines[need.unlucky]
-  if (unlucky === undefined) throw new Error(`a group of ${need.nodes} has no machine ${need.unlucky}`)
+  const unlucky = cluster.machines[deps.unlucky]
+  if (unlucky === undefined) throw new Error(`a group of ${deps.nodes} has no machine ${deps.unlucky}`)
   return {
     cluster,
     host,
     messages: new Messages(cluster, host),
     tables: new Tables(cluster, host),
     operator: new Operator(cluster, host),
-    features: need.features.map((make) => make({ cluster, host: new ClientHost(cluster) })),
+    features: deps.features.map((make) => make({ cluster, host: new ClientHost(cluster) })),
     unlucky,
   }
 }

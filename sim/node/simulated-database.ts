@@ -1,6 +1,6 @@
 /** A database of keys on a simulated disk: batches are whole; of those that are under way the newest may be lost. */
 import type { Random } from '../../src/lib/prng.ts'
-import type { Database, DatabaseChange } from '../../src/store/database.ts'
+import type { Database, DatabaseChange } from '../../src/store/metadata/database.ts'
 
 /** Rows that go at once of all that go. */
 const ROWS_PER_BATCH = 16

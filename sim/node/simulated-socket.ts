@@ -11,7 +11,7 @@ export interface Link {
   readonly remotePort: number
 }
 
-export interface SimulatedSocketNeeds {
+export interface SimulatedSocketDeps {
   readonly network: StreamNetwork
   readonly endpoint: Endpoint
   readonly link: Link
@@ -41,7 +41,7 @@ export class SimulatedSocket extends Duplex implements StreamSocket {
   #waiting: (() => void)[] = []
   #early: (() => void)[] = []
 
-  constructor({ network, endpoint, link }: SimulatedSocketNeeds) {
+  constructor({ network, endpoint, link }: SimulatedSocketDeps) {
     super({ allowHalfOpen: false, emitClose: true })
     this.#network = network
     this.endpoint = endpoint

@@ -9,7 +9,7 @@
  */
 import { crc32 } from 'node:zlib'
 import type { Random } from '../../src/lib/prng.ts'
-import type { ListenNeeds, Listener, Place, Sockets, StreamSocket } from '../../src/remoting/sockets.ts'
+import type { ListenDeps, Listener, Place, Sockets, StreamSocket } from '../../src/remoting/sockets.ts'
 import type { Counts } from '../world/counts.ts'
 import { Cuts } from '../world/cuts.ts'
 import type { ProcessClock } from '../world/process-clock.ts'
@@ -36,7 +36,7 @@ export interface Endpoint {
 
 interface Open {
   readonly endpoint: Endpoint
-  readonly need: ListenNeeds
+  readonly deps: ListenDeps
 }
 
 /** A piece that travels: the oldest of its flow, whichever it was. A stream keeps its order. */
@@ -46,7 +46,7 @@ interface Journey {
   readonly flow: string
 }
 
-export interface StreamNetworkNeeds {
+export interface StreamNetworkDeps {
   readonly scheduler: Scheduler
   readonly random: Random
   readonly counts: Counts
@@ -58,7 +58,7 @@ export interface StreamNetworkNeeds {
 const REFUSED_MS = 0.2
 
 export class StreamNetwork {
-  readonly #need: StreamNetworkNeeds
+  readonly #deps: StreamNetworkDeps
   readonly #listeners = new Map<string, Open>()
   readonly #sockets = new Set<SimulatedSocket>()
   readonly cuts = new Cuts(() => this.#goOn())
@@ -70,15 +70,15 @@ export class StreamNetwork {
   #nextPort = 40_000
   faults = calmStreams
 
-  constructor(need: StreamNetworkNeeds) {
-    this.#need = need
+  constructor(deps: StreamNetworkDeps) {
+    this.#deps = deps
   }
 
   /** The network as one process sees it. */
   socketsOf(endpoint: Endpoint): Sockets {
     return {
       connect: (place, connected) => this.#connect(endpoint, place).once('connect', connected),
-      listen: (need) => this.#listen(endpoint, need),
+      listen: (deps) => this.#listen(endpoint, deps),
     }
   }
 
@@ -108,11 +108,11 @@ export class StreamNetwork {
 
   /** Bytes were written: they count for whether two runs are the same. */
   wrote(bytes: Buffer): void {
-    this.#need.trace.stir(crc32(bytes))
+    this.#deps.trace.stir(crc32(bytes))
   }
 
   unread(link: Link, bytes: number): void {
-    this.#need.onUnread(link, bytes)
+    this.#deps.onUnread(link, bytes)
   }
 
   /** Sends a piece of `socket`'s stream, or its end, to the other side. */
@@ -134,7 +134,7 @@ export class StreamNetwork {
   }
 
   get random(): Random {
-    return this.#need.random
+    return this.#deps.random
   }
 
   gone(socket: SimulatedSocket): void {
@@ -152,11 +152,11 @@ export class StreamNetwork {
     }
   }
 
-  #listen(endpoint: Endpoint, need: ListenNeeds): Promise<Listener> {
-    const port = need.port === 0 ? this.#nextPort++ : need.port
+  #listen(endpoint: Endpoint, deps: ListenDeps): Promise<Listener> {
+    const port = deps.port === 0 ? this.#nextPort++ : deps.port
     const place = `${endpoint.host}:${port}`
     if (this.#listeners.has(place)) return Promise.reject(fault('EADDRINUSE', place))
-    const open: Open = { endpoint, need }
+    const open: Open = { endpoint, deps }
     this.#listeners.set(place, open)
     return Promise.resolve({
       port,
@@ -173,12 +173,12 @@ export class StreamNetwork {
       const open = this.#listeners.get(`${host}:${port}`)
       if (near.destroyed) return
       if (open === undefined) {
-        this.#need.scheduler.after(REFUSED_MS, () => near.broken('ECONNREFUSED'))
+        this.#deps.scheduler.after(REFUSED_MS, () => near.broken('ECONNREFUSED'))
         return
       }
       const far = this.#socket(open.endpoint, { from: host, to: endpoint.host, localPort: port, remotePort: localPort })
       far.peer = near
-      open.endpoint.clock.input(() => open.need.accept(far))
+      open.endpoint.clock.input(() => open.deps.accept(far))
       this.carry(far, () => near.connected(far))
     })
     return near
@@ -196,7 +196,7 @@ export class StreamNetwork {
       this.#held.push(journey)
       return
     }
-    const { scheduler, random, counts } = this.#need
+    const { scheduler, random, counts } = this.#deps
     const { maxDelayMs, slowRate, slowMs } = this.faults
     const isSlow = slowRate > 0 && random.next() < slowRate
     if (isSlow) counts.add('slow piece')

@@ -1,5 +1,5 @@
-/** What of a segment, or of a write to one, is log: the padding that a node writes ahead of its end (docs/store.md) is none. */
-import { PADDING_BYTE } from '../../src/store/padding.ts'
+/** What of a segment, or of a write to one, is log: the padding that a node writes ahead of its end (docs/internals/store.md) is none. */
+import { PADDING_BYTE } from '../../src/store/segment/padding.ts'
 
 const BLOCK = Buffer.alloc(512, PADDING_BYTE)
 

@@ -5,7 +5,7 @@
 import { bytesOf } from './bodies.ts'
 import type { Disk } from './disk.ts'
 
-/** What a node in async flush may have written and not on disk (docs/durability.md, Bounds). */
+/** What a node in async flush may have written and not on disk (docs/concepts/durability.md, Bounds). */
 export interface FlushBounds {
   readonly maxUnflushedBytes: number
   readonly maxUnflushedMs: number
@@ -38,7 +38,7 @@ export interface Sync {
 /** Between the beginning of a record and that of its body at most. */
 const HEAD_BYTES_MAX = 256
 
-export interface WriteLogNeeds {
+export interface WriteLogDeps {
   readonly nowMs: () => number
   readonly bounds: FlushBounds
   /** Each write, as it came. */
@@ -46,7 +46,7 @@ export interface WriteLogNeeds {
 }
 
 export class WriteLog {
-  readonly #need: WriteLogNeeds
+  readonly #deps: WriteLogDeps
   readonly #writes: Write[] = []
   /** At the end of the log and not durable, oldest first. */
   #unsynced: Write[] = []
@@ -58,24 +58,24 @@ export class WriteLog {
   #bases: number[] = []
   #end = 0
 
-  constructor(need: WriteLogNeeds) {
-    this.#need = need
+  constructor(deps: WriteLogDeps) {
+    this.#deps = deps
   }
 
   /** How old the oldest write is that is not durable; 0: all are. */
   get unsyncedMs(): number {
     const [oldest] = this.#unsynced
-    return oldest === undefined ? 0 : this.#need.nowMs() - oldest.atMs
+    return oldest === undefined ? 0 : this.#deps.nowMs() - oldest.atMs
   }
 
   /** A file of the machine was written; `settle`, where that write is durable by itself. */
   wrote(path: string, position: number, bytes: Buffer): Sync {
     const base = baseOf(path)
     if (base === undefined) return nothing
-    this.#need.wrote(bytes)
+    this.#deps.wrote(bytes)
     if (base > (this.#bases.at(-1) ?? -1)) this.#bases.push(base)
     const from = base + position
-    const atMs = this.#need.nowMs()
+    const atMs = this.#deps.nowMs()
     const write: Write = { path, from, bytes, atMs, durableBytes: 0, durableMs: Infinity, withinMs: Infinity }
     this.#writes.push(write)
     if (from < this.#end) {
@@ -163,7 +163,7 @@ export class WriteLog {
 
   #durable(write: Write, bytes: number): void {
     if (write.durableMs !== Infinity || bytes === 0) return
-    write.durableMs = this.#need.nowMs()
+    write.durableMs = this.#deps.nowMs()
     write.durableBytes = bytes
   }
 
@@ -177,10 +177,10 @@ export class WriteLog {
 
   /** What waits may be acknowledged once the node is within its bounds. */
   #look(): void {
-    const { maxUnflushedBytes, maxUnflushedMs } = this.#need.bounds
+    const { maxUnflushedBytes, maxUnflushedMs } = this.#deps.bounds
     const bytes = this.#unsynced.reduce((sum, write) => sum + write.bytes.length, 0)
     if (bytes > maxUnflushedBytes || this.unsyncedMs > maxUnflushedMs) return
-    for (const write of this.#waiting) write.withinMs = this.#need.nowMs()
+    for (const write of this.#waiting) write.withinMs = this.#deps.nowMs()
     this.#waiting = []
   }
 }

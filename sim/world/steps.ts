@@ -5,7 +5,7 @@
 import { seededRandom, type Random } from '../../src/lib/prng.ts'
 import type { Scheduler } from './scheduler.ts'
 
-export interface StepsNeeds<Name extends string> {
+export interface StepsDeps<Name extends string> {
   readonly scheduler: Scheduler
   readonly seed: number
   readonly durationMs: number
@@ -25,19 +25,19 @@ export function stepRandom(seed: number, step: number): Random {
 }
 
 export class Steps<Name extends string> {
-  readonly #need: StepsNeeds<Name>
+  readonly #deps: StepsDeps<Name>
   readonly #weights: readonly (readonly [name: Name, weight: number])[]
   readonly #total: number
   /** When the last of them happens, at the latest. */
   readonly endMs: number
   #last = FIRST_STEP - 1
 
-  constructor(need: StepsNeeds<Name>) {
-    this.#need = need
-    const names = Object.keys(need.weights).filter((name): name is Name => name in need.weights)
-    this.#weights = names.map((name) => [name, need.weights[name] ?? 0])
+  constructor(deps: StepsDeps<Name>) {
+    this.#deps = deps
+    const names = Object.keys(deps.weights).filter((name): name is Name => name in deps.weights)
+    this.#weights = names.map((name) => [name, deps.weights[name] ?? 0])
     this.#total = this.#weights.reduce((sum, [, weight]) => sum + weight, 0)
-    this.endMs = need.scheduler.nowMs + need.durationMs
+    this.endMs = deps.scheduler.nowMs + deps.durationMs
     this.#next()
   }
 
@@ -47,7 +47,7 @@ export class Steps<Name extends string> {
   }
 
   #next(): void {
-    const { scheduler, seed, everyMs, without, act } = this.#need
+    const { scheduler, seed, everyMs, without, act } = this.#deps
     if (scheduler.nowMs >= this.endMs) return
     const step = ++this.#last
     const random = stepRandom(seed, step)

@@ -4,8 +4,8 @@ import { isForeseen } from '../lib/errors.ts'
 import { GROUP_AND_OTHERS } from '../lib/private-files.ts'
 import { nodeFault } from './node-version.ts'
 import { buildProgram, verboseFirst } from './program.ts'
-import { tellSupervisor } from './tell-supervisor.ts'
-import { describeError } from './user-errors.ts'
+import { tellSupervisor } from '../host/notify-supervisor.ts'
+import { describeError } from '../host/user-errors.ts'
 
 // Also covers files that native code (LevelDB) and child processes create.
 process.umask(process.umask(GROUP_AND_OTHERS) | GROUP_AND_OTHERS)
@@ -44,7 +44,7 @@ try {
   program.hook('preAction', async (_program, command) => {
     // Only client commands have this option.
     if (!command.options.some(({ long }) => long === '--namesrv')) return
-    const { completeCredentials } = await import('./secret-input.ts')
+    const { completeCredentials } = await import('./support/secret-input.ts')
     await completeCredentials(process.env, { input: process.stdin, notes: process.stderr })
   })
   await program.parseAsync(argv, { from: 'user' })

@@ -1,6 +1,6 @@
 /** The commands. Only the one that is asked for is loaded, so that every command starts at once. */
 import { Command, Help, type CommanderError } from 'commander'
-import { MISUSE_EXIT_CODE } from './arguments.ts'
+import { MISUSE_EXIT_CODE } from './support/arguments.ts'
 
 interface Entry {
   readonly summary: string
@@ -116,9 +116,9 @@ export async function buildProgram(argv: readonly string[], version: string): Pr
     .enablePositionalOptions()
     .addHelpText(
       'after',
-      '\nCommands connect by TLS where RAFTMQ_TLS_CA names the file of the authority (docs/tls.md), and as the user of' +
+      '\nCommands connect by TLS where RAFTMQ_TLS_CA names the file of the authority (docs/operations/tls.md), and as the user of' +
         '\nRAFTMQ_ACCESS_KEY where brokers control access. Its password comes from RAFTMQ_SECRET_KEY, from the file' +
-        '\nRAFTMQ_SECRET_KEY_FILE ("-" for standard input), or from a prompt (docs/access.md).',
+        '\nRAFTMQ_SECRET_KEY_FILE ("-" for standard input), or from a prompt (docs/operations/security.md).',
     )
     .showHelpAfterError('(raftmq --help lists the commands, raftmq <command> --help its options)')
     .configureHelp({

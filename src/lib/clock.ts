@@ -8,7 +8,7 @@
 import { performance } from 'node:perf_hooks'
 import { nextTick } from 'node:process'
 import { clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } from 'node:timers'
-import { Beat } from './beat.ts'
+import { Ticker } from './ticker.ts'
 import { toError } from './errors.ts'
 import type { Random } from './prng.ts'
 
@@ -61,7 +61,7 @@ const DELAY_MAX_MS = 2 ** 31 - 1
 
 /** What is to come together comes `aheadMs` before the times at which it would from 0 on. */
 function everyOnBeat(aheadMs: number): Clock['every'] {
-  const beat = new Beat({
+  const beat = new Ticker({
     monotonicMs: () => performance.now() + aheadMs,
     arm(delayMs, run) {
       const handle = setTimeout(run, Math.ceil(delayMs))

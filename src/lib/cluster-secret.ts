@@ -1,4 +1,4 @@
-/** The shared secret by which brokers and name servers of one cluster authenticate each other (docs/access.md). */
+/** The shared secret by which brokers and name servers of one cluster authenticate each other (docs/operations/security.md). */
 import { createHmac, timingSafeEqual } from 'node:crypto'
 import { invalidOptions, string } from './options.ts'
 
@@ -12,7 +12,7 @@ export const clusterSecretOptions = {
   clusterSecretFile: string({
     default: '',
     defaultDoc: `none; the environment variable \`${CLUSTER_SECRET_VARIABLE}\` is used if set`,
-    doc: 'File with the secret by which brokers and name servers authenticate each other. One secret per line: the first signs, all verify (docs/access.md).',
+    doc: 'File with the secret by which brokers and name servers authenticate each other. One secret per line: the first signs, all verify (docs/operations/security.md).',
   }),
 } as const
 

@@ -15,7 +15,7 @@ export interface KeyKnowledge {
   readonly default?: string
 }
 
-export interface ServerKeysNeeds {
+export interface ServerKeysDeps {
   /** What the server is, for messages: `broker`. */
   readonly server: string
   readonly honoured: OptionTable
@@ -26,15 +26,15 @@ export interface ServerKeysNeeds {
 }
 
 export class ServerKeys {
-  readonly #need: ServerKeysNeeds
+  readonly #deps: ServerKeysDeps
   readonly #others = new Map<string, KeyKnowledge>()
 
-  constructor(need: ServerKeysNeeds) {
-    this.#need = need
-    for (const [why, keys] of need.withoutMeaning) {
+  constructor(deps: ServerKeysDeps) {
+    this.#deps = deps
+    for (const [why, keys] of deps.withoutMeaning) {
       for (const key of words(keys)) this.#add(key, { class: 'withoutMeaning', why })
     }
-    for (const [why, defaults] of need.unsupported) {
+    for (const [why, defaults] of deps.unsupported) {
       for (const pair of words(defaults)) {
         const at = pair.indexOf('=')
         this.#add(pair.slice(0, at), { class: 'unsupported', why, default: pair.slice(at + 1) })
@@ -48,8 +48,8 @@ export class ServerKeys {
   }
 
   of(key: string): KeyKnowledge {
-    if (Object.hasOwn(this.#need.honoured, key)) return { class: 'honoured', why: '' }
-    return this.#others.get(key) ?? { class: 'unknown', why: `neither RocketMQ nor this ${this.#need.server} has it` }
+    if (Object.hasOwn(this.#deps.honoured, key)) return { class: 'honoured', why: '' }
+    return this.#others.get(key) ?? { class: 'unknown', why: `neither RocketMQ nor this ${this.#deps.server} has it` }
   }
 
   /** One line for every key of a file that changes nothing though it should. */
@@ -61,7 +61,7 @@ export class ServerKeys {
   whyNot(key: string): string {
     const { class: kind, why } = this.of(key)
     if (kind !== 'unknown') return `${key} changes nothing here: ${why}`
-    return unknownKeyFault(key, `a ${this.#need.server}`, new Set(Object.keys(this.#need.honoured)))
+    return unknownKeyFault(key, `a ${this.#deps.server}`, new Set(Object.keys(this.#deps.honoured)))
   }
 
   #add(key: string, knowledge: KeyKnowledge): void {
@@ -71,7 +71,7 @@ export class ServerKeys {
 
   /** Where one that is honoured is nearer than all others: RocketMQ 4 wrote some of its keys otherwise (`mapedFile…`). */
   #hint(key: string): string {
-    const { honoured } = this.#need
+    const { honoured } = this.#deps
     const meant = nearestName(key, [...Object.keys(honoured), ...this.#others.keys()])
     return meant !== undefined && Object.hasOwn(honoured, meant) ? `; did you mean ${meant}?` : ''
   }
@@ -81,7 +81,7 @@ export class ServerKeys {
     const { class: kind, why, default: fallback = '' } = this.of(key)
     const at = `${placeOf(entry)}: ${key}`
     if (kind === 'unknown')
-      return [`${at} is not a key of a ${this.#need.server} and changes nothing${this.#hint(key)}`]
+      return [`${at} is not a key of a ${this.#deps.server} and changes nothing${this.#hint(key)}`]
     const isSilent = value === '' || value.toLowerCase().replaceAll(' ', '') === fallback.toLowerCase()
     return kind !== 'unsupported' || isSilent ? [] : [`${at} is not supported and changes nothing: ${why}`]
   }

@@ -1,5 +1,5 @@
 /**
- * The frame of an entry that has rotted and that nobody has any more (`docs/decisions/0020-what-is-lost-is-an-entry.md`). It has index,
+ * The frame of an entry that has rotted and that nobody has any more (`docs/internals/decisions/0020-lost-entry-markers.md`). It has index,
  * term, offset and length of that entry, so that all behind it stay where they are; and its checksum, if what is behind it knows that:
  *
  *     at   bytes  field

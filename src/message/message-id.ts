@@ -30,7 +30,7 @@ export function decodeOffsetMessageId(id: string): { readonly storeHost: Host; r
   return { storeHost: { ip: bytes.subarray(0, ipLength), port: bytes.readInt32BE(ipLength) }, offset }
 }
 
-export interface UniqueIdNeeds {
+export interface UniqueIdDeps {
   readonly clock: Clock
   readonly random: Random
   /** The producer's own address: 4 or 16 bytes. */
@@ -44,8 +44,8 @@ export interface UniqueIdNeeds {
  * the month (4), a counter (2). Two makers of one process differ by the drawn number, two ids of one millisecond by the
  * counter. Where the clock is set back another number is drawn.
  */
-export function uniqueIds(needs: UniqueIdNeeds): () => string {
-  const { clock, random, ip, pid } = needs
+export function uniqueIds(deps: UniqueIdDeps): () => string {
+  const { clock, random, ip, pid } = deps
   assert(ip.length === 4 || ip.length === 16, 'an address of % bytes', ip.length)
   const bytes = Buffer.alloc(ip.length + 12)
   bytes.set(ip)

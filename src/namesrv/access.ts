@@ -1,4 +1,4 @@
-/** Who may send which request to a name server (docs/name-servers.md). */
+/** Who may send which request to a name server (docs/operations/name-servers.md). */
 import { assert } from '../lib/assert.ts'
 import type { ClusterSecret } from '../lib/cluster-secret.ts'
 import { AddressRanges } from '../remoting/address-ranges.ts'

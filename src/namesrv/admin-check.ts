@@ -1,11 +1,11 @@
 /**
- * Whether administrative requests need credentials, and whether a request has them (docs/name-servers.md).
+ * Whether administrative requests need credentials, and whether a request has them (docs/operations/name-servers.md).
  *
  * A name server holds no users. Brokers with a node identity say whether they control access, and those that do are asked to
  * verify each request (VERIFY_ADMIN): passwords stay on the brokers, and a change of a user counts at once.
  */
 import { errorMessage } from '../lib/errors.ts'
-import { forgetOldest } from '../lib/forget-oldest.ts'
+import { forgetOldest } from '../lib/evict-oldest.ts'
 import type { Log } from '../lib/log.ts'
 import { type AuthThrottle, THROTTLED, WRONG_SIGNATURE } from '../remoting/auth-throttle.ts'
 import { VerifyAdminBody } from '../remoting/bodies/namesrv.ts'

@@ -17,9 +17,9 @@ export class KvConfig {
   readonly #path: string
   #table: Table = new Map()
 
-  constructor(need: { readonly files: TextFiles; readonly path: string }) {
-    this.#files = need.files
-    this.#path = need.path
+  constructor(deps: { readonly files: TextFiles; readonly path: string }) {
+    this.#files = deps.files
+    this.#path = deps.path
   }
 
   /** Reads the file, if there is one. Throws NAMESRV_KV_UNREADABLE. */

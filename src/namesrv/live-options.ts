@@ -27,9 +27,9 @@ export class LiveOptions {
   readonly #files: TextFiles
   #options: NamesrvOptions
 
-  constructor(need: { readonly files: TextFiles; readonly options: NamesrvOptions }) {
-    this.#files = need.files
-    this.#options = need.options
+  constructor(deps: { readonly files: TextFiles; readonly options: NamesrvOptions }) {
+    this.#files = deps.files
+    this.#options = deps.options
   }
 
   get current(): NamesrvOptions {

@@ -2,7 +2,7 @@
 import type { Clock, Timer } from '../lib/clock.ts'
 import type { ClusterSecret } from '../lib/cluster-secret.ts'
 import type { Log } from '../lib/log.ts'
-import { clientsTaken } from '../remoting/clients-taken.ts'
+import { clientsTaken } from '../remoting/max-connections.ts'
 import { ResponseCode } from '../remoting/codes.ts'
 import { type ErrorReplies, type Origin, Router } from '../remoting/route.ts'
 import { RemotingServer } from '../remoting/server.ts'
@@ -19,7 +19,7 @@ import { namesrvRoutes } from './processors.ts'
 import { RouteTable } from './route-table.ts'
 import type { TextFiles } from './text-files.ts'
 
-export interface NamesrvNeeds {
+export interface NamesrvDeps {
   readonly options: NamesrvOptions
   readonly files: TextFiles
   readonly clock: Clock
@@ -39,7 +39,7 @@ const errorReplies: ErrorReplies = {
 }
 
 export class Namesrv {
-  readonly #need: NamesrvNeeds
+  readonly #deps: NamesrvDeps
   readonly #table: RouteTable
   readonly #kv: KvConfig
   readonly #admins: AdminCheck
@@ -49,9 +49,9 @@ export class Namesrv {
   #scan: Timer | undefined
 
   /** @throws `OPTIONS_INVALID` for a security setting that cannot be honoured. */
-  constructor(need: NamesrvNeeds) {
-    this.#need = need
-    const { options, files, clock, log } = need
+  constructor(deps: NamesrvDeps) {
+    this.#deps = deps
+    const { options, files, clock, log } = deps
     const live = new LiveOptions({ files, options })
     this.#table = new RouteTable(() => live.current)
     this.#kv = new KvConfig({ files, path: options.kvConfigPath })
@@ -62,7 +62,7 @@ export class Namesrv {
     this.#admins = admins
     const access = new NamesrvAccess({
       options,
-      clusterSecret: need.clusterSecret,
+      clusterSecret: deps.clusterSecret,
       admins,
       throttle,
       refused({ fields, connection }, reason) {
@@ -79,10 +79,10 @@ export class Namesrv {
       router: new Router({ routes, errors: errorReplies, log }),
       clock,
       log,
-      ...(need.sockets === undefined ? {} : { sockets: need.sockets }),
+      ...(deps.sockets === undefined ? {} : { sockets: deps.sockets }),
       limits: { idleMs: options.serverChannelMaxIdleTimeSeconds * 1000 },
       bufferBytesMax: options.maxConnectionBufferBytes,
-      connectionsMax: clientsTaken(need.openFilesMax),
+      connectionsMax: clientsTaken(deps.openFilesMax),
     })
   }
 
@@ -93,7 +93,7 @@ export class Namesrv {
 
   /** Rejects with REMOTING_LISTEN_FAILED or NAMESRV_KV_UNREADABLE. */
   async start(): Promise<void> {
-    const { clock, options, log } = this.#need
+    const { clock, options, log } = this.#deps
     this.#kv.load()
     this.#admins.load()
     await this.#server.listen()
@@ -113,15 +113,15 @@ export class Namesrv {
     origin.onClose(() => {
       this.#brokers.delete(origin)
       for (const { brokerName, brokerAddr } of this.#table.channelClosed(origin)) {
-        this.#need.log.info({ broker: brokerName, address: brokerAddr }, 'a broker is gone: its connection closed')
+        this.#deps.log.info({ broker: brokerName, address: brokerAddr }, 'a broker is gone: its connection closed')
       }
     })
   }
 
   #expire(): void {
-    const expired = this.#table.expire(this.#need.clock.monotonicMs())
+    const expired = this.#table.expire(this.#deps.clock.monotonicMs())
     for (const { brokerName, brokerAddr } of expired) {
-      this.#need.log.warn({ broker: brokerName, address: brokerAddr }, 'a broker is gone: it was silent for too long')
+      this.#deps.log.warn({ broker: brokerName, address: brokerAddr }, 'a broker is gone: it was silent for too long')
     }
     const channels = new Set(expired.map(({ channel }) => channel))
     for (const connection of this.#server.connections) if (channels.has(connection)) connection.close('silent broker')

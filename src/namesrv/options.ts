@@ -90,7 +90,7 @@ export const namesrvOptionTable = {
   }),
   authenticationEnabled: boolean({
     default: false,
-    doc: 'Administrative requests need admin credentials even if no broker controls access (docs/name-servers.md).',
+    doc: 'Administrative requests need admin credentials even if no broker controls access (docs/operations/name-servers.md).',
   }),
   initAuthenticationUser: userOption({
     doc: 'An administrator that this name server verifies itself, in addition to those of the brokers.',
@@ -202,7 +202,7 @@ export const namesrvFilePolicy: FilePolicy = {
     {
       keys: ['tls.enable', 'useTLS'],
       applies: (value, setting) => isRequested(value) && setting('tls.server.mode') === '',
-      why: 'the name server would accept only plain text. Set tls.server.mode (docs/tls.md).',
+      why: 'the name server would accept only plain text. Set tls.server.mode (docs/operations/tls.md).',
     },
   ],
 }

@@ -39,7 +39,7 @@ import type { LiveOptions } from './live-options.ts'
 import type { Registration, RegistrationOutcome, RouteTable } from './route-table.ts'
 import { unitTopics } from './topic-table.ts'
 
-export interface ProcessorNeeds {
+export interface ProcessorDeps {
   readonly table: RouteTable
   readonly kv: KvConfig
   readonly options: LiveOptions
@@ -61,18 +61,18 @@ const SEE = '\nSee https://rocketmq.apache.org/docs/bestPractice/06FAQ for furth
 const success: Reply = { code: ResponseCode.SUCCESS }
 const disabled: Reply = { code: ResponseCode.SYSTEM_ERROR, remark: 'disable' }
 
-export function namesrvRoutes(need: ProcessorNeeds): Route<unknown>[] {
+export function namesrvRoutes(deps: ProcessorDeps): Route<unknown>[] {
   return [
-    ...routes(need),
-    ...brokers(need),
-    ...topicLists(need),
-    ...topics(need),
-    ...kvConfig(need),
-    ...configuration(need),
+    ...routes(deps),
+    ...brokers(deps),
+    ...topicLists(deps),
+    ...topics(deps),
+    ...kvConfig(deps),
+    ...configuration(deps),
   ]
 }
 
-function routes({ table, kv, options, clock, rejections, throttle }: ProcessorNeeds): Route<unknown>[] {
+function routes({ table, kv, options, clock, rejections, throttle }: ProcessorDeps): Route<unknown>[] {
   const startedMs = clock.monotonicMs()
   return [
     route({
@@ -114,13 +114,13 @@ function routes({ table, kv, options, clock, rejections, throttle }: ProcessorNe
   ]
 }
 
-function brokers(need: ProcessorNeeds): Route<unknown>[] {
-  const { table, clock, log } = need
+function brokers(deps: ProcessorDeps): Route<unknown>[] {
+  const { table, clock, log } = deps
   return [
     route({
       code: RequestCode.REGISTER_BROKER,
       request: RegisterBrokerRequestHeader,
-      handle: (header, call) => register(need, header, call),
+      handle: (header, call) => register(deps, header, call),
     }),
     route({
       code: RequestCode.UNREGISTER_BROKER,
@@ -173,8 +173,8 @@ function brokers(need: ProcessorNeeds): Route<unknown>[] {
   ]
 }
 
-function register(need: ProcessorNeeds, header: RegisterBrokerRequestHeader, call: Call): Reply {
-  const { table, kv, options, log, rejections } = need
+function register(deps: ProcessorDeps, header: RegisterBrokerRequestHeader, call: Call): Reply {
+  const { table, kv, options, log, rejections } = deps
   const { clusterName, brokerName, brokerAddr, brokerId, bodyCrc32: expected = 0 } = header
   if (expected !== 0 && expected !== bodyCrc32(call.body)) {
     return { code: ResponseCode.SYSTEM_ERROR, remark: 'crc32 not match' }
@@ -182,17 +182,17 @@ function register(need: ProcessorNeeds, header: RegisterBrokerRequestHeader, cal
   const body = registerBody(header, call)
   const isNews = table.members(brokerName).get(brokerId) !== brokerAddr
   const { connection } = call
-  const isIdentified = need.access.isIdentified(connection)
+  const isIdentified = deps.access.isIdentified(connection)
   // Whatever becomes of its route, the broker's word on access control counts.
   const controlsAccess = header.raftmqControlsAccess
   if (isIdentified && controlsAccess !== undefined) {
-    need.admins.registered(connection, {
+    deps.admins.registered(connection, {
       brokerName,
       isLeader: brokerId === 0,
       controlsAccess,
     })
   }
-  const outcome = registerOrReport(need, {
+  const outcome = registerOrReport(deps, {
     clusterName,
     brokerName,
     brokerAddr,
@@ -221,7 +221,7 @@ function register(need: ProcessorNeeds, header: RegisterBrokerRequestHeader, cal
   } else {
     if (rivalry === undefined) rejections.delete(brokerAddr)
     else rejections.add({ ...rejected, reason: rivalry }, ...connections)
-    need.registered(connection)
+    deps.registered(connection)
     if (isNews) log.info({ broker: brokerName, id: brokerId, address: brokerAddr }, 'a broker registered')
   }
   const leader = outcome.kind === 'registered' ? outcome.leader : undefined
@@ -238,7 +238,7 @@ function register(need: ProcessorNeeds, header: RegisterBrokerRequestHeader, cal
 }
 
 function registerOrReport(
-  { table, clock, rejections }: ProcessorNeeds,
+  { table, clock, rejections }: ProcessorDeps,
   registration: Registration,
 ): RegistrationOutcome {
   try {
@@ -258,7 +258,7 @@ function registerBody(header: RegisterBrokerRequestHeader, call: Call): Register
   return RegisterBrokerBody.decode(call.body)
 }
 
-function topicLists({ table, options }: ProcessorNeeds): Route<unknown>[] {
+function topicLists({ table, options }: ProcessorDeps): Route<unknown>[] {
   const unitList = (code: number, matches: (flags: number) => boolean): Route<unknown> =>
     route({
       code,
@@ -291,7 +291,7 @@ function list(topicList: readonly string[]): Reply {
   return { ...success, body: TopicList.encode({ brokerAddr: undefined, topicList }) }
 }
 
-function topics({ table, log }: ProcessorNeeds): Route<unknown>[] {
+function topics({ table, log }: ProcessorDeps): Route<unknown>[] {
   return [
     route({
       code: RequestCode.DELETE_TOPIC_IN_NAMESRV,
@@ -318,7 +318,7 @@ function topics({ table, log }: ProcessorNeeds): Route<unknown>[] {
   ]
 }
 
-function kvConfig({ kv }: ProcessorNeeds): Route<unknown>[] {
+function kvConfig({ kv }: ProcessorDeps): Route<unknown>[] {
   return [
     route({
       code: RequestCode.PUT_KV_CONFIG,
@@ -357,7 +357,7 @@ function kvConfig({ kv }: ProcessorNeeds): Route<unknown>[] {
   ]
 }
 
-function configuration({ options, log }: ProcessorNeeds): Route<unknown>[] {
+function configuration({ options, log }: ProcessorDeps): Route<unknown>[] {
   return [
     route({
       code: RequestCode.UPDATE_NAMESRV_CONFIG,

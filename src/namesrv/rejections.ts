@@ -1,8 +1,8 @@
 /** Registrations that were rejected lately, and rival masters: logged at a limited rate, and listed for `raftmq status`. */
 import type { Clock } from '../lib/clock.ts'
-import { forgetOldest } from '../lib/forget-oldest.ts'
+import { forgetOldest } from '../lib/evict-oldest.ts'
 import type { Log } from '../lib/log.ts'
-import { RareWarnings } from '../lib/rare-warnings.ts'
+import { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
 import type { RejectedBroker } from '../remoting/bodies/namesrv.ts'
 import type { Origin } from '../remoting/route.ts'
 import { CLAIM_EXPIRY_MS } from './route-table.ts'
@@ -19,12 +19,12 @@ interface Entry {
 
 export class Rejections {
   readonly #clock: Clock
-  readonly #warnings: RareWarnings
+  readonly #warnings: RateLimitedLogger
   readonly #entries = new Map<string, Entry>()
 
   constructor(deps: { readonly clock: Clock; readonly log: Log }) {
     this.#clock = deps.clock
-    this.#warnings = new RareWarnings(deps)
+    this.#warnings = new RateLimitedLogger(deps)
   }
 
   add({ address, brokerName, reason, isRival }: RejectedBroker, ...connections: Pick<Origin, 'closed'>[]): void {

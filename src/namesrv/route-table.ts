@@ -7,7 +7,7 @@
  * claiming for `TAKEOVER_MS` while the holder stays silent. A deposed leader steps down long before that, and a live one
  * reports more often, so only a bogus or vanished holder loses the route this way.
  */
-import { forgetOldest } from '../lib/forget-oldest.ts'
+import { forgetOldest } from '../lib/evict-oldest.ts'
 import { noDataVersion, sameDataVersion, type DataVersion } from '../remoting/bodies/data-version.ts'
 import type { BrokerData, ClusterInfo, QueueData, TopicRouteData } from '../remoting/bodies/route.ts'
 import type { TopicConfigWrapper } from '../remoting/bodies/topic.ts'

@@ -10,9 +10,9 @@
  * - A connection that has failed may use only half of each bucket, which leaves the rest to new connections.
  */
 import type { Clock } from '../lib/clock.ts'
-import { forgetOldest } from '../lib/forget-oldest.ts'
+import { forgetOldest } from '../lib/evict-oldest.ts'
 import type { Log } from '../lib/log.ts'
-import { RareWarnings } from '../lib/rare-warnings.ts'
+import { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
 import { requestCodeName } from './codes.ts'
 
 export interface AuthThrottleDeps {
@@ -46,7 +46,7 @@ export class AuthThrottle {
   /** Refused requests since start-up, for metrics. */
   readonly counts: Record<AuthRefusal, number> = { failed: 0, throttled: 0, denied: 0 }
   readonly #clock: Clock
-  readonly #warnings: RareWarnings
+  readonly #warnings: RateLimitedLogger
   readonly #byUser = new Buckets(40, 5)
   readonly #bySource = new Buckets(200, 25)
   readonly #authenticated = new WeakMap<object, Set<string>>()
@@ -54,7 +54,7 @@ export class AuthThrottle {
 
   constructor(deps: AuthThrottleDeps) {
     this.#clock = deps.clock
-    this.#warnings = new RareWarnings(deps)
+    this.#warnings = new RateLimitedLogger(deps)
   }
 
   /** Whether `verify` would refuse without verification: for callers whose verification is asynchronous and costly. */

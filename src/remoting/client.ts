@@ -4,7 +4,7 @@ import { Alarm } from '../lib/alarm.ts'
 import type { Clock } from '../lib/clock.ts'
 import { errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
-import { RareWarnings } from '../lib/rare-warnings.ts'
+import { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
 import type { RemotingCommand } from './command.ts'
 import { Connection, type Request } from './connection.ts'
 import { remotingErrors } from './errors.ts'
@@ -16,7 +16,7 @@ import { type Credentials, requestSigner } from './signature.ts'
 import { nodeSockets, type Sockets, type StreamSocket } from './sockets.ts'
 import { Sweeper } from './sweeper.ts'
 
-export interface ClientNeeds {
+export interface ClientDeps {
   readonly clock: Clock
   readonly log: Log
   /** Answers requests of servers (RocketMQ sends some to its clients); without it they get code 3. */
@@ -59,26 +59,26 @@ const clientLimits: ConnectionLimits = {
 }
 
 export class RemotingClient {
-  readonly #need: ClientNeeds
+  readonly #deps: ClientDeps
   readonly #router: Router
   readonly #limits: ConnectionLimits
   readonly #shared = new SharedLoad({})
   readonly #open = new Map<string, Connection>()
   readonly #dialling = new Map<string, Dialling>()
   readonly #sweeper: Sweeper
-  readonly #warnings: RareWarnings
+  readonly #warnings: RateLimitedLogger
   /** What comes by a connection is nobody's who happened to need it first: it would keep a web request and its user for good. */
   readonly #own = new AsyncResource('RaftmqClient')
   readonly #sign: ((request: Request) => Request) | undefined
   #closed = false
 
-  constructor(need: ClientNeeds) {
-    this.#need = need
-    this.#router = need.router ?? new Router({ routes: [], log: need.log })
-    this.#limits = { ...clientLimits, ...need.limits }
-    this.#sweeper = new Sweeper(need.clock, () => this.#open.values())
-    this.#warnings = new RareWarnings(need)
-    this.#sign = need.credentials === undefined ? undefined : requestSigner(need.credentials)
+  constructor(deps: ClientDeps) {
+    this.#deps = deps
+    this.#router = deps.router ?? new Router({ routes: [], log: deps.log })
+    this.#limits = { ...clientLimits, ...deps.limits }
+    this.#sweeper = new Sweeper(deps.clock, () => this.#open.values())
+    this.#warnings = new RateLimitedLogger(deps)
+    this.#sign = deps.credentials === undefined ? undefined : requestSigner(deps.credentials)
   }
 
   /** The open connection to `address` (`host:port`), if there is one. */
@@ -112,7 +112,7 @@ export class RemotingClient {
     const request = this.#sign === undefined ? asked : this.#sign(asked)
     const open = this.existing(address)
     if (open !== undefined) return open.invokeCallback(request, timeoutMs, done)
-    const { clock } = this.#need
+    const { clock } = this.#deps
     const untilMs = clock.monotonicMs() + timeoutMs
     const connected: OnConnected = (error, connection) => {
       if (connection === undefined) return done(error, undefined)
@@ -142,7 +142,7 @@ export class RemotingClient {
   /** Whether there is a connection to `address` by which nothing came for so long. */
   isSilent(address: string, silentMs = SILENT_MS): boolean {
     const connection = this.#open.get(address)
-    return connection !== undefined && this.#need.clock.monotonicMs() - connection.heardMs >= silentMs
+    return connection !== undefined && this.#deps.clock.monotonicMs() - connection.heardMs >= silentMs
   }
 
   /**
@@ -180,7 +180,7 @@ export class RemotingClient {
   #dial(address: string): Dialling | undefined {
     const place = parseAddress(address)
     if (place === undefined) return undefined
-    const { sockets = nodeSockets, clock } = this.#need
+    const { sockets = nodeSockets, clock } = this.#deps
     const socket = this.#own.runInAsyncScope(() => sockets.connect(place, () => end(undefined)))
     let over = false
     const end = (error: Error | undefined): void => {
@@ -193,7 +193,7 @@ export class RemotingClient {
       socket.destroy()
       this.#dialled(address, this.#closed ? this.#closedError() : failed(address, errorMessage(error)), undefined)
     }
-    const timeoutMs = this.#need.connectTimeoutMs ?? CONNECT_TIMEOUT_MS
+    const timeoutMs = this.#deps.connectTimeoutMs ?? CONNECT_TIMEOUT_MS
     const timeout = clock.after(timeoutMs, () => end(new Error(`no answer in ${timeoutMs} ms`)))
     socket.once('error', end)
     const overdue = new Alarm(clock, () => this.#tellOverdue(address))
@@ -206,7 +206,7 @@ export class RemotingClient {
   #tellOverdue(address: string): void {
     const dialling = this.#dialling.get(address)
     if (dialling === undefined) return
-    const nowMs = this.#need.clock.monotonicMs()
+    const nowMs = this.#deps.clock.monotonicMs()
     const { waiting } = dialling
     dialling.waiting = waiting.filter(({ untilMs }) => untilMs > nowMs)
     for (const { untilMs } of dialling.waiting) dialling.overdue.before(Math.max(untilMs, nowMs + SWEEP_MS))
@@ -214,7 +214,7 @@ export class RemotingClient {
   }
 
   #connectionOf(socket: StreamSocket, peer: string): Connection {
-    const { clock, log } = this.#need
+    const { clock, log } = this.#deps
     return new Connection({
       socket,
       peer,
@@ -236,7 +236,7 @@ export class RemotingClient {
       this.#open.set(address, connection)
       connection.onClose(() => this.#open.delete(address))
       this.#sweeper.opened()
-      this.#need.onConnection?.(connection, address)
+      this.#deps.onConnection?.(connection, address)
     }
     for (const { done } of dialling?.waiting ?? []) done(error, connection)
   }

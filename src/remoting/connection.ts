@@ -5,11 +5,11 @@
  * Back-pressure: a peer that has too much unanswered, or reads its answers too slowly, is not read on; one that keeps
  * too many bytes waiting for too long is cut off. TLS ends before this class: a TLSSocket is a Socket.
  */
-import type { Block, Loan } from '../lib/blocks.ts'
+import type { Block, Loan } from '../lib/buffer-pool.ts'
 import type { Clock } from '../lib/clock.ts'
 import { errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
-import type { RareWarnings } from '../lib/rare-warnings.ts'
+import type { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
 import { Activity } from './activity.ts'
 import { ResponseCode, type SerializeType } from './codes.ts'
 import { decodeCommand, Flag, type RemotingCommand } from './command.ts'
@@ -21,7 +21,7 @@ import { Intake, type Pool } from './intake.ts'
 import { Invocations, type OnResponse } from './invocations.ts'
 import type { ConnectionLimits } from './limits.ts'
 import { Outgoing } from './outgoing.ts'
-import { ReaderPatience } from './reader-patience.ts'
+import { SlowReaderTimeout } from './slow-reader-timeout.ts'
 import { type SharedLoad, RequestsInFlight } from './requests-in-flight.ts'
 import { CALL_OVERHEAD_BYTES, type Origin, type Reply, type Router } from './route.ts'
 import { plainHost, type StreamSocket } from './sockets.ts'
@@ -39,7 +39,7 @@ export interface Request {
   readonly version?: number | undefined
 }
 
-export interface ConnectionNeeds {
+export interface ConnectionDeps {
   readonly socket: StreamSocket
   /** Where to, for log lines and errors, when the socket does not say (a dialled address). */
   readonly peer?: string
@@ -53,7 +53,7 @@ export interface ConnectionNeeds {
   /** `sweep` is wanted by then. */
   readonly onDeadline: (deadlineMs: number) => void
   /** Of whoever accepted or dialled it: what a peer can cause as often as it likes. */
-  readonly warnings: RareWarnings
+  readonly warnings: RateLimitedLogger
 }
 
 type CloseListener = (connection: Connection) => void
@@ -78,12 +78,12 @@ export class Connection implements Origin {
   readonly #limits: ConnectionLimits
   readonly #clock: Clock
   readonly #log: Log
-  readonly #warnings: RareWarnings
+  readonly #warnings: RateLimitedLogger
   readonly #intake: Intake
   readonly #regularPool: Pool | undefined
   readonly #outgoing: Outgoing
   readonly #invocations: Invocations
-  readonly #patience: ReaderPatience
+  readonly #patience: SlowReaderTimeout
   readonly #requests: RequestsInFlight
   readonly #closeListeners = new Set<CloseListener>()
   #awaitsAuthentication: boolean
@@ -92,42 +92,42 @@ export class Connection implements Origin {
   #ended = false
   #closed = false
 
-  constructor(need: ConnectionNeeds) {
-    this.#socket = need.socket
-    this.#router = need.router
-    this.#limits = need.limits
-    this.#requests = new RequestsInFlight(need.limits, need.shared)
-    this.#regularPool = need.pools?.regular
-    this.#awaitsAuthentication = need.pools?.unauthenticated !== undefined
-    this.#clock = need.clock
-    this.#log = need.log
-    this.#warnings = need.warnings
-    this.#invocations = new Invocations(need.onDeadline)
-    this.#patience = new ReaderPatience({ ...need, patienceMs: need.limits.slowReaderMs })
-    this.#activity = new Activity(need.clock)
-    this.#outgoing = new Outgoing({ ...need, activity: this.#activity, flushed: () => this.#flushed() })
-    this.remoteHost = plainHost(need.socket.remoteAddress)
-    this.hasNodeCertificate = need.socket.hasNodeCertificate === true
-    this.remotePort = need.socket.remotePort ?? 0
-    this.remoteAddress = need.peer ?? `${this.remoteHost}:${this.remotePort}`
-    this.localAddress = `${plainHost(need.socket.localAddress)}:${need.socket.localPort ?? 0}`
+  constructor(deps: ConnectionDeps) {
+    this.#socket = deps.socket
+    this.#router = deps.router
+    this.#limits = deps.limits
+    this.#requests = new RequestsInFlight(deps.limits, deps.shared)
+    this.#regularPool = deps.pools?.regular
+    this.#awaitsAuthentication = deps.pools?.unauthenticated !== undefined
+    this.#clock = deps.clock
+    this.#log = deps.log
+    this.#warnings = deps.warnings
+    this.#invocations = new Invocations(deps.onDeadline)
+    this.#patience = new SlowReaderTimeout({ ...deps, patienceMs: deps.limits.slowReaderMs })
+    this.#activity = new Activity(deps.clock)
+    this.#outgoing = new Outgoing({ ...deps, activity: this.#activity, flushed: () => this.#flushed() })
+    this.remoteHost = plainHost(deps.socket.remoteAddress)
+    this.hasNodeCertificate = deps.socket.hasNodeCertificate === true
+    this.remotePort = deps.socket.remotePort ?? 0
+    this.remoteAddress = deps.peer ?? `${this.remoteHost}:${this.remotePort}`
+    this.localAddress = `${plainHost(deps.socket.localAddress)}:${deps.socket.localPort ?? 0}`
     this.#intake = new Intake({
-      socket: need.socket,
+      socket: deps.socket,
       remoteHost: this.remoteHost,
-      frameBytesMax: need.limits.frameBytesMax,
-      blocks: need.shared.blocks,
-      pool: need.pools?.unauthenticated ?? need.pools?.regular,
-      clock: need.clock,
+      frameBytesMax: deps.limits.frameBytesMax,
+      blocks: deps.shared.blocks,
+      pool: deps.pools?.unauthenticated ?? deps.pools?.regular,
+      clock: deps.clock,
       onFrame: (frame, block) => this.#receive(frame, block),
       otherBytes: () => this.#heldBytes(),
       evict: () => this.#cut('the budget for connection buffers is exhausted', {}, this.#warnings),
     })
-    need.socket.setNoDelay(true)
-    need.socket.on('data', (chunk: Buffer) => this.#read(chunk))
-    need.socket.on('drain', () => this.#balance())
-    need.socket.on('error', () => this.#finish('broken'))
-    need.socket.on('end', () => this.#finish('ended by the peer'))
-    need.socket.on('close', () => this.#finish('the socket is gone'))
+    deps.socket.setNoDelay(true)
+    deps.socket.on('data', (chunk: Buffer) => this.#read(chunk))
+    deps.socket.on('drain', () => this.#balance())
+    deps.socket.on('error', () => this.#finish('broken'))
+    deps.socket.on('end', () => this.#finish('ended by the peer'))
+    deps.socket.on('close', () => this.#finish('the socket is gone'))
   }
 
   get closed(): boolean {

@@ -8,7 +8,7 @@
  */
 // The global of this name is a getter, which is called for each use.
 import { Buffer } from 'node:buffer'
-import type { Block, Blocks } from '../lib/blocks.ts'
+import type { Block, BufferPool } from '../lib/buffer-pool.ts'
 import { remotingErrors } from './errors.ts'
 import { readLength } from './fields.ts'
 
@@ -21,12 +21,12 @@ const HEADER_WORD_BYTES = 4
  */
 export type OnFrame = (frame: Buffer, block: Block | undefined) => boolean
 
-export interface FrameSplitterNeeds {
+export interface FrameSplitterDeps {
   /** Of a frame with its length word. */
   readonly maxBytes: number
   readonly onFrame: OnFrame
   /** Where large frames are put together, for a taker that lets go of them. */
-  readonly blocks?: Blocks | undefined
+  readonly blocks?: BufferPool | undefined
 }
 
 /** Room for the beginning of a frame that spans chunks; it doubles with what comes, up to the frame's length. */
@@ -38,7 +38,7 @@ const nothing = Buffer.alloc(0)
 const always = (): boolean => true
 
 export class FrameSplitter {
-  readonly #need: FrameSplitterNeeds
+  readonly #deps: FrameSplitterDeps
   /** Of the frame under way: its length, as far as the `#lengthBytes` that came say it. */
   #length = 0
   #lengthBytes = 0
@@ -48,8 +48,8 @@ export class FrameSplitter {
   #heldBytes = 0
   #stopped = false
 
-  constructor(need: FrameSplitterNeeds) {
-    this.#need = need
+  constructor(deps: FrameSplitterDeps) {
+    this.#deps = deps
   }
 
   /** Memory held for a frame that is not whole: at most twice what was sent of it and a kilobyte, or the block for so much. */
@@ -109,12 +109,12 @@ export class FrameSplitter {
     const block = this.#block
     const frame = block === undefined ? this.#assembly : this.#assembly.subarray(0, length)
     this.#forget()
-    if (!this.#need.onFrame(frame, block)) this.#stopped = true
+    if (!this.#deps.onFrame(frame, block)) this.#stopped = true
     return end
   }
 
   #grow(bytes: number): void {
-    const block = bytes < BLOCK_BYTES_MIN ? undefined : this.#need.blocks?.take(bytes)
+    const block = bytes < BLOCK_BYTES_MIN ? undefined : this.#deps.blocks?.take(bytes)
     const grown = block?.bytes ?? Buffer.allocUnsafe(bytes)
     if (this.#heldBytes > 0) this.#assembly.copy(grown, 0, 0, this.#heldBytes)
     this.#block?.letGo()
@@ -123,7 +123,7 @@ export class FrameSplitter {
   }
 
   #checkLength(): void {
-    const { maxBytes } = this.#need
+    const { maxBytes } = this.#deps
     const length = this.#length
     const frameBytes = length + LENGTH_BYTES
     if (length >= HEADER_WORD_BYTES && frameBytes <= maxBytes) return

@@ -1,6 +1,6 @@
 /** A request as the router gets it: what came, from whom, and the one chance to answer. */
 import { assert } from '../lib/assert.ts'
-import type { Block } from '../lib/blocks.ts'
+import type { Block } from '../lib/buffer-pool.ts'
 import type { RemotingCommand } from './command.ts'
 import type { Fields } from './fields.ts'
 import type { Call, Origin, Reply } from './route.ts'

@@ -3,7 +3,7 @@
  * Input that must wait goes back into the paused socket, so the end of the stream is still seen after its last frame.
  */
 import { Buffer } from 'node:buffer'
-import type { Block, Blocks } from '../lib/blocks.ts'
+import type { Block, BufferPool } from '../lib/buffer-pool.ts'
 import type { Clock, Timer } from '../lib/clock.ts'
 import type { BufferBudget, BufferHolder } from './buffer-budget.ts'
 import { FrameSplitter, type OnFrame } from './frame.ts'
@@ -20,7 +20,7 @@ export interface IntakeDeps {
   readonly socket: StreamSocket
   readonly remoteHost: string
   readonly frameBytesMax: number
-  readonly blocks: Blocks | undefined
+  readonly blocks: BufferPool | undefined
   /** Undefined for dialled connections, which are few and bounded by their own limits. */
   readonly pool: Pool | undefined
   readonly clock: Clock

@@ -1,6 +1,6 @@
 /**
  * Reads command headers in JSON form. Mostly one is like the one before it, but for a few values that are as long as they
- * were: then it is compared with that, its *model*, four bytes at a time, and only those are scanned (docs/decisions/0026).
+ * were: then it is compared with that, its *model*, four bytes at a time, and only those are scanned (docs/internals/decisions/0026).
  *
  *   {"code":310,"extFields":{"a":"group","b":"Orders","e":"3","g":"1700000000127",…},"flag":0,…,"opaque":5113,…}
  *                                                          ^       ^^^^^^^^^^^^^                         ^^^^

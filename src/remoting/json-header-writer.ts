@@ -1,6 +1,6 @@
 /**
  * Writes command headers in JSON form, in fastjson's order. Mostly one is like the one before it, but for a few values:
- * then it is a copy of that, its *model*, with those written over (docs/decisions/0026).
+ * then it is a copy of that, its *model*, with those written over (docs/internals/decisions/0026).
  *
  *   {"code":0,"extFields":{"queueId":"3","queueOffset":"1207","TRACE_ON":"true"},"flag":1,…,"opaque":5113,…}
  *                                    ^^^               ^^^^^^                                        ^^^^

@@ -1,5 +1,5 @@
 /**
- * How a broker proves to a name server that it holds the cluster secret (docs/name-servers.md).
+ * How a broker proves to a name server that it holds the cluster secret (docs/operations/name-servers.md).
  *
  * The first request of a connection asks for a challenge. A name server with a secret refuses it and returns a random nonce;
  * any other name server ignores the field and handles the request. Later requests carry an HMAC over the nonce, the request

@@ -2,7 +2,7 @@
  * What this side says on a connection. All of a turn leaves in one write at its end; where that is much, it leaves before: the
  * peer works on it while the rest is written.
  */
-import type { Loan } from '../lib/blocks.ts'
+import type { Loan } from '../lib/buffer-pool.ts'
 import { type Clock, oncePerTurn } from '../lib/clock.ts'
 import type { Activity } from './activity.ts'
 import { LanguageCode, PROTOCOL_VERSION, SerializeType } from './codes.ts'
@@ -12,7 +12,7 @@ import { FrameWriter } from './frame-writer.ts'
 import type { Reply } from './route.ts'
 import { type StreamSocket, writeAll } from './sockets.ts'
 
-export interface OutgoingNeeds {
+export interface OutgoingDeps {
   readonly socket: StreamSocket
   readonly activity: Activity
   readonly clock: Clock
@@ -35,7 +35,7 @@ export class Outgoing {
   #loans: Loan[] = []
   #isClosed = false
 
-  constructor({ socket, activity, clock, flushed }: OutgoingNeeds) {
+  constructor({ socket, activity, clock, flushed }: OutgoingDeps) {
     this.#socket = socket
     this.#activity = activity
     this.#flushed = flushed

@@ -1,5 +1,5 @@
 /** What the peer's requests on one connection hold until they are answered, also of what all connections may hold. */
-import type { Blocks } from '../lib/blocks.ts'
+import type { BufferPool } from '../lib/buffer-pool.ts'
 import type { ConnectionLimits } from './limits.ts'
 
 export interface SharedLimits {
@@ -11,11 +11,11 @@ export interface SharedLimits {
 export class SharedLoad {
   readonly bytesMax: number
   /** For large frames; undefined where nobody would let go of them. */
-  readonly blocks: Blocks | undefined
+  readonly blocks: BufferPool | undefined
   /** Of requests in flight. */
   bytes = 0
 
-  constructor({ requestBytesInFlightMax = 67_108_864 }: SharedLimits, blocks?: Blocks) {
+  constructor({ requestBytesInFlightMax = 67_108_864 }: SharedLimits, blocks?: BufferPool) {
     this.blocks = blocks
     this.bytesMax = requestBytesInFlightMax
   }

@@ -3,7 +3,7 @@
  * thrown into one reply.
  */
 import { assert } from '../lib/assert.ts'
-import type { Loan } from '../lib/blocks.ts'
+import type { Loan } from '../lib/buffer-pool.ts'
 import { errorCode, errorMessage, faultText } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 import { requestCodeName, ResponseCode } from './codes.ts'
@@ -107,7 +107,7 @@ export interface ErrorReply {
 /** Error code → reply. */
 export type ErrorReplies = Readonly<Record<string, ErrorReply>>
 
-export interface RouterNeeds {
+export interface RouterDeps {
   readonly routes: readonly Route<unknown>[]
   readonly errors?: ErrorReplies
   readonly log: Log
@@ -130,17 +130,17 @@ export class Router {
   readonly #refusedBecause: (code: number) => string | undefined
   readonly #adapt: ((call: Call) => Call) | undefined
 
-  constructor(need: RouterNeeds) {
-    for (const row of need.routes) {
+  constructor(deps: RouterDeps) {
+    for (const row of deps.routes) {
       assert(!this.#routes.has(row.code), 'two routes for %', requestCodeName(row.code))
       this.#routes.set(row.code, row)
     }
-    this.#errors = new Map(Object.entries(need.errors ?? {}))
-    this.#log = need.log
-    this.#intercept = need.intercept
-    this.#recover = need.recover
-    this.#refusedBecause = need.refusedBecause ?? (() => undefined)
-    this.#adapt = need.adapt
+    this.#errors = new Map(Object.entries(deps.errors ?? {}))
+    this.#log = deps.log
+    this.#intercept = deps.intercept
+    this.#recover = deps.recover
+    this.#refusedBecause = deps.refusedBecause ?? (() => undefined)
+    this.#adapt = deps.adapt
   }
 
   /** Answers a request that there is no room for. */

@@ -1,12 +1,12 @@
 /** Listens, and keeps the set of connections. */
-import { Blocks } from '../lib/blocks.ts'
+import { BufferPool } from '../lib/buffer-pool.ts'
 import { awake, type Clock, sleep } from '../lib/clock.ts'
 import { errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
-import { RareWarnings } from '../lib/rare-warnings.ts'
+import { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
 import { BufferBudget } from './buffer-budget.ts'
-import { Connection, type ConnectionNeeds } from './connection.ts'
-import { Crowd } from './crowd.ts'
+import { Connection, type ConnectionDeps } from './connection.ts'
+import { ConnectionLimiter } from './connection-limiter.ts'
 import { remotingErrors } from './errors.ts'
 import { type ConnectionLimits, defaultConnectionLimits } from './limits.ts'
 import { ReadScheduler } from './read-scheduler.ts'
@@ -15,7 +15,7 @@ import type { Router } from './route.ts'
 import { type Listener, nodeSockets, plainHost, type Sockets, type StreamSocket } from './sockets.ts'
 import { Sweeper } from './sweeper.ts'
 
-export interface ServerNeeds {
+export interface ServerDeps {
   readonly host: string
   /** 0: the operating system chooses; see `RemotingServer.port`. */
   readonly port: number
@@ -46,24 +46,24 @@ const SPARE_BYTES = 8_388_608
 const ARRIVING_MS = 100
 
 export class RemotingServer {
-  readonly #need: ServerNeeds
+  readonly #deps: ServerDeps
   readonly #limits: ConnectionLimits
   readonly #shared: SharedLoad
-  readonly #pools: NonNullable<ConnectionNeeds['pools']>
+  readonly #pools: NonNullable<ConnectionDeps['pools']>
   readonly #connections = new Set<Connection>()
-  readonly #crowd = new Crowd()
+  readonly #crowd = new ConnectionLimiter()
   readonly #sweeper: Sweeper
   #listener: Listener | undefined
   #sideListener: Listener | undefined
   /** Who is turned away comes again at once. */
-  readonly #warnings: RareWarnings
+  readonly #warnings: RateLimitedLogger
   #closing = false
 
-  constructor(need: ServerNeeds) {
-    this.#need = need
-    this.#limits = { ...defaultConnectionLimits, ...need.limits }
-    this.#shared = new SharedLoad(need, new Blocks(SPARE_BYTES))
-    const { clock, bufferBytesMax = BUFFER_BYTES_MAX, unauthenticatedBufferBytesMax: smallBytesMax } = need
+  constructor(deps: ServerDeps) {
+    this.#deps = deps
+    this.#limits = { ...defaultConnectionLimits, ...deps.limits }
+    this.#shared = new SharedLoad(deps, new BufferPool(SPARE_BYTES))
+    const { clock, bufferBytesMax = BUFFER_BYTES_MAX, unauthenticatedBufferBytesMax: smallBytesMax } = deps
     this.#pools = {
       regular: { budget: new BufferBudget(bufferBytesMax, clock), scheduler: new ReadScheduler(clock, false) },
       unauthenticated:
@@ -71,13 +71,13 @@ export class RemotingServer {
           ? undefined
           : { budget: new BufferBudget(smallBytesMax, clock), scheduler: new ReadScheduler(clock, true) },
     }
-    this.#sweeper = new Sweeper(need.clock, () => this.#connections)
-    this.#warnings = new RareWarnings(need)
+    this.#sweeper = new Sweeper(deps.clock, () => this.#connections)
+    this.#warnings = new RateLimitedLogger(deps)
   }
 
   /** Resolves when the port is open. Rejects with REMOTING_LISTEN_FAILED. */
   async listen(): Promise<void> {
-    const { host, port, sidePort, log } = this.#need
+    const { host, port, sidePort, log } = this.#deps
     try {
       this.#listener = await this.#open(port)
     } catch (error) {
@@ -93,7 +93,7 @@ export class RemotingServer {
   }
 
   async #open(port: number): Promise<Listener> {
-    const { host, log, sockets = nodeSockets } = this.#need
+    const { host, log, sockets = nodeSockets } = this.#deps
     const listener = await sockets.listen({
       host,
       port,
@@ -132,11 +132,11 @@ export class RemotingServer {
     if (this.#closing) return
     this.#closing = true
     // Once nobody is connected any more, nothing else keeps a program that waits for this.
-    await awake(this.#need.clock, () => this.#close(graceMs))
+    await awake(this.#deps.clock, () => this.#close(graceMs))
   }
 
   async #close(graceMs: number): Promise<void> {
-    const { clock } = this.#need
+    const { clock } = this.#deps
     const stopped = Promise.all([this.#listener?.close(), this.#sideListener?.close()])
     const connections = [...this.#connections]
     const grace = clock.after(graceMs, () => this.#cutAll())
@@ -150,9 +150,9 @@ export class RemotingServer {
   }
 
   /** Who is in a handshake counts as who is connected. */
-  #admits(socket: StreamSocket, arriving?: Crowd): boolean {
+  #admits(socket: StreamSocket, arriving?: ConnectionLimiter): boolean {
     const peer = plainHost(socket.remoteAddress)
-    if (!this.#closing && this.#crowd.hasRoom(peer, this.#need.connectionsMax ?? CONNECTIONS_MAX, arriving)) return true
+    if (!this.#closing && this.#crowd.hasRoom(peer, this.#deps.connectionsMax ?? CONNECTIONS_MAX, arriving)) return true
     const [connections, ofPeer] = [this.#crowd.size, this.#crowd.from(peer)]
     if (!this.#closing) this.#warnings.warn({ peer, ofPeer, connections }, 'connection refused: too many')
     socket.on('error', () => undefined)
@@ -161,7 +161,7 @@ export class RemotingServer {
   }
 
   #accept(socket: StreamSocket): void {
-    const { router, clock, log, onConnection } = this.#need
+    const { router, clock, log, onConnection } = this.#deps
     if (!this.#admits(socket)) return
     const connection = new Connection({
       socket,

@@ -4,8 +4,8 @@
  */
 import { connect, createServer, type OnReadOpts, Socket } from 'node:net'
 import { Duplex } from 'node:stream'
-import type { Loan } from '../lib/blocks.ts'
-import type { Crowd } from './crowd.ts'
+import type { Loan } from '../lib/buffer-pool.ts'
+import type { ConnectionLimiter } from './connection-limiter.ts'
 
 /** A connected stream, as Node's sockets are. But the bytes of a `data` event are there for that call alone: who keeps some, copies. */
 export type StreamSocket = Duplex &
@@ -27,13 +27,13 @@ export interface Listener {
   close(): Promise<void>
 }
 
-export interface ListenNeeds extends Place {
+export interface ListenDeps extends Place {
   readonly accept: (socket: StreamSocket) => void
   /**
    * Asked where something comes before `accept`, as a handshake does: whether `socket` may come so far, beside `arriving`
    * others that have not come in yet. False: it was turned away.
    */
-  readonly admits?: (socket: StreamSocket, arriving: Crowd) => boolean
+  readonly admits?: (socket: StreamSocket, arriving: ConnectionLimiter) => boolean
   /** The listener failed after it was opened. */
   readonly failed: (error: Error) => void
 }
@@ -42,7 +42,7 @@ export interface Sockets {
   /** Calls `connected` once the socket can be used; it emits `error` when it cannot be. */
   connect(place: Place, connected: () => void): StreamSocket
   /** Resolves when the port is open; rejects with what the system says. */
-  listen(need: ListenNeeds): Promise<Listener>
+  listen(deps: ListenDeps): Promise<Listener>
 }
 
 /**

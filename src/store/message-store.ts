@@ -19,33 +19,33 @@ import {
 } from '../message/entry-frame.ts'
 import { isLost, type LostMessage } from '../message/lost-entry.ts'
 import { recordInFrame } from '../message/record-in-frame.ts'
-import type { BadRange } from './bad-ranges.ts'
-import { type ClockStep, Timeline } from './clock-steps.ts'
-import { QueuePull, emptyResult, type PullRequest, type PullResult } from './consume-queue-pull.ts'
-import { ConsumeQueueReader, type UnitPlace, type UnitRange } from './consume-queue-reader.ts'
-import type { ConsumeQueue } from './consume-queue.ts'
-import type { DerivedOptions } from './derived-options.ts'
-import { DerivedWriter } from './derived-writer.ts'
-import { Dispatcher, type DispatcherNeeds, type Touched } from './dispatcher.ts'
-import type { FileSystem } from './file-system.ts'
-import { findByKey, type KeyQuery, type KeyResult } from './key-query.ts'
-import { untilThereIsRoom } from './lack-of-room.ts'
-import type { LogPosition } from './log-position.ts'
-import type { LogSource } from './log-source.ts'
-import { unlessLost } from './lost-frames.ts'
-import { saveQueueStarts } from './queue-starts.ts'
-import { ResetFile } from './reset-state.ts'
+import type { BadRange } from './segment/corrupt-ranges.ts'
+import { type ClockStep, Timeline } from './indexes/clock-steps.ts'
+import { QueuePull, emptyResult, type PullRequest, type PullResult } from './consumequeue/consume-queue-pull.ts'
+import { ConsumeQueueReader, type UnitPlace, type UnitRange } from './consumequeue/consume-queue-reader.ts'
+import type { ConsumeQueue } from './consumequeue/consume-queue.ts'
+import type { DerivedOptions } from './checkpoint/derived-options.ts'
+import { CheckpointWriter } from './checkpoint/checkpoint-writer.ts'
+import { Dispatcher, type DispatcherDeps, type Touched } from './consumequeue/dispatcher.ts'
+import type { FileSystem } from './fs/file-system.ts'
+import { findByKey, type KeyQuery, type KeyResult } from './indexes/key-query.ts'
+import { untilThereIsRoom } from './fs/resource-retry.ts'
+import type { LogPosition } from './common/log-position.ts'
+import type { LogSource } from './consumequeue/log-source.ts'
+import { unlessLost } from './commitlog/lost-frames.ts'
+import { saveQueueStarts } from './snapshot/queue-starts.ts'
+import { ResetFile } from './snapshot/snapshot-format.ts'
 import { storeStatsOf, type StoreStats } from './store-stats.ts'
-import { StoredTimes } from './stored-times.ts'
-import type { TablesSnapshot } from './table-store.ts'
-import { messagesIn, raiseStarts } from './consume-queue-start.ts'
-import type { TimerIndex } from './timer-index.ts'
-import type { TimeBoundary } from './time-index.ts'
+import { StoreTimestamps } from './indexes/store-timestamps.ts'
+import type { TablesSnapshot } from './metadata/table-store.ts'
+import { messagesIn, raiseStarts } from './checkpoint/consume-queue-start.ts'
+import type { TimerIndex } from './indexes/timer-index.ts'
+import type { TimeBoundary } from './indexes/time-index.ts'
 
 /** Of files with a state for a follower; a number follows. */
 const RESET = 'reset-'
 
-export interface MessageStoreNeeds {
+export interface MessageStoreDeps {
   readonly fileSystem: FileSystem
   /** A folder of its own. */
   readonly folder: string
@@ -53,11 +53,11 @@ export interface MessageStoreNeeds {
   readonly clock: Clock
   readonly logger: Log
   readonly options?: Partial<DerivedOptions>
-  /** See `DerivedWriterNeeds`: the tables' snapshot is cut with every checkpoint. */
+  /** See `CheckpointWriterDeps`: the tables' snapshot is cut with every checkpoint. */
   readonly alongside?: () => () => Promise<void>
-  /** See `DerivedWriterNeeds`: messages that wait for a time of their own. */
+  /** See `CheckpointWriterDeps`: messages that wait for a time of their own. */
   readonly timers?: TimerIndex
-  /** Damaged places that nobody has any more, and that the entries applied pass over (`given-up.ts`). */
+  /** Damaged places that nobody has any more, and that the entries applied pass over (`unrecoverable-entries.ts`). */
   readonly givenUp?: readonly BadRange[]
   /** The disk can no longer be believed: the node must end. */
   readonly fatal: (error: Error) => void
@@ -70,11 +70,11 @@ export interface QueueBounds {
 }
 
 export class MessageStore {
-  readonly #needs: MessageStoreNeeds
+  readonly #deps: MessageStoreDeps
   readonly #log: LogSource
   readonly #clock: Clock
   readonly #timer: Timer
-  #writer: DerivedWriter
+  #writer: CheckpointWriter
   #reader: ConsumeQueueReader
   #dispatcher: Dispatcher
   #touched: ConsumeQueue[] = []
@@ -85,24 +85,24 @@ export class MessageStore {
   #isSuspended = false
   #movingStart: Promise<void> = Promise.resolve()
 
-  private constructor(needs: MessageStoreNeeds, writer: DerivedWriter) {
-    this.#needs = needs
-    this.#log = needs.log
-    this.#clock = needs.clock
+  private constructor(deps: MessageStoreDeps, writer: CheckpointWriter) {
+    this.#deps = deps
+    this.#log = deps.log
+    this.#clock = deps.clock
     this.#writer = writer
-    this.#appliedAtMs = needs.clock.monotonicMs()
-    this.#reader = readerOf(writer, needs.log)
-    this.#dispatcher = dispatcherOf(writer, needs)
+    this.#appliedAtMs = deps.clock.monotonicMs()
+    this.#reader = readerOf(writer, deps.log)
+    this.#dispatcher = dispatcherOf(writer, deps)
     // A checkpoint takes its time: one period after it began, the last is younger than that, and only every second look would do.
-    this.#timer = needs.clock.every(writer.options.checkpointPeriodMs / 10, () => this.#writer.checkpointIfDue(true))
+    this.#timer = deps.clock.every(writer.options.checkpointPeriodMs / 10, () => this.#writer.checkpointIfDue(true))
   }
 
-  static async open(needs: MessageStoreNeeds): Promise<MessageStore> {
-    const writer = await DerivedWriter.open(needs)
+  static async open(deps: MessageStoreDeps): Promise<MessageStore> {
+    const writer = await CheckpointWriter.open(deps)
     // What a process was sending when it died. A full disk may not even let go of a name: then the next start does.
-    const left = (await needs.fileSystem.readdir(needs.folder)).filter((name) => name.startsWith(RESET))
-    for (const name of left) await needs.fileSystem.unlink(`${needs.folder}/${name}`).catch(() => undefined)
-    return new MessageStore(needs, writer)
+    const left = (await deps.fileSystem.readdir(deps.folder)).filter((name) => name.startsWith(RESET))
+    for (const name of left) await deps.fileSystem.unlink(`${deps.folder}/${name}`).catch(() => undefined)
+    return new MessageStore(deps, writer)
   }
 
   /** Index of the last entry that is derived. The state machine applies from the next one on. */
@@ -311,8 +311,8 @@ export class MessageStore {
     }
     const start = { position: now(), logStart: this.logStart }
     const queues = [...this.#writer.starts()]
-    const path = `${this.#needs.folder}/${RESET}${++this.#resets}`
-    return withTables((tables) => ResetFile.make(this.#needs.fileSystem, path, { start, queues, tables }))
+    const path = `${this.#deps.folder}/${RESET}${++this.#resets}`
+    return withTables((tables) => ResetFile.make(this.#deps.fileSystem, path, { start, queues, tables }))
   }
 
   /** Lets go of everything: the log is being replaced. Until `reopen` there are no queues, and pulls find nothing new. */
@@ -326,9 +326,9 @@ export class MessageStore {
 
   /** Takes up what is on disk now (`installReset`), over the log as it is now. */
   async reopen(): Promise<void> {
-    this.#writer = await DerivedWriter.open(this.#needs)
+    this.#writer = await CheckpointWriter.open(this.#deps)
     this.#reader = readerOf(this.#writer, this.#log)
-    this.#dispatcher = dispatcherOf(this.#writer, this.#needs)
+    this.#dispatcher = dispatcherOf(this.#writer, this.#deps)
     this.#touched = []
     this.#isSuspended = false
   }
@@ -337,7 +337,7 @@ export class MessageStore {
     assert(offset <= this.endOffset, 'the log starts at what is derived')
     if (offset > this.logStart) await this.#raiseStarts(offset)
     // Also where this came so far before, and then found no room, or the process ended.
-    await saveQueueStarts(this.#needs.fileSystem, this.#needs.folder, this.logStart, this.#writer.starts())
+    await saveQueueStarts(this.#deps.fileSystem, this.#deps.folder, this.logStart, this.#writer.starts())
     await this.#writer.checkpoint()
   }
 
@@ -354,18 +354,18 @@ export class MessageStore {
     return new Timeline(this.#writer.position.clockHistory, { nowMs, appliedMs, askedMs })
   }
 
-  get #times(): StoredTimes {
-    return new StoredTimes({ units: this.#reader, recordAt: (offset) => this.recordAt(offset), clock: this.#clock })
+  get #times(): StoreTimestamps {
+    return new StoreTimestamps({ units: this.#reader, recordAt: (offset) => this.recordAt(offset), clock: this.#clock })
   }
 }
 
-function readerOf(writer: DerivedWriter, log: LogSource): ConsumeQueueReader {
+function readerOf(writer: CheckpointWriter, log: LogSource): ConsumeQueueReader {
   return new ConsumeQueueReader({ pages: writer.pages, log, derivedEnd: () => writer.position.endOffset })
 }
 
-function dispatcherOf(writer: DerivedWriter, { timers, givenUp = [] }: MessageStoreNeeds): Dispatcher {
+function dispatcherOf(writer: CheckpointWriter, { timers, givenUp = [] }: MessageStoreDeps): Dispatcher {
   const { queues, keys } = writer
-  const dirtied: DispatcherNeeds['dirtied'] = (queue, grown) => writer.dirtied(queue, grown)
+  const dirtied: DispatcherDeps['dirtied'] = (queue, grown) => writer.dirtied(queue, grown)
   const dispatcher = new Dispatcher({ queues, keys, timers, givenUp, dirtied })
   dispatcher.logStart = writer.position.logStart
   return dispatcher

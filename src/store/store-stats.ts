@@ -1,5 +1,5 @@
-import type { ConsumeQueueReader } from './consume-queue-reader.ts'
-import type { DerivedWriter } from './derived-writer.ts'
+import type { ConsumeQueueReader } from './consumequeue/consume-queue-reader.ts'
+import type { CheckpointWriter } from './checkpoint/checkpoint-writer.ts'
 
 /** What is derived from the log, in numbers. */
 export interface StoreStats {
@@ -11,7 +11,7 @@ export interface StoreStats {
   readonly repairedPages: number
 }
 
-export async function storeStatsOf(writer: DerivedWriter, reader: ConsumeQueueReader): Promise<StoreStats> {
+export async function storeStatsOf(writer: CheckpointWriter, reader: ConsumeQueueReader): Promise<StoreStats> {
   const { pages, keys, file, queues, memoryBytes } = writer
   return {
     queues: queues.count,

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { reportPage } from '../../bench/report.ts'
 import type { Result } from '../../bench/results.ts'
-import type { Plot } from '../../src/report/plot.ts'
+import type { Plot } from '../../src/tools/report/plot.ts'
 
 const axis = { label: 'x', unit: '' }
 const plot: Plot = {

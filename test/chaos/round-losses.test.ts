@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { beyondBound, lossBound, roundLosses, type RoundSeen } from '../../chaos/round-losses.ts'
 import type { LossStatus } from '../../src/cli/commands/loss-text.ts'
-import { BODY_BYTES } from '../../src/load/recorded-load.ts'
+import { BODY_BYTES } from '../../src/tools/load/recorded-load.ts'
 
 const acknowledged = (sequence: number, atMs: number, queueOffset = sequence) =>
   ({
@@ -53,10 +53,10 @@ describe('where replication is asynchronous', () => {
 
   test('an answer that arrives late makes no loss longer: what counts is when the last message was sent', async () => {
     const late = [acknowledged(1, 3_000), sent(2, 3_990), acknowledged(2, 4_200)]
-    const need = { lost: named(1, 2), rounds, declared: [found(2, 2)] }
-    expect((await roundLosses({ ...need, events: late }))[0]?.lostMs).toBe(990)
+    const deps = { lost: named(1, 2), rounds, declared: [found(2, 2)] }
+    expect((await roundLosses({ ...deps, events: late }))[0]?.lostMs).toBe(990)
     const beyond = [acknowledged(1, 3_000), sent(2, 4_010), acknowledged(2, 4_200)]
-    expect(beyondBound(bound, await roundLosses({ ...need, events: beyond }))).toHaveLength(1)
+    expect(beyondBound(bound, await roundLosses({ ...deps, events: beyond }))).toHaveLength(1)
   })
 
   test('a round that lost more bytes at once than the bound fails, however quickly', async () => {
@@ -79,19 +79,19 @@ describe('where replication is asynchronous', () => {
       acknowledged(3, 5_000, 7),
       acknowledged(4, 5_800, 8),
     ]
-    const need = { events, rounds, declared: [found(2, 4)] }
-    expect((await roundLosses({ ...need, lost: named(1, 2, 3, 4) }))[0]).toMatchObject({ lost: 4, lostMs: 900 })
+    const deps = { events, rounds, declared: [found(2, 4)] }
+    expect((await roundLosses({ ...deps, lost: named(1, 2, 3, 4) }))[0]).toMatchObject({ lost: 4, lostMs: 900 })
     // The same leader all the while: no place is given again.
     const ofOne = events.map((event) => ({ ...event, queueOffset: event.sequence }))
-    expect((await roundLosses({ ...need, events: ofOne, lost: named(1, 2, 3, 4) }))[0]?.lostMs).toBe(2_800)
+    expect((await roundLosses({ ...deps, events: ofOne, lost: named(1, 2, 3, 4) }))[0]?.lostMs).toBe(2_800)
   })
 
   test('a leader that acknowledges on while another leads loses all of that at once', async () => {
     const lost = Array.from({ length: 50 }, (_, at) => acknowledged(at, 3_000 + at * 100))
     const kept = Array.from({ length: 50 }, (_, at) => acknowledged(100 + at, 4_050 + at * 100, at))
     const events = [...lost, ...kept].sort((a, b) => a.atMs - b.atMs)
-    const need = { events, lost: named(...lost.map(({ sequence }) => sequence)), rounds, declared: [found(2, 50)] }
-    expect(beyondBound(bound, await roundLosses(need))).toEqual([
+    const deps = { events, lost: named(...lost.map(({ sequence }) => sequence)), rounds, declared: [found(2, 50)] }
+    expect(beyondBound(bound, await roundLosses(deps))).toEqual([
       'round 1 lost what was acknowledged in 4900 ms, more than 1000',
     ])
   })

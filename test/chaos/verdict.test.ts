@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { judge } from '../../chaos/verdict.ts'
-import { type HistoryEvent, historyWriter } from '../../src/load/history.ts'
+import { type HistoryEvent, historyWriter } from '../../src/tools/load/history.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 
 const ORDERED = 100

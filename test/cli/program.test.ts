@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { describeOptions } from '../../src/cli/option-report.ts'
+import { describeOptions } from '../../src/cli/support/option-report.ts'
 import { buildProgram, verboseFirst } from '../../src/cli/program.ts'
 import { integer } from '../../src/lib/options.ts'
 import { parseProperties } from '../../src/lib/properties.ts'

@@ -1,5 +1,5 @@
 /** `docs/compatibility.md`'s table of request codes, made from the routing tables themselves. */
-import { refusedBecause } from '../../src/broker/refused-codes.ts'
+import { refusedBecause } from '../../src/gateway/remoting/unsupported-requests.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
 
 export interface Routed {

@@ -1,6 +1,6 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import { expect, test } from 'vitest'
-import { placedCodes } from '../../src/broker/processors/where.ts'
+import { placedCodes } from '../../src/gateway/remoting/routing-policy.ts'
 import { buildProgram } from '../../src/cli/program.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
 import { answeredCodes } from './answered-codes.ts'
@@ -22,7 +22,7 @@ test('the table of request codes in docs/compatibility.md is that of the routing
   else expect(text.slice(from, to)).toBe(table)
 })
 
-test('every code that is called partial is answered, and every place in where.ts has its route', async () => {
+test('every code that is called partial is answered, and every place in routing-policy.ts has its route', async () => {
   const routed = await answeredCodes()
   const all = new Set([...routed.broker, ...routed.namesrv])
   const codes = new Map<string, number>(Object.entries(RequestCode))

@@ -3,7 +3,7 @@ import { posix } from 'node:path'
 import { expect, test } from 'vitest'
 
 const root = new URL('../../', import.meta.url)
-const folders = ['', 'bench/', 'chaos/', 'docs/', 'docs/decisions/', 'src/raft/', 'test/interop/']
+const folders = ['', 'bench/', 'chaos/', 'docs/', 'docs/internals/decisions/', 'src/raft/', 'test/interop/']
 const pages = folders.flatMap((folder) =>
   readdirSync(new URL(folder, root))
     .filter((name) => name.endsWith('.md'))
@@ -48,8 +48,8 @@ test('every link of a page leads to a file, and to a heading, that is there', ()
 })
 
 test('a link to a heading that is not there, or to another file, is found', () => {
-  expect(leadsSomewhere('README.md', 'docs/durability.md#a-master-and-its-slaves')).toBe(true)
-  expect(leadsSomewhere('README.md', 'docs/durability.md#a-master-and-his-slaves')).toBe(false)
-  expect(leadsSomewhere('docs/durability.md', 'store.md')).toBe(true)
-  expect(leadsSomewhere('docs/durability.md', 'docs/store.md')).toBe(false)
+  expect(leadsSomewhere('README.md', 'docs/concepts/durability.md#a-master-and-its-slaves')).toBe(true)
+  expect(leadsSomewhere('README.md', 'docs/concepts/durability.md#a-master-and-his-slaves')).toBe(false)
+  expect(leadsSomewhere('docs/concepts/durability.md', 'store.md')).toBe(true)
+  expect(leadsSomewhere('docs/concepts/durability.md', 'docs/internals/store.md')).toBe(false)
 })

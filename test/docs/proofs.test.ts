@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 
-const page = readFileSync(new URL('../../docs/testing.md', import.meta.url), 'utf8')
+const page = readFileSync(new URL('../../docs/internals/testing.md', import.meta.url), 'utf8')
 
 /** The rows of a table of the page, without its head. */
 function rowsOf(table: string): string[][] {

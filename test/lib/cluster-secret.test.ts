@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { inspect } from 'node:util'
 import { expect, onTestFinished, test } from 'vitest'
-import { ensureLocalSecret, loadClusterSecret, localSecretFile } from '../../src/cli/cluster-secret-file.ts'
+import { ensureLocalSecret, loadClusterSecret, localSecretFile } from '../../src/host/cluster-secret-file.ts'
 import { ClusterSecret } from '../../src/lib/cluster-secret.ts'
 
 const OLD = 'old-0123456789abcdef'

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
 import { integer } from '../../src/lib/options.ts'
 import { parseProperties } from '../../src/lib/properties.ts'
-import { ServerKeys, type ServerKeysNeeds } from '../../src/lib/server-keys.ts'
+import { ServerKeys, type ServerKeysDeps } from '../../src/lib/server-keys.ts'
 
-const keysOf = (given: Partial<ServerKeysNeeds>): ServerKeys => {
+const keysOf = (given: Partial<ServerKeysDeps>): ServerKeys => {
   const honoured = { port: integer({ default: 1, doc: '' }) }
   return new ServerKeys({ server: 'toy', honoured, withoutMeaning: [], unsupported: [], ...given })
 }

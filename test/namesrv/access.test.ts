@@ -1,7 +1,7 @@
 /** Who may send what to a secured name server, over real sockets. */
 import { readFileSync } from 'node:fs'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { brokerOptionTable } from '../../src/broker/options/options-table.ts'
+import { brokerOptionTable } from '../../src/broker/config/options-table.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { ClusterSecret } from '../../src/lib/cluster-secret.ts'
 import { type Log, silentLog } from '../../src/lib/log.ts'
@@ -17,7 +17,7 @@ import type { Request } from '../../src/remoting/connection.ts'
 import { ProvingClient } from '../../src/remoting/node-proof.ts'
 import { requestSigner, Signatures, SigningKey } from '../../src/remoting/signature.ts'
 import { nodeSockets } from '../../src/remoting/sockets.ts'
-import { diallingByTls, fixedContext } from '../../src/remoting/tls/dialling.ts'
+import { diallingByTls, fixedContext } from '../../src/remoting/tls/dialer.ts'
 import { serverSockets } from '../../src/remoting/tls/server-sockets.ts'
 import { MemoryFiles } from './memory-files.ts'
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { present } from '../../src/lib/assert.ts'
-import { statusOf } from '../../src/raft/status.ts'
+import { statusOf } from '../../src/raft/core/status.ts'
 import { only, OneCore } from './one-core.ts'
 
 describe('a node whose entries behind the commit are damaged, and in no other log', () => {

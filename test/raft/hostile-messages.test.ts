@@ -1,8 +1,8 @@
 /** Replicas under messages that no correct peer sends: none stops, and the group elects and commits afterwards. */
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { isMessage } from '../../src/raft/message-guards.ts'
-import { termCeiling } from '../../src/raft/message-rules.ts'
+import { isMessage } from '../../src/raft/protocol/message-guards.ts'
+import { termCeiling } from '../../src/raft/core/message-rules.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { ScriptedGroup } from './scripted-group.ts'
 

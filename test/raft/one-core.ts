@@ -1,10 +1,10 @@
 /** One core among imagined peers: messages in, messages out, nothing else. Its log and disk are perfect and silent. */
 import { seededRandom } from '../../src/lib/prng.ts'
-import { raftConfig, type RaftConfig } from '../../src/raft/config.ts'
-import { RaftCore, type Ready } from '../../src/raft/core.ts'
-import type { Heartbeat, HeartbeatReply, Message } from '../../src/raft/message.ts'
-import type { LogSink } from '../../src/raft/node-state.ts'
-import type { HardState, Membership, MembershipEntry, TermRun } from '../../src/raft/types.ts'
+import { raftConfig, type RaftConfig } from '../../src/raft/protocol/config.ts'
+import { RaftCore, type Ready } from '../../src/raft/core/core.ts'
+import type { Heartbeat, HeartbeatReply, Message } from '../../src/raft/protocol/message.ts'
+import type { LogSink } from '../../src/raft/state/node-state.ts'
+import type { HardState, Membership, MembershipEntry, TermRun } from '../../src/raft/protocol/types.ts'
 
 export interface OneCoreOptions {
   readonly id?: string

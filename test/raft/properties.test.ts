@@ -1,12 +1,12 @@
 /** The arithmetic against models that are too simple to be wrong. */
 import { fc, test } from '@fast-check/vitest'
 import { describe, expect } from 'vitest'
-import { LogRuns } from '../../src/raft/log-runs.ts'
-import { Memberships } from '../../src/raft/memberships.ts'
-import { Inflights } from '../../src/raft/inflights.ts'
-import { Progress } from '../../src/raft/progress.ts'
-import { hasQuorum, quorumValue, tally } from '../../src/raft/quorum.ts'
-import type { Membership } from '../../src/raft/types.ts'
+import { LogRuns } from '../../src/raft/state/log-runs.ts'
+import { Memberships } from '../../src/raft/membership/memberships.ts'
+import { Inflights } from '../../src/raft/replication/inflights.ts'
+import { Progress } from '../../src/raft/replication/progress.ts'
+import { hasQuorum, quorumValue, tally } from '../../src/raft/membership/quorum.ts'
+import type { Membership } from '../../src/raft/protocol/types.ts'
 import { runsOf } from './one-core.ts'
 
 const ids = ['a', 'b', 'c', 'd', 'e', 'f', 'g']

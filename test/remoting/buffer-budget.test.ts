@@ -8,14 +8,14 @@ import { BufferBudget } from '../../src/remoting/buffer-budget.ts'
 import { RemotingClient } from '../../src/remoting/client.ts'
 import { EmptyHeader } from '../../src/remoting/header.ts'
 import { route, Router } from '../../src/remoting/route.ts'
-import { RemotingServer, type ServerNeeds } from '../../src/remoting/server.ts'
+import { RemotingServer, type ServerDeps } from '../../src/remoting/server.ts'
 import { RecordedLog } from '../support/recorded-log.ts'
 
 const ECHO = 1000
 const MiB = 1024 * 1024
 
 /** A server that lets frames that are not whole hold 5 MiB, a client of it, and a peer that ends none. */
-async function start(limits: Partial<ServerNeeds> = { bufferBytesMax: 5 * MiB }) {
+async function start(limits: Partial<ServerDeps> = { bufferBytesMax: 5 * MiB }) {
   const log = new RecordedLog()
   const routes = [
     route({

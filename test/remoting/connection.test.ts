@@ -13,7 +13,7 @@ import { encodeFrame } from '../../src/remoting/frame-writer.ts'
 import { defineHeader, EmptyHeader, int, string } from '../../src/remoting/header.ts'
 import { SWEEP_MS } from '../../src/remoting/limits.ts'
 import { type Call, route, type Route, Router } from '../../src/remoting/route.ts'
-import { RemotingServer, type ServerNeeds } from '../../src/remoting/server.ts'
+import { RemotingServer, type ServerDeps } from '../../src/remoting/server.ts'
 import { StandingClock } from '../support/standing-clock.ts'
 
 const ECHO = 1000
@@ -40,7 +40,7 @@ interface Harness {
   readonly accepted: Connection[]
 }
 
-async function start(need: Partial<ServerNeeds> = {}, more: readonly Route<unknown>[] = []): Promise<Harness> {
+async function start(deps: Partial<ServerDeps> = {}, more: readonly Route<unknown>[] = []): Promise<Harness> {
   const held: Call[] = []
   const handled: string[] = []
   const accepted: Connection[] = []
@@ -65,15 +65,15 @@ async function start(need: Partial<ServerNeeds> = {}, more: readonly Route<unkno
     clock: systemClock,
     log,
     onConnection: (connection) => accepted.push(connection),
-    ...need,
+    ...deps,
   })
   await server.listen()
   onTestFinished(() => server.close())
   return { server, address: `127.0.0.1:${server.port}`, held, handled, log, accepted }
 }
 
-function newClient(need: Partial<ConstructorParameters<typeof RemotingClient>[0]> = {}): RemotingClient {
-  const client = new RemotingClient({ clock: systemClock, log: silentLog, ...need })
+function newClient(deps: Partial<ConstructorParameters<typeof RemotingClient>[0]> = {}): RemotingClient {
+  const client = new RemotingClient({ clock: systemClock, log: silentLog, ...deps })
   onTestFinished(() => client.close())
   return client
 }

@@ -1,6 +1,6 @@
 import { fc, it } from '@fast-check/vitest'
 import { describe, expect, test } from 'vitest'
-import { type Block, Blocks } from '../../src/lib/blocks.ts'
+import { type Block, BufferPool } from '../../src/lib/buffer-pool.ts'
 import { errorCode } from '../../src/lib/errors.ts'
 import { FrameSplitter } from '../../src/remoting/frame.ts'
 import { defaultConnectionLimits } from '../../src/remoting/limits.ts'
@@ -63,7 +63,7 @@ describe('a stream of frames', () => {
       if (!isKept) block?.letGo()
       return true
     }
-    const splitter = new FrameSplitter({ maxBytes: FRAME_MAX_BYTES, blocks: new Blocks(100_000), onFrame })
+    const splitter = new FrameSplitter({ maxBytes: FRAME_MAX_BYTES, blocks: new BufferPool(100_000), onFrame })
     for (const chunk of chunksOf(Buffer.concat(sent.map(framed)), [length])) splitter.push(chunk)
     expect(sent.map((frame, at) => kept[at]?.equals(frame))).toEqual(sent.map(() => true))
   })

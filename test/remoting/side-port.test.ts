@@ -1,7 +1,7 @@
 /** The port beside: where clients with a VIP channel connect. */
 import { createServer } from 'node:net'
 import { expect, onTestFinished, test } from 'vitest'
-import { unusedPorts } from '../../src/cli/free-ports.ts'
+import { unusedPorts } from '../../src/cluster/free-ports.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { type Log, silentLog } from '../../src/lib/log.ts'
 import { systemRandom } from '../../src/lib/prng.ts'

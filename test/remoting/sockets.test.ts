@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { present } from '../../src/lib/assert.ts'
-import { Blocks, Loan } from '../../src/lib/blocks.ts'
+import { BufferPool, Loan } from '../../src/lib/buffer-pool.ts'
 import { deferred } from '../../src/lib/deferred.ts'
 import { nodeSockets, type StreamSocket, writeAll } from '../../src/remoting/sockets.ts'
 
@@ -130,7 +130,7 @@ test('what is lent to a socket is held until the system has taken all of it', as
   const { dialled, accepted } = await connected()
   // More than the system takes for a socket that is not read.
   const bytes = 32 * 1024 * 1024
-  const blocks = new Blocks(bytes)
+  const blocks = new BufferPool(bytes)
   const block = blocks.take(bytes)
   const loan = new Loan()
   loan.add(block)

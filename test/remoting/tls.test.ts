@@ -8,11 +8,11 @@ import { silentLog } from '../../src/lib/log.ts'
 import { RemotingClient } from '../../src/remoting/client.ts'
 import { EmptyHeader } from '../../src/remoting/header.ts'
 import { route, Router } from '../../src/remoting/route.ts'
-import { RemotingServer, type ServerNeeds } from '../../src/remoting/server.ts'
+import { RemotingServer, type ServerDeps } from '../../src/remoting/server.ts'
 import { nodeSockets } from '../../src/remoting/sockets.ts'
 import { CertificateFiles } from '../../src/remoting/tls/certificate-files.ts'
 import { clientCheck, type ClientRule, nodeCheck } from '../../src/remoting/tls/checks.ts'
-import { listeningByTls, type ListeningByTls } from '../../src/remoting/tls/listening.ts'
+import { listeningByTls, type ListeningByTls } from '../../src/remoting/tls/listener.ts'
 import { clientAs, nodePaths, pem } from '../support/certificates.ts'
 import { RecordedLog } from '../support/recorded-log.ts'
 import { StandingClock } from '../support/standing-clock.ts'
@@ -28,7 +28,7 @@ interface Port {
 }
 
 /** `how` undefined: a port that speaks no TLS. */
-async function open(how?: Partial<ListeningByTls>, more: Partial<ServerNeeds> = {}): Promise<Port> {
+async function open(how?: Partial<ListeningByTls>, more: Partial<ServerDeps> = {}): Promise<Port> {
   const log = new RecordedLog()
   const clock = how?.clock ?? systemClock
   const routes = [route({ code: ECHO, request: EmptyHeader, handle: (_, { body }) => ({ code: body?.length ?? 0 }) })]

@@ -3,11 +3,11 @@ import { Disk } from '../../sim/node/disk.ts'
 import { Inode } from '../../sim/node/inode.ts'
 import { naiveQueues } from '../../sim/node/naive-queues.ts'
 import { Counts } from '../../sim/world/counts.ts'
-import { encodeCommand } from '../../src/broker/tables/command-codec.ts'
-import { createTopics } from '../../src/broker/tables/topics.ts'
+import { encodeCommand } from '../../src/broker/metadata/command-codec.ts'
+import { createTopics } from '../../src/broker/metadata/topics.ts'
 import { seededRandom } from '../../src/lib/prng.ts'
 import { draft } from '../message/drafts.ts'
-import { MemoryLog } from '../store/derived/memory-log.ts'
+import { MemoryLog } from '../store/consumequeue/memory-log.ts'
 
 const { commands } = createTopics({ deleted: () => {} })
 const garden = draft({ topic: 'garden', queueId: 0 })

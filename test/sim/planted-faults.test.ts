@@ -25,7 +25,9 @@ describe('a fault planted in Raft is seen by the script that was written for it'
     test(mutant.name, async () => {
       const folder = temporaryFolder()
       plant(mutant, { tree: root, parts: ['src/raft', 'src/lib'], folder, ending: '.ts' })
-      const module: { Replica: ReplicaClass } = await import(/* @vite-ignore */ join(folder, 'src/raft/replica.ts'))
+      const module: { Replica: ReplicaClass } = await import(
+        /* @vite-ignore */ join(folder, 'src/raft/driver/replica.ts')
+      )
       const text = readFileSync(new URL(`../raft/scripts/${script}.txt`, import.meta.url), 'utf8')
       expect(await runScript(text, module.Replica)).toMatch(/VIOLATION| ends: /)
     })

@@ -6,7 +6,7 @@
 import { expect, test } from 'vitest'
 import { Simulation } from '../../sim/core/simulation.ts'
 import { present } from '../../src/lib/assert.ts'
-import { defaultRaftConfig } from '../../src/raft/config.ts'
+import { defaultRaftConfig } from '../../src/raft/protocol/config.ts'
 
 const SEEDS = Number(process.env['TEN_MINUTES_SEEDS'] ?? 1)
 const seeds = Array.from({ length: SEEDS }, (_, at) => at + 1)

@@ -1,6 +1,6 @@
 /** The contract of `FileSystem`, run on the machine's disk and on the faulty one: that lies only where it says so. */
 import { beforeEach, describe, expect, test } from 'vitest'
-import { type FileSystem, readExactly, readFile } from '../../src/store/file-system.ts'
+import { type FileSystem, readExactly, readFile } from '../../src/store/fs/file-system.ts'
 import { codeOf } from '../support/error-code.ts'
 
 export function fileSystemSuite(name: string, make: () => Promise<{ fileSystem: FileSystem; folder: string }>): void {

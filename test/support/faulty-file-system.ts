@@ -13,8 +13,8 @@
  *     spoil(…)      a sector is not given back any more, until it is written again
  */
 import type { Random } from '../../src/lib/prng.ts'
-import { storeErrors } from '../../src/store/errors.ts'
-import type { FileSystem, FolderLock, OpenFile, OpenMode } from '../../src/store/file-system.ts'
+import { storeErrors } from '../../src/store/common/errors.ts'
+import type { FileSystem, FolderLock, OpenFile, OpenMode } from '../../src/store/fs/file-system.ts'
 
 export type Operation =
   | 'open'

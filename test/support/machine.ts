@@ -1,5 +1,5 @@
 /** The machine that options are read on, where a test has no wishes. */
-import type { Machine } from '../../src/broker/options/options.ts'
+import type { Machine } from '../../src/broker/config/options.ts'
 
 export const machine: Machine = {
   hostName: 'host',

@@ -1,8 +1,8 @@
 /** A name server and the three nodes of one group, each by a command of the built package; nothing restarts a node. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { writeNodeProperties } from '../../src/cli/cluster-folder.ts'
-import { planCluster, type NodePlan } from '../../src/cli/cluster-plan.ts'
+import { writeNodeProperties } from '../../src/cluster/cluster-directory.ts'
+import { planCluster, type NodePlan } from '../../src/cluster/cluster-plan.ts'
 import { freePorts } from '../interop/support/ports.ts'
 import { faultyBroker, type PackageProcesses, type Run } from './package-processes.ts'
 

@@ -1,4 +1,4 @@
-import type { ReplicaStatus } from '../../src/raft/status.ts'
+import type { ReplicaStatus } from '../../src/raft/core/status.ts'
 
 /** A leader of term 1 that has applied all of its nine entries. */
 export function leaderStatus(of: Pick<ReplicaStatus, 'id' | 'members'> & Partial<ReplicaStatus>): ReplicaStatus {

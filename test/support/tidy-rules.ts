@@ -12,15 +12,12 @@ const layers: Readonly<Record<string, readonly string[]>> = {
   broker: ['lib', 'raft', 'message', 'filter', 'store', 'remoting'],
   namesrv: ['lib', 'remoting'],
   client: ['lib', 'remoting', 'message'],
-  load: ['lib', 'client', 'remoting', 'message'],
-  report: ['lib'],
-  faults: ['lib', 'store'],
-  compare: ['lib', 'client', 'load', 'report'],
-  cli: ['lib', 'store', 'message', 'remoting', 'broker', 'namesrv', 'client', 'load', 'report', 'faults', 'compare'],
-  'index.ts': ['lib', 'broker', 'cli'],
+  gateway: ['lib', 'raft', 'message', 'filter', 'store', 'remoting', 'broker'],
+  server: ['lib', 'raft', 'message', 'store', 'remoting', 'broker', 'gateway'],
+  'index.ts': ['lib', 'broker', 'server', 'cluster'],
 }
 
-/** The room of a path: `src/raft/core.ts` is in raft, `src/index.ts` is one by itself, `test/…` is in test. */
+/** The room of a path: `src/raft/core/core.ts` is in raft, `src/index.ts` is one by itself, `test/…` is in test. */
 function roomOf(path: string): string {
   const [first = '', second = ''] = path.split('/')
   return first === 'src' ? second : first
@@ -75,7 +72,7 @@ const innerRooms: Readonly<Record<string, Readonly<Record<string, readonly strin
   },
 }
 
-const aboveInnerRooms: ReadonlySet<string> = new Set(['src/broker/main.ts', 'src/client/index.ts'])
+const aboveInnerRooms: ReadonlySet<string> = new Set(['src/server/main.ts', 'src/client/index.ts'])
 
 export function brokenInnerRooms(files: readonly SourceFile[]): readonly string[] {
   return files.flatMap(importsOf).flatMap(({ from, to, isType }) => {
@@ -87,7 +84,7 @@ export function brokenInnerRooms(files: readonly SourceFile[]): readonly string[
   })
 }
 
-/** `src/broker/log/proposals.ts` is in log of broker; what lies in `src/broker` itself is in none (''). */
+/** `src/broker/replication/proposals.ts` is in log of broker; what lies in `src/broker` itself is in none (''). */
 function innerRoomOf(path: string): { readonly room: string; readonly inner: string } | undefined {
   const [first, room = '', inner = '', ...rest] = path.split('/')
   if (first !== 'src' || !Object.hasOwn(innerRooms, room)) return undefined
@@ -153,7 +150,7 @@ const EXPORT = /^export (?:abstract |async )?(?:function\*?|const|class) (\w+)\b
 
 /**
  * Values that a file exports and no other takes; a type may be there to be seen in what others call. Tables of errors are
- * for `docs/errors.md`, whose test finds them itself.
+ * for `docs/reference/errors.md`, whose test finds them itself.
  */
 export function unusedExports(files: readonly SourceFile[]): readonly string[] {
   const taken = new Map<string, Set<string>>()

@@ -7,7 +7,7 @@ import { subscriptionOf } from '../../../src/client/core/subscription.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import { addressOf, BROKER } from '../machine.ts'
 import { askWhatIsHeld } from '../memory-bounds.ts'
-import type { Feature, FeatureNeeds } from './feature.ts'
+import type { Feature, FeatureDeps } from './feature.ts'
 import { Stage } from './stage.ts'
 
 const TOPIC = 'crowded'
@@ -26,13 +26,13 @@ const LOOK_MS = 10
 
 export class Crowd implements Feature {
   readonly stage: Stage
-  readonly #need: FeatureNeeds
+  readonly #deps: FeatureDeps
   #isOver = false
 
-  constructor(need: FeatureNeeds) {
-    this.#need = need
+  constructor(deps: FeatureDeps) {
+    this.#deps = deps
     const nobody = { start: () => Promise.resolve(), close: () => Promise.resolve() }
-    this.stage = new Stage({ host: need.host, topic: TOPIC, queues: 2, groups: [GROUP], producer: nobody })
+    this.stage = new Stage({ host: deps.host, topic: TOPIC, queues: 2, groups: [GROUP], producer: nobody })
   }
 
   start(): void {
@@ -52,7 +52,7 @@ export class Crowd implements Feature {
   }
 
   async #press(): Promise<void> {
-    const { cluster, host } = this.#need
+    const { cluster, host } = this.#deps
     while (!this.#isOver) {
       await host.pause(500 + host.random.next() * 1500)
       const machine = cluster.leader ?? cluster.machines[0]
@@ -76,11 +76,11 @@ export class Crowd implements Feature {
       suspendTimeoutMs: SUSPEND_MS,
       subscription: subscriptionOf(TOPIC, '*', 0),
     }
-    for (let at = 0; at < PULLS; at++) pull(this.#need.host.invoke, address, request).catch(() => undefined)
+    for (let at = 0; at < PULLS; at++) pull(this.#deps.host.invoke, address, request).catch(() => undefined)
   }
 
   #send(address: string): void {
-    const { host } = this.#need
+    const { host } = this.#deps
     const { count, bytes } = SENDS[host.random.integer(0, SENDS.length - 1)] ?? SENDS[0]
     const header = {
       producerGroup: TOPIC,

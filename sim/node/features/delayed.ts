@@ -11,7 +11,7 @@ import { PropertyName } from '../../../src/message/properties.ts'
 import { Violation } from '../../world/violation.ts'
 import { bodyOf, idFor, idOf } from '../bodies.ts'
 import type { Machine } from '../machine.ts'
-import type { Feature, FeatureNeeds, Verdict } from './feature.ts'
+import type { Feature, FeatureDeps, Verdict } from './feature.ts'
 import { expectOnce } from './once.ts'
 import { Sends } from './sends.ts'
 import { Stage } from './stage.ts'
@@ -23,7 +23,7 @@ const LEVEL_MS = 1000
 
 export class Delayed implements Feature {
   readonly stage: Stage
-  readonly #need: FeatureNeeds
+  readonly #deps: FeatureDeps
   readonly #producer: Producer
   readonly #consumer: PushConsumer
   readonly #sends: Sends
@@ -32,9 +32,9 @@ export class Delayed implements Feature {
   #count = 0
   #isOver = false
 
-  constructor(need: FeatureNeeds) {
-    this.#need = need
-    const { cluster, host } = need
+  constructor(deps: FeatureDeps) {
+    this.#deps = deps
+    const { cluster, host } = deps
     this.#sends = new Sends(cluster)
     this.#producer = new Producer(host.producing('schedulers'))
     this.#consumer = host.consumer('sleepers', TOPIC)
@@ -50,7 +50,7 @@ export class Delayed implements Feature {
   start(): void {
     void this.#produce()
     void this.#consumer.run((message) => {
-      this.#need.cluster.guard(() => this.#arrived(message))
+      this.#deps.cluster.guard(() => this.#arrived(message))
     })
   }
 
@@ -63,11 +63,11 @@ export class Delayed implements Feature {
   }
 
   async check(machine: Machine, { isSettled }: Verdict): Promise<void> {
-    await expectOnce(this.#need.host, machine, { topic: TOPIC, queues: QUEUES, sends: this.#sends, isSettled })
+    await expectOnce(this.#deps.host, machine, { topic: TOPIC, queues: QUEUES, sends: this.#sends, isSettled })
   }
 
   async #produce(): Promise<void> {
-    const { host } = this.#need
+    const { host } = this.#deps
     while (!this.#isOver) {
       const id = idFor('d', ++this.#count, BODY_BYTES)
       const delayMs = host.random.integer(200, 2500)
@@ -79,7 +79,7 @@ export class Delayed implements Feature {
   }
 
   #arrived(message: ReceivedMessage): void {
-    const { cluster } = this.#need
+    const { cluster } = this.#deps
     const id = idOf(message.body)
     const timeOf = (name: string): number => Number(message.property(name) ?? 0)
     const earlyMs = timeOf(PropertyName.TIMER_OUT_MS) - timeOf(PropertyName.TIMER_DEQUEUE_MS)

@@ -23,10 +23,10 @@ export interface Feature {
   check(machine: Machine, verdict: Verdict): Promise<void>
 }
 
-export interface FeatureNeeds {
+export interface FeatureDeps {
   readonly cluster: Cluster
   /** Of this feature alone; it closes it. */
   readonly host: ClientHost
 }
 
-export type MakeFeature = (need: FeatureNeeds) => Feature
+export type MakeFeature = (deps: FeatureDeps) => Feature

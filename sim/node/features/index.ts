@@ -19,18 +19,18 @@ const REMADE_TOPICS = 6211
 
 /**
  * By the number of its step, by which it can be left out; those of what lasts come before. What came when these were used up has a
- * number above all that a run draws, and one that no seed draws by which a planted fault was found (docs/testing.md).
+ * number above all that a run draws, and one that no seed draws by which a planted fault was found (docs/internals/testing.md).
  */
 const features: Readonly<Record<number, MakeFeature>> = {
-  [CROWD]: (need) => new Crowd(need),
-  3: (need) => new Delayed(need),
-  [TRANSACTIONS]: (need) => new Transactions(need),
-  5: (need) => new Pops(need),
-  6: (need) => new Stories(need),
-  7: (need) => new Unwaited(need),
-  8: (need) => new Recalls(need),
-  9: (need) => new OrderedPops(need),
-  [REMADE_TOPICS]: (need) => new RemadeTopics(need),
+  [CROWD]: (deps) => new Crowd(deps),
+  3: (deps) => new Delayed(deps),
+  [TRANSACTIONS]: (deps) => new Transactions(deps),
+  5: (deps) => new Pops(deps),
+  6: (deps) => new Stories(deps),
+  7: (deps) => new Unwaited(deps),
+  8: (deps) => new Recalls(deps),
+  9: (deps) => new OrderedPops(deps),
+  [REMADE_TOPICS]: (deps) => new RemadeTopics(deps),
 }
 
 /** Share of the runs that have one of them; what takes the most time is in fewer. */

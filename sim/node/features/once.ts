@@ -1,5 +1,5 @@
 /** What the broker stores once, in its topic's queues: everything that lasts, and nothing twice. */
-import { storedFault } from '../../../src/load/stored-once.ts'
+import { storedFault } from '../../../src/tools/load/stored-once.ts'
 import { Violation } from '../../world/violation.ts'
 import { idOf } from '../bodies.ts'
 import type { ClientHost } from '../client-host.ts'
@@ -7,7 +7,7 @@ import type { Machine } from '../machine.ts'
 import { readQueue } from '../read-queue.ts'
 import type { Sends } from './sends.ts'
 
-export interface OnceNeeds {
+export interface OnceDeps {
   readonly topic: string
   readonly queues: number
   readonly sends: Sends
@@ -26,9 +26,9 @@ export interface OnceNeeds {
 export async function expectOnce(
   host: ClientHost,
   machine: Machine,
-  need: OnceNeeds,
+  deps: OnceDeps,
 ): Promise<ReadonlyMap<string, number>> {
-  const { topic, queues, sends, isSettled, isWanted = () => true, isOptional = () => false } = need
+  const { topic, queues, sends, isSettled, isWanted = () => true, isOptional = () => false } = deps
   const times = new Map<string, number>()
   const minimums = new Map<string, number>()
   for (let queueId = 0; queueId < queues; queueId++) {

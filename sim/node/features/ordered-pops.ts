@@ -8,12 +8,12 @@
  */
 import type { Popped } from '../../../src/client/pop/pop-requests.ts'
 import { Producer } from '../../../src/client/producer/producer.ts'
-import type { PopClient } from '../../../src/load/pop-client.ts'
+import type { PopClient } from '../../../src/tools/load/pop-client.ts'
 import { WALL_START_MS } from '../../world/process-clock.ts'
 import { Violation } from '../../world/violation.ts'
 import { bodyOf, idFor, idOf } from '../bodies.ts'
 import type { Machine } from '../machine.ts'
-import type { Feature, FeatureNeeds, Verdict } from './feature.ts'
+import type { Feature, FeatureDeps, Verdict } from './feature.ts'
 import { OrderedPopLedger, type Taken } from './ordered-pop-ledger.ts'
 import { popClient } from './pop-client.ts'
 import { Sends } from './sends.ts'
@@ -35,7 +35,7 @@ interface Turn {
 
 export class OrderedPops implements Feature {
   readonly stage: Stage
-  readonly #need: FeatureNeeds
+  readonly #deps: FeatureDeps
   readonly #client: PopClient
   readonly #producer: Producer
   readonly #sends: Sends
@@ -45,11 +45,11 @@ export class OrderedPops implements Feature {
   #count = 0
   #isOver = false
 
-  constructor(need: FeatureNeeds) {
-    this.#need = need
-    const { cluster, host } = need
+  constructor(deps: FeatureDeps) {
+    this.#deps = deps
+    const { cluster, host } = deps
     this.#sends = new Sends(cluster)
-    this.#client = popClient(need, { group: GROUP, topic: TOPIC, isOrdered: true, invisibleMs: INVISIBLE_MS })
+    this.#client = popClient(deps, { group: GROUP, topic: TOPIC, isOrdered: true, invisibleMs: INVISIBLE_MS })
     this.#producer = new Producer(host.producing('ushers'))
     this.stage = new Stage({ host, topic: TOPIC, queues: QUEUES, groups: [GROUP], producer: this.#producer })
   }
@@ -72,7 +72,7 @@ export class OrderedPops implements Feature {
   }
 
   check(_machine: Machine, { isSettled }: Verdict): Promise<void> {
-    if (!isSettled || this.#need.cluster.isTimeShifted) return Promise.resolve()
+    if (!isSettled || this.#deps.cluster.isTimeShifted) return Promise.resolve()
     for (const [queueId, ledger] of this.#ledgers.entries()) {
       const broken = ledger.broken((id) => this.#sends.isDropped(id))
       if (broken !== undefined) return Promise.reject(new Violation('pop', `in the queue ${queueId}: ${broken}`))
@@ -81,7 +81,7 @@ export class OrderedPops implements Feature {
   }
 
   async #produce(): Promise<void> {
-    const { cluster, host } = this.#need
+    const { cluster, host } = this.#deps
     while (!this.#isOver) {
       const id = idFor('o', ++this.#count, BODY_BYTES)
       const sent = await this.#sends.send(id, async () => {
@@ -99,7 +99,7 @@ export class OrderedPops implements Feature {
   }
 
   async #work(): Promise<void> {
-    const { cluster, host } = this.#need
+    const { cluster, host } = this.#deps
     for (;;) {
       const askedMs = cluster.scheduler.nowMs
       const popped = await this.#client.pop()
@@ -112,7 +112,7 @@ export class OrderedPops implements Feature {
   }
 
   #taken(queueId: number, batch: readonly Popped[], askedMs: number): readonly Turn[] {
-    const { cluster } = this.#need
+    const { cluster } = this.#deps
     const fromMs = (batch[0]?.popTimeMs ?? 0) - WALL_START_MS
     const turns = batch.map((popped) => {
       const { queueOffset, body } = popped.message
@@ -134,7 +134,7 @@ export class OrderedPops implements Feature {
 
   /** Acknowledges one after the other, soon or late; keeps some for longer first, and may stop at any of them. */
   async #handle(queueId: number, turns: readonly Turn[]): Promise<void> {
-    const { cluster, host } = this.#need
+    const { cluster, host } = this.#deps
     const { random } = host
     const { scheduler } = cluster
     for (const { popped, taken } of turns) {
@@ -152,7 +152,7 @@ export class OrderedPops implements Feature {
   }
 
   async #extend(popped: Popped, taken: Taken): Promise<Popped | undefined> {
-    const { scheduler } = this.#need.cluster
+    const { scheduler } = this.#deps.cluster
     const untilMs = scheduler.nowMs + INVISIBLE_MS
     const moved = await this.#client.extend(popped)
     // Where that was too late, it may have been given to somebody else by then.

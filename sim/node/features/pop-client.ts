@@ -1,11 +1,11 @@
 /** Whoever takes messages by POP in a run: mostly of the leader, and of whichever node. */
-import { PopClient, type PopClientNeeds } from '../../../src/load/pop-client.ts'
+import { PopClient, type PopClientDeps } from '../../../src/tools/load/pop-client.ts'
 import { addressOf, BROKER } from '../machine.ts'
-import type { FeatureNeeds } from './feature.ts'
+import type { FeatureDeps } from './feature.ts'
 
-type How = Pick<PopClientNeeds, 'group' | 'topic' | 'isOrdered' | 'invisibleMs'>
+type How = Pick<PopClientDeps, 'group' | 'topic' | 'isOrdered' | 'invisibleMs'>
 
-export function popClient({ cluster, host }: FeatureNeeds, how: How): PopClient {
+export function popClient({ cluster, host }: FeatureDeps, how: How): PopClient {
   const address = (): string => {
     const { machines } = cluster
     const leader = host.random.next() < 0.7 ? cluster.leader : undefined

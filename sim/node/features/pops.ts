@@ -9,14 +9,14 @@
 import type { ReceivedMessage } from '../../../src/client/core/received-message.ts'
 import type { Popped } from '../../../src/client/pop/pop-requests.ts'
 import { Producer } from '../../../src/client/producer/producer.ts'
-import type { PopClient } from '../../../src/load/pop-client.ts'
-import { type Hold, PopLedger } from '../../../src/load/pop-ledger.ts'
+import type { PopClient } from '../../../src/tools/load/pop-client.ts'
+import { type Hold, PopLedger } from '../../../src/tools/load/pop-ledger.ts'
 import { PropertyName } from '../../../src/message/properties.ts'
 import { WALL_START_MS } from '../../world/process-clock.ts'
 import { Violation } from '../../world/violation.ts'
 import { bodyOf, idFor, idOf } from '../bodies.ts'
 import type { Machine } from '../machine.ts'
-import type { Feature, FeatureNeeds, Verdict } from './feature.ts'
+import type { Feature, FeatureDeps, Verdict } from './feature.ts'
 import { popClient } from './pop-client.ts'
 import { Sends } from './sends.ts'
 import { Stage } from './stage.ts'
@@ -35,7 +35,7 @@ function holdFrom(fromMs: number): Hold {
 
 export class Pops implements Feature {
   readonly stage: Stage
-  readonly #need: FeatureNeeds
+  readonly #deps: FeatureDeps
   readonly #client: PopClient
   readonly #producer: Producer
   readonly #sends: Sends
@@ -47,11 +47,11 @@ export class Pops implements Feature {
   /** Everything that is popped is acknowledged. */
   #isCalm = false
 
-  constructor(need: FeatureNeeds) {
-    this.#need = need
-    const { cluster, host } = need
+  constructor(deps: FeatureDeps) {
+    this.#deps = deps
+    const { cluster, host } = deps
     this.#sends = new Sends(cluster)
-    this.#client = popClient(need, { group: GROUP, topic: TOPIC, isOrdered: false, invisibleMs: INVISIBLE_MS })
+    this.#client = popClient(deps, { group: GROUP, topic: TOPIC, isOrdered: false, invisibleMs: INVISIBLE_MS })
     this.#producer = new Producer(host.producing('clerks'))
     this.stage = new Stage({ host, topic: TOPIC, queues: QUEUES, groups: [GROUP], producer: this.#producer })
   }
@@ -71,14 +71,14 @@ export class Pops implements Feature {
   }
 
   check(_machine: Machine, { isSettled }: Verdict): Promise<void> {
-    if (!isSettled || this.#need.cluster.isTimeShifted) return Promise.resolve()
+    if (!isSettled || this.#deps.cluster.isTimeShifted) return Promise.resolve()
     const isOnce = (id: string): boolean => this.#sends.all.get(id)?.mayBeTwice === false
     const broken = this.#ledger.broken(isOnce)
     return broken === undefined ? Promise.resolve() : Promise.reject(new Violation('pop', broken))
   }
 
   async #produce(): Promise<void> {
-    const { host } = this.#need
+    const { host } = this.#deps
     while (!this.#isOver) {
       const id = idFor('p', ++this.#count, BODY_BYTES)
       await this.#sends.send(id, () => this.#producer.send({ topic: TOPIC, body: bodyOf(id) }))
@@ -87,7 +87,7 @@ export class Pops implements Feature {
   }
 
   async #work(): Promise<void> {
-    const { cluster, host } = this.#need
+    const { cluster, host } = this.#deps
     for (;;) {
       const askedMs = cluster.scheduler.nowMs
       const popped = await this.#client.pop()
@@ -102,7 +102,7 @@ export class Pops implements Feature {
     if (firstMs === undefined) return
     const earlyMs = Number(firstMs) + INVISIBLE_MS - storeTimestampMs
     if (earlyMs <= 0) return
-    const { isTimeShifted, scheduler } = this.#need.cluster
+    const { isTimeShifted, scheduler } = this.#deps.cluster
     // Where the answer to the first pop was lost, that pop was at least after the send.
     const poppedMs = this.#askedMs.get(`${id} ${firstMs}`) ?? this.#sends.all.get(id)?.beganMs ?? 0
     if (isTimeShifted && scheduler.nowMs + 1 >= poppedMs + INVISIBLE_MS) return
@@ -111,7 +111,7 @@ export class Pops implements Feature {
 
   /** Acknowledges soon, late, or never; or keeps it for longer first. */
   async #handle(popped: Popped, askedMs: number): Promise<void> {
-    const { cluster, host } = this.#need
+    const { cluster, host } = this.#deps
     const { random } = host
     const { scheduler } = cluster
     let current = popped

@@ -8,7 +8,7 @@
 import { Producer } from '../../../src/client/producer/producer.ts'
 import { bodyOf, idFor } from '../bodies.ts'
 import type { Machine } from '../machine.ts'
-import type { Feature, FeatureNeeds, Verdict } from './feature.ts'
+import type { Feature, FeatureDeps, Verdict } from './feature.ts'
 import { expectOnce } from './once.ts'
 import { type OneSent, Sends } from './sends.ts'
 import { Stage } from './stage.ts'
@@ -26,16 +26,16 @@ type Recall = 'asked' | 'answered'
 
 export class Recalls implements Feature {
   readonly stage: Stage
-  readonly #need: FeatureNeeds
+  readonly #deps: FeatureDeps
   readonly #producer: Producer
   readonly #sends: Sends
   readonly #recalls = new Map<string, Recall>()
   #count = 0
   #isOver = false
 
-  constructor(need: FeatureNeeds) {
-    this.#need = need
-    const { cluster, host } = need
+  constructor(deps: FeatureDeps) {
+    this.#deps = deps
+    const { cluster, host } = deps
     this.#sends = new Sends(cluster)
     this.#producer = new Producer(host.producing('planners'))
     this.stage = new Stage({ host, topic: TOPIC, queues: QUEUES, producer: this.#producer })
@@ -51,7 +51,7 @@ export class Recalls implements Feature {
 
   /** What waits is looked for in the queues, in the end. */
   waiting(): readonly string[] {
-    const { scheduler, wallClocks } = this.#need.cluster
+    const { scheduler, wallClocks } = this.#deps.cluster
     const isOpen = ({ beganMs }: OneSent): boolean => {
       return Math.max(beganMs + WAITS_MS, wallClocks.dueSinceMs + DELIVERED_WITHIN_MS) > scheduler.nowMs
     }
@@ -59,8 +59,8 @@ export class Recalls implements Feature {
   }
 
   async check(machine: Machine, { isSettled }: Verdict): Promise<void> {
-    const { isTimeShifted } = this.#need.cluster
-    await expectOnce(this.#need.host, machine, {
+    const { isTimeShifted } = this.#deps.cluster
+    await expectOnce(this.#deps.host, machine, {
       topic: TOPIC,
       queues: QUEUES,
       sends: this.#sends,
@@ -71,7 +71,7 @@ export class Recalls implements Feature {
   }
 
   async #produce(): Promise<void> {
-    const { host } = this.#need
+    const { host } = this.#deps
     while (!this.#isOver) {
       void this.#remind(idFor('r', ++this.#count, BODY_BYTES))
       await host.pause(host.random.next() * 300)
@@ -79,7 +79,7 @@ export class Recalls implements Feature {
   }
 
   async #remind(id: string): Promise<void> {
-    const { host } = this.#need
+    const { host } = this.#deps
     const delayMs = host.random.integer(500, DELAY_MAX_MS)
     let recallHandle: string | undefined
     const sent = await this.#sends.send(id, async () => {
@@ -98,7 +98,7 @@ export class Recalls implements Feature {
     readonly isKnown: boolean
     readonly epoch: number | undefined
   }): Promise<void> {
-    const { cluster } = this.#need
+    const { cluster } = this.#deps
     const { id, recallHandle, isKnown, epoch } = one
     this.#recalls.set(id, 'asked')
     try {

@@ -16,7 +16,7 @@ import { Violation } from '../../world/violation.ts'
 import { bodyOf, idFor, idOf } from '../bodies.ts'
 import type { Machine } from '../machine.ts'
 import { Minimums } from '../minimums.ts'
-import type { Feature, FeatureNeeds, Verdict } from './feature.ts'
+import type { Feature, FeatureDeps, Verdict } from './feature.ts'
 import { Lives } from './lives.ts'
 import { expectOnce } from './once.ts'
 import { Sends } from './sends.ts'
@@ -43,7 +43,7 @@ const UNASKED: ReadonlySet<string> = new Set([
 
 export class RemadeTopics implements Feature {
   readonly stage: Stage
-  readonly #need: FeatureNeeds
+  readonly #deps: FeatureDeps
   readonly #producer: Producer
   readonly #consumers: readonly PushConsumer[]
   readonly #sends: Sends
@@ -57,9 +57,9 @@ export class RemadeTopics implements Feature {
   /** Nothing is deleted any more, and every queue that there was can be read. */
   #isSettled = false
 
-  constructor(need: FeatureNeeds) {
-    this.#need = need
-    const { cluster, host } = need
+  constructor(deps: FeatureDeps) {
+    this.#deps = deps
+    const { cluster, host } = deps
     this.#sends = new Sends(cluster)
     this.#producer = new Producer(host.producing('sowers'))
     this.#consumers = [0, 1].map(() => host.consumer(GROUP, this.#name))
@@ -78,7 +78,7 @@ export class RemadeTopics implements Feature {
     for (const consumer of this.#consumers) void consumer.run((message, context) => this.#handle(message, context))
     this.#operate().catch((error: unknown) => {
       // A run that found its violation closes its clients while they work.
-      if (errorCode(error) !== 'CLIENT_CLOSED') this.#need.cluster.fail(error)
+      if (errorCode(error) !== 'CLIENT_CLOSED') this.#deps.cluster.fail(error)
     })
   }
 
@@ -94,7 +94,7 @@ export class RemadeTopics implements Feature {
 
   async check(machine: Machine, { isSettled }: Verdict): Promise<void> {
     if (!isSettled) return
-    const minimums = await expectOnce(this.#need.host, machine, {
+    const minimums = await expectOnce(this.#deps.host, machine, {
       topic: this.#name,
       queues: QUEUES,
       sends: this.#sends,
@@ -110,7 +110,7 @@ export class RemadeTopics implements Feature {
   }
 
   async #produce(): Promise<void> {
-    const { host } = this.#need
+    const { host } = this.#deps
     while (!this.#isOver) {
       await this.#send(idFor('g', ++this.#count, BODY_BYTES))
       await host.pause(host.random.next() * 150)
@@ -119,7 +119,7 @@ export class RemadeTopics implements Feature {
 
   /** Some wait for a while, and may find another topic of the name by then, or none. */
   async #send(id: string): Promise<void> {
-    const { random } = this.#need.host
+    const { random } = this.#deps.host
     const delay = random.next() < 0.2 ? { delayMs: random.integer(100, 1500) } : {}
     this.#lives.sends(id)
     const { isLasting, mayBeTwice } = await this.#sends.send(id, () =>
@@ -129,7 +129,7 @@ export class RemadeTopics implements Feature {
   }
 
   #handle({ body, reconsumeTimes }: ReceivedMessage, context: MessageContext): void {
-    const { cluster, host } = this.#need
+    const { cluster, host } = this.#deps
     cluster.guard(() => {
       const id = idOf(body)
       if (!this.#sends.all.has(id)) throw new Violation('content', `${id} is delivered, which nobody sent`)
@@ -141,7 +141,7 @@ export class RemadeTopics implements Feature {
   }
 
   async #operate(): Promise<void> {
-    const { host } = this.#need
+    const { host } = this.#deps
     while (!this.#isOver) {
       await host.pause(400 + host.random.next() * 1200)
       if (!this.#isOver) await this.#remake()
@@ -153,7 +153,7 @@ export class RemadeTopics implements Feature {
   }
 
   async #remake(): Promise<void> {
-    const { cluster, host } = this.#need
+    const { cluster, host } = this.#deps
     const { random } = host
     const outcome = await this.#delete()
     if (outcome === 'unasked') return
@@ -168,7 +168,7 @@ export class RemadeTopics implements Feature {
   }
 
   async #delete(): Promise<'done' | 'unasked' | 'unknown'> {
-    const { cluster, host } = this.#need
+    const { cluster, host } = this.#deps
     const life = this.#lives.now
     const ended = this.#lives.ends()
     try {
@@ -198,7 +198,7 @@ export class RemadeTopics implements Feature {
 
   /** Made twice it is the same. */
   async #make(topic: string, queues: number): Promise<void> {
-    const { cluster, host } = this.#need
+    const { cluster, host } = this.#deps
     await host.patiently(() => host.admin.createTopic({ topic, queues }))
     cluster.note(`${topic} is made with ${queues} queues`)
   }

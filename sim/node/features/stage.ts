@@ -5,7 +5,7 @@ interface Client {
   close(): Promise<void>
 }
 
-export interface StageNeeds {
+export interface StageDeps {
   /** Of this workload alone; it is closed with it. */
   readonly host: ClientHost
   readonly topic: string
@@ -17,22 +17,22 @@ export interface StageNeeds {
 }
 
 export class Stage {
-  readonly #need: StageNeeds
+  readonly #deps: StageDeps
 
-  constructor(need: StageNeeds) {
-    this.#need = need
+  constructor(deps: StageDeps) {
+    this.#deps = deps
   }
 
   /** Resolves when topic and groups are there. */
   async prepare(): Promise<void> {
-    const { host, topic, queues, groups = [], producer } = this.#need
+    const { host, topic, queues, groups = [], producer } = this.#deps
     await host.patiently(() => host.admin.createTopic({ topic, queues }))
     for (const group of groups) await host.patiently(() => host.admin.createGroup(group))
     await producer.start()
   }
 
   async close(): Promise<void> {
-    const { host, producer, consumers = [] } = this.#need
+    const { host, producer, consumers = [] } = this.#deps
     await Promise.allSettled([producer, ...consumers].map((client) => client.close()))
     host.close()
   }

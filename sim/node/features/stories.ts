@@ -7,12 +7,12 @@ import { Producer } from '../../../src/client/producer/producer.ts'
 import type { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
 import type { MessageContext } from '../../../src/client/consumer/message-context.ts'
 import type { ReceivedMessage } from '../../../src/client/core/received-message.ts'
-import { KeyOrder } from '../../../src/load/key-order.ts'
+import { KeyOrder } from '../../../src/tools/load/key-order.ts'
 import { Violation } from '../../world/violation.ts'
 import { bodyOf, idFor, idOf } from '../bodies.ts'
 import { mayHaveForgotten } from '../doubt.ts'
 import type { Machine } from '../machine.ts'
-import type { Feature, FeatureNeeds, Verdict } from './feature.ts'
+import type { Feature, FeatureDeps, Verdict } from './feature.ts'
 import { expectOnce } from './once.ts'
 import { Sends } from './sends.ts'
 import { Stage } from './stage.ts'
@@ -26,7 +26,7 @@ const AGAIN_MS = 1000
 
 export class Stories implements Feature {
   readonly stage: Stage
-  readonly #need: FeatureNeeds
+  readonly #deps: FeatureDeps
   readonly #producer: Producer
   readonly #consumers: readonly PushConsumer[]
   readonly #sends: Sends
@@ -38,9 +38,9 @@ export class Stories implements Feature {
   #count = 0
   #isOver = false
 
-  constructor(need: FeatureNeeds) {
-    this.#need = need
-    const { cluster, host } = need
+  constructor(deps: FeatureDeps) {
+    this.#deps = deps
+    const { cluster, host } = deps
     this.#sends = new Sends(cluster)
     this.#producer = new Producer(host.producing('narrators'))
     this.#consumers = [0, 1].map(() => host.consumer('listeners', TOPIC))
@@ -61,12 +61,12 @@ export class Stories implements Feature {
   }
 
   async check(machine: Machine, { isSettled }: Verdict): Promise<void> {
-    await expectOnce(this.#need.host, machine, { topic: TOPIC, queues: QUEUES, sends: this.#sends, isSettled })
+    await expectOnce(this.#deps.host, machine, { topic: TOPIC, queues: QUEUES, sends: this.#sends, isSettled })
   }
 
   /** One step after the other: each is sent once the one before it ended. */
   async #tell(key: string): Promise<void> {
-    const { host } = this.#need
+    const { host } = this.#deps
     while (!this.#isOver) {
       const id = idFor(key, ++this.#count, BODY_BYTES)
       this.#order.sent(key, id)
@@ -76,7 +76,7 @@ export class Stories implements Feature {
   }
 
   async #handle({ body, reconsumeTimes }: ReceivedMessage, context: MessageContext): Promise<void> {
-    const { cluster, host } = this.#need
+    const { cluster, host } = this.#deps
     const nowMs = cluster.scheduler.nowMs
     let id = ''
     cluster.guard(() => {
@@ -92,7 +92,7 @@ export class Stories implements Feature {
   }
 
   #arrived(id: string, reconsumeTimes: number, nowMs: number): void {
-    const { cluster } = this.#need
+    const { cluster } = this.#deps
     this.#order.had(id)
     const failedMs = this.#failedMs.get(id)
     if (reconsumeTimes > 0 && failedMs !== undefined && nowMs + 1 < failedMs + AGAIN_MS && !cluster.isTimeShifted) {

@@ -12,7 +12,7 @@ import { RequestCode } from '../../../src/remoting/codes.ts'
 import { Violation } from '../../world/violation.ts'
 import { bodyOf, idFor, idOf } from '../bodies.ts'
 import { addressOf, type Machine } from '../machine.ts'
-import type { Feature, FeatureNeeds, Verdict } from './feature.ts'
+import type { Feature, FeatureDeps, Verdict } from './feature.ts'
 import { expectOnce } from './once.ts'
 import { Sends } from './sends.ts'
 import { Stage } from './stage.ts'
@@ -26,7 +26,7 @@ const flags = { commit: 8, rollback: 12 } as const
 
 export class Transactions implements Feature {
   readonly stage: Stage
-  readonly #need: FeatureNeeds
+  readonly #deps: FeatureDeps
   readonly #producer: TransactionProducer
   readonly #consumer: PushConsumer
   readonly #sends: Sends
@@ -38,9 +38,9 @@ export class Transactions implements Feature {
   #count = 0
   #isOver = false
 
-  constructor(need: FeatureNeeds) {
-    this.#need = need
-    const { cluster, host } = need
+  constructor(deps: FeatureDeps) {
+    this.#deps = deps
+    const { cluster, host } = deps
     this.#sends = new Sends(cluster)
     this.#producer = new TransactionProducer({
       ...host.producing(GROUP),
@@ -59,7 +59,7 @@ export class Transactions implements Feature {
   start(): void {
     void this.#produce()
     void this.#consumer.run(({ body }) => {
-      this.#need.cluster.guard(() => this.#arrived(idOf(body)))
+      this.#deps.cluster.guard(() => this.#arrived(idOf(body)))
     })
   }
 
@@ -74,7 +74,7 @@ export class Transactions implements Feature {
 
   async check(machine: Machine, { isSettled }: Verdict): Promise<void> {
     const isWanted = (id: string): boolean => this.#ends.get(id) === 'commit'
-    await expectOnce(this.#need.host, machine, {
+    await expectOnce(this.#deps.host, machine, {
       topic: TOPIC,
       queues: QUEUES,
       sends: this.#sends,
@@ -84,7 +84,7 @@ export class Transactions implements Feature {
   }
 
   async #produce(): Promise<void> {
-    const { random } = this.#need.host
+    const { random } = this.#deps.host
     while (!this.#isOver) {
       const id = idFor('t', ++this.#count, BODY_BYTES)
       this.#ends.set(id, random.next() < 0.6 ? 'commit' : 'rollback')
@@ -95,13 +95,13 @@ export class Transactions implements Feature {
         if (random.next() < 0.4) await this.#sayAgain(id, stored)
         return stored
       })
-      await this.#need.host.pause(random.next() * 300)
+      await this.#deps.host.pause(random.next() * 300)
     }
   }
 
   /** Said of a transaction that may have ended long ago, or not yet, to whichever node. */
   async #sayAgain(id: string, { messageId, offsetMessageId, queueOffset }: SendResult): Promise<void> {
-    const { cluster, host } = this.#need
+    const { cluster, host } = this.#deps
     const machine = cluster.machines[host.random.integer(0, cluster.machines.length - 1)]
     if (machine === undefined) return
     const header = {

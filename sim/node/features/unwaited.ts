@@ -12,7 +12,7 @@ import { Ledger } from '../ledger.ts'
 import type { Machine } from '../machine.ts'
 import { readQueue } from '../read-queue.ts'
 import { expectSetAside } from '../set-aside.ts'
-import type { Feature, FeatureNeeds, Verdict } from './feature.ts'
+import type { Feature, FeatureDeps, Verdict } from './feature.ts'
 import { Stage } from './stage.ts'
 
 const TOPIC = 'hurried'
@@ -21,16 +21,16 @@ const BODY_BYTES = 300
 
 export class Unwaited implements Feature {
   readonly stage: Stage
-  readonly #need: FeatureNeeds
+  readonly #deps: FeatureDeps
   readonly #producer: Producer
   readonly #consumer: PushConsumer
   readonly #ledger: Ledger
   #count = 0
   #isOver = false
 
-  constructor(need: FeatureNeeds) {
-    this.#need = need
-    const { cluster, host } = need
+  constructor(deps: FeatureDeps) {
+    this.#deps = deps
+    const { cluster, host } = deps
     this.#ledger = new Ledger({
       strictEpoch: undefined,
       get wasAsync() {
@@ -51,7 +51,7 @@ export class Unwaited implements Feature {
   start(): void {
     void this.#produce()
     void this.#consumer.run(({ topic, queueId, queueOffset, body }) => {
-      this.#need.cluster.guard(() => this.#ledger.saw(`${topic}/${queueId}`, queueOffset, idOf(body)))
+      this.#deps.cluster.guard(() => this.#ledger.saw(`${topic}/${queueId}`, queueOffset, idOf(body)))
     })
   }
 
@@ -64,7 +64,7 @@ export class Unwaited implements Feature {
   }
 
   async check(machine: Machine, { declared }: Verdict): Promise<void> {
-    const { cluster, host } = this.#need
+    const { cluster, host } = this.#deps
     this.#ledger.close()
     const held = new Holding()
     for (let queueId = 0; queueId < QUEUES; queueId++) {
@@ -76,12 +76,12 @@ export class Unwaited implements Feature {
 
   /** Who left, or lost its disk, before its log was compared sets nothing aside. */
   get #mayBeGone(): boolean {
-    const { counts, machines } = this.#need.cluster
+    const { counts, machines } = this.#deps.cluster
     return counts.of('removeMember') + counts.of('replaceMember') > 0 || machines.some(({ disk }) => disk.isReplacement)
   }
 
   async #produce(): Promise<void> {
-    const { host } = this.#need
+    const { host } = this.#deps
     while (!this.#isOver) {
       await this.#send(idFor('h', ++this.#count, BODY_BYTES))
       await host.pause(host.random.next() * 100)
@@ -90,7 +90,7 @@ export class Unwaited implements Feature {
 
   /** Of a send that failed nothing is known. */
   async #send(id: string): Promise<void> {
-    const { cluster } = this.#need
+    const { cluster } = this.#deps
     const { scheduler } = cluster
     const sent = this.#ledger.began(id, scheduler.nowMs, BODY_BYTES)
     const begun = cluster.copies.began(id, { waits: false })

@@ -7,18 +7,18 @@ import { nextTurn } from '../../lib/clock.ts'
 import { isDlqTopic, isRetryTopic, isSystemGroup, isSystemTopic } from '../../message/topic-name.ts'
 import type { AuthRefusal } from '../../remoting/auth-throttle.ts'
 import { languageName } from '../../remoting/codes.ts'
-import { usedRatio } from '../../store/file-system.ts'
-import type { Clients, Member } from '../clients/clients.ts'
-import type { Leadership } from '../group/leadership.ts'
-import type { BrokerStats, StatName } from '../stats/broker-stats.ts'
-import type { BrokerOptions } from '../options/options.ts'
-import type { NodeRuntime } from '../stats/runtime-table.ts'
-import type { SubscriptionGroups } from '../tables/subscription-groups.ts'
-import type { Topics } from '../tables/topics.ts'
-import { type ConsumerLag, type ConsumerLagNeeds, consumerLags } from './consumer-lag.ts'
+import { usedRatio } from '../../store/fs/file-system.ts'
+import type { Clients, Member } from '../sessions/clients.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import type { BrokerStats, StatName } from './broker-stats.ts'
+import type { BrokerOptions } from '../config/options.ts'
+import type { NodeRuntime } from './runtime-table.ts'
+import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
+import type { Topics } from '../metadata/topics.ts'
+import { type ConsumerLag, type ConsumerLagDeps, consumerLags } from './consumer-lag.ts'
 import { exposition, type Metric, type Sample } from './exposition.ts'
 
-export interface BrokerMetricsNeeds extends ConsumerLagNeeds {
+export interface BrokerMetricsDeps extends ConsumerLagDeps {
   readonly stats: Pick<BrokerStats, 'sums'>
   readonly clients: Pick<Clients, 'producerGroups' | 'producers' | 'consumerGroups' | 'consumerGroup'>
   readonly topics: Pick<Topics, 'all'>
@@ -33,7 +33,7 @@ export interface BrokerMetricsNeeds extends ConsumerLagNeeds {
 }
 
 interface Seen {
-  readonly need: BrokerMetricsNeeds
+  readonly deps: BrokerMetricsDeps
   readonly runtime: NodeRuntime
   /** None on a node that does not lead. */
   readonly lags: readonly ConsumerLag[]
@@ -45,7 +45,7 @@ interface Family extends Omit<Metric, 'samples'> {
 
 const STORAGE = { storage_type: 'local', storage_medium: 'disk' }
 
-/** All of them, in the order of their page (docs/metrics.md). */
+/** All of them, in the order of their page (docs/reference/metrics.md). */
 export const families: readonly Family[] = [
   counter('rocketmq_messages_in_total', 'Messages stored', (seen) => ofTopics(seen, 'TOPIC_PUT_NUMS')),
   counter('rocketmq_throughput_in_total', 'Bytes of messages stored', (seen) => ofTopics(seen, 'TOPIC_PUT_SIZE')),
@@ -53,8 +53,8 @@ export const families: readonly Family[] = [
   counter('rocketmq_throughput_out_total', 'Bytes of messages given to consumers', (seen) =>
     ofGroups(seen, 'GROUP_GET_SIZE'),
   ),
-  counter('rocketmq_send_to_dlq_messages_total', 'Messages that a group failed at too often', ({ need }) =>
-    need.stats
+  counter('rocketmq_send_to_dlq_messages_total', 'Messages that a group failed at too often', ({ deps }) =>
+    deps.stats
       .sums('TOPIC_PUT_NUMS')
       .filter(([topic]) => isDlqTopic(topic))
       .map(([topic, value]) => ({ labels: { topic }, value })),
@@ -70,20 +70,20 @@ export const families: readonly Family[] = [
       value: lag.sinceMs === undefined ? 0 : Math.max(0, runtime.nowMs - lag.sinceMs),
     })),
   ),
-  gauge('rocketmq_producer_connections', 'Producers connected to this node', ({ need: { clients } }) =>
+  gauge('rocketmq_producer_connections', 'Producers connected to this node', ({ deps: { clients } }) =>
     connections(clients.producerGroups().flatMap((group) => clients.producers(group) ?? [])),
   ),
-  gauge('rocketmq_consumer_connections', 'Consumers connected to this node', ({ need: { clients } }) =>
+  gauge('rocketmq_consumer_connections', 'Consumers connected to this node', ({ deps: { clients } }) =>
     clients.consumerGroups().flatMap((group) => {
       const { members = [], consumeType = '' } = clients.consumerGroup(group) ?? {}
       const labels = { consumer_group: group, consume_mode: consumeModes.get(consumeType) ?? 'push' }
       return connections(members, { ...labels, is_system: String(isSystemGroup(group)) })
     }),
   ),
-  gauge('rocketmq_topic_number', 'Topics', ({ need }) => one(count(need.topics.all()))),
-  gauge('rocketmq_consumer_group_number', 'Consumer groups', ({ need }) => one(count(need.groups.all()))),
-  gauge('rocketmq_broker_permission', 'What clients may do: 4 read, 2 write', ({ need }) =>
-    one(need.options.brokerPermission),
+  gauge('rocketmq_topic_number', 'Topics', ({ deps }) => one(count(deps.topics.all()))),
+  gauge('rocketmq_consumer_group_number', 'Consumer groups', ({ deps }) => one(count(deps.groups.all()))),
+  gauge('rocketmq_broker_permission', 'What clients may do: 4 read, 2 write', ({ deps }) =>
+    one(deps.options.brokerPermission),
   ),
   gauge('rocketmq_storage_size', 'Bytes of the CommitLog', ({ runtime }) =>
     stored(runtime.commitLogMaxOffset - runtime.commitLogMinOffset),
@@ -97,20 +97,20 @@ export const families: readonly Family[] = [
   gauge('rocketmq_storage_message_reserve_time', 'Age of the oldest message in milliseconds', ({ runtime }) =>
     stored(runtime.earliestMessageTimestampMs < 0 ? 0 : runtime.nowMs - runtime.earliestMessageTimestampMs),
   ),
-  counter('raftmq_authentication_failures_total', 'Requests refused for missing or wrong credentials', ({ need }) =>
-    one(need.authRefusals.failed),
+  counter('raftmq_authentication_failures_total', 'Requests refused for missing or wrong credentials', ({ deps }) =>
+    one(deps.authRefusals.failed),
   ),
-  counter('raftmq_authentication_throttled_total', 'Requests refused unverified after too many failures', ({ need }) =>
-    one(need.authRefusals.throttled),
+  counter('raftmq_authentication_throttled_total', 'Requests refused unverified after too many failures', ({ deps }) =>
+    one(deps.authRefusals.throttled),
   ),
-  counter('raftmq_authorization_denials_total', 'Requests refused for lack of a permission', ({ need }) =>
-    one(need.authRefusals.denied),
+  counter('raftmq_authorization_denials_total', 'Requests refused for lack of a permission', ({ deps }) =>
+    one(deps.authRefusals.denied),
   ),
   gauge('raftmq_disk_used_ratio', 'How much of the disk is used, from 0 to 1', ({ runtime: { disks } }) =>
     Object.entries(disks).map(([disk, space]) => ({ labels: { disk }, value: usedRatio(space) })),
   ),
-  gauge('raftmq_is_leader', 'Whether this node leads and takes traffic', ({ need }) =>
-    one(Number(need.leadership.isReady)),
+  gauge('raftmq_is_leader', 'Whether this node leads and takes traffic', ({ deps }) =>
+    one(Number(deps.leadership.isReady)),
   ),
   raft('term', 'Raft term'),
   raft('lastIndex', 'Last entry of the log'),
@@ -122,7 +122,7 @@ export const families: readonly Family[] = [
   counter(
     'raftmq_rotten_messages_total',
     'Messages that have rotted and that no other node has: they come to nobody',
-    (seen) => seen.need.stats.sums('ROTTEN_NUMS').map(([topic, value]) => ({ labels: { topic }, value })),
+    (seen) => seen.deps.stats.sums('ROTTEN_NUMS').map(([topic, value]) => ({ labels: { topic }, value })),
   ),
   raft('namesrvsRejecting', 'Name servers that are reachable and reject the registration of this node'),
   raft('diskFull', 'Whether the disk is full, and this node takes no writes'),
@@ -148,11 +148,11 @@ const consumeModes: ReadonlyMap<string, string> = new Map([
 ])
 
 /** All figures as Prometheus reads them. */
-export async function metricsText(need: BrokerMetricsNeeds): Promise<string> {
-  const runtime = await need.nodeRuntime()
-  const lags = need.leadership.isReady ? await consumerLags(need) : []
-  const seen = { need, runtime, lags }
-  const { brokerClusterName, brokerName, nodeId, metricsLabel } = need.options
+export async function metricsText(deps: BrokerMetricsDeps): Promise<string> {
+  const runtime = await deps.nodeRuntime()
+  const lags = deps.leadership.isReady ? await consumerLags(deps) : []
+  const seen = { deps, runtime, lags }
+  const { brokerClusterName, brokerName, nodeId, metricsLabel } = deps.options
   const pieces = exposition(metricsOf(seen), {
     ...Object.fromEntries(metricsLabel),
     cluster: brokerClusterName,
@@ -164,7 +164,7 @@ export async function metricsText(need: BrokerMetricsNeeds): Promise<string> {
   let text = ''
   for (const piece of pieces) {
     text += piece
-    await nextTurn(need.clock)
+    await nextTurn(deps.clock)
   }
   return text
 }
@@ -190,8 +190,8 @@ function raft(key: string, help: string): Family {
   })
 }
 
-function ofTopics({ need }: Seen, name: StatName): readonly Sample[] {
-  return need.stats.sums(name).map(([topic, value]) => ({
+function ofTopics({ deps }: Seen, name: StatName): readonly Sample[] {
+  return deps.stats.sums(name).map(([topic, value]) => ({
     labels: {
       topic,
       is_retry: String(isRetryTopic(topic) || isDlqTopic(topic)),
@@ -201,8 +201,8 @@ function ofTopics({ need }: Seen, name: StatName): readonly Sample[] {
   }))
 }
 
-function ofGroups({ need }: Seen, name: StatName): readonly Sample[] {
-  return need.stats.sums(name).map(([key, value]) => {
+function ofGroups({ deps }: Seen, name: StatName): readonly Sample[] {
+  return deps.stats.sums(name).map(([key, value]) => {
     const [topic = '', group = ''] = key.split('@')
     return { labels: placeOf({ topic, group }), value }
   })

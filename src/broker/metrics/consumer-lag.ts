@@ -1,10 +1,10 @@
 /** How far groups are behind in each topic they committed offsets for (RocketMQ ConsumerLagCalculator). */
 import { type Clock, nextTurn } from '../../lib/clock.ts'
 import type { PopCheckpoints } from '../pop/checkpoints.ts'
-import type { ConsumeStatsNeeds } from '../stats/consume-stats.ts'
-import type { ConsumerOffsets } from '../tables/consumer-offsets.ts'
+import type { ConsumeStatsDeps } from './consume-stats.ts'
+import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
 
-export interface ConsumerLagNeeds extends Pick<ConsumeStatsNeeds, 'commits' | 'store'> {
+export interface ConsumerLagDeps extends Pick<ConsumeStatsDeps, 'commits' | 'store'> {
   readonly offsets: Pick<ConsumerOffsets, 'all'>
   /** A pop moves its group's offset before anything is consumed. */
   readonly checkpoints: Pick<PopCheckpoints, 'inFlight' | 'firstInFlight'>
@@ -23,8 +23,8 @@ export interface ConsumerLag {
 /** Looked at in one turn of the event loop: there may be thousands, and everybody else waits meanwhile. */
 const ROWS_PER_TURN = 100
 
-export async function consumerLags(need: ConsumerLagNeeds): Promise<readonly ConsumerLag[]> {
-  const { offsets, checkpoints, commits, store, clock } = need
+export async function consumerLags(deps: ConsumerLagDeps): Promise<readonly ConsumerLag[]> {
+  const { offsets, checkpoints, commits, store, clock } = deps
   const lags: ConsumerLag[] = []
   for (const [key, queues] of Array.from(offsets.all())) {
     const [topic = '', group = ''] = key.split('@')

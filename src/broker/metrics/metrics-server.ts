@@ -7,11 +7,11 @@ import { getBuiltinModule } from 'node:process'
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
-import { Crowd } from '../../remoting/crowd.ts'
+import { ConnectionLimiter } from '../../remoting/connection-limiter.ts'
 import { type Listener, plainHost, type Sockets, type StreamSocket } from '../../remoting/sockets.ts'
 import { CONTENT_TYPE } from './exposition.ts'
 
-export interface MetricsServerNeeds {
+export interface MetricsServerDeps {
   readonly host: string
   /** Listened on where `host` is no address of this machine; undefined: nowhere else. */
   readonly otherwise?: string | undefined
@@ -37,21 +37,21 @@ const TIMEOUT_MS = 10_000
 const ELSEWHERE: ReadonlySet<string | undefined> = new Set(['EADDRNOTAVAIL', 'ENOTFOUND', 'EAI_AGAIN'])
 
 export class MetricsServer {
-  readonly #need: MetricsServerNeeds
+  readonly #deps: MetricsServerDeps
   /** It listens nowhere: connections are handed to it. */
   readonly #server: Server
   /** With the end of its patience, unless an answer is being put together. */
   readonly #connections = new Map<StreamSocket, Timer>()
   readonly #answering = new WeakSet<object>()
-  readonly #crowd = new Crowd()
+  readonly #crowd = new ConnectionLimiter()
   #listener: Listener | undefined
   #told: Told | undefined
   /** Being put together for everybody who asks meanwhile. */
   #underWay: Promise<string> | undefined
   #isClosed = false
 
-  constructor(need: MetricsServerNeeds) {
-    this.#need = need
+  constructor(deps: MetricsServerDeps) {
+    this.#deps = deps
     // Its own timeouts count from when it listens.
     // An import reads all that the module exports. For its WebSocket Node.js 26 then loads undici: 6 MB of every node.
     const { createServer } = getBuiltinModule('node:http')
@@ -78,7 +78,7 @@ export class MetricsServer {
 
   /** Resolves when it listens, or cannot: a broker does not stay away for that. */
   async listen(): Promise<void> {
-    const { host, otherwise, port, log } = this.#need
+    const { host, otherwise, port, log } = this.#deps
     try {
       this.#listener = await this.#open(host).catch((error: unknown) => {
         if (otherwise === undefined || !ELSEWHERE.has(errorCode(error))) throw error
@@ -105,7 +105,7 @@ export class MetricsServer {
   }
 
   #open(host: string): Promise<Listener> {
-    const { port, sockets, log } = this.#need
+    const { port, sockets, log } = this.#deps
     return sockets.listen({
       host,
       port,
@@ -125,7 +125,7 @@ export class MetricsServer {
     })
   }
 
-  #admits(socket: StreamSocket, arriving?: Crowd): boolean {
+  #admits(socket: StreamSocket, arriving?: ConnectionLimiter): boolean {
     const peer = plainHost(socket.remoteAddress)
     if (!this.#isClosed && this.#crowd.hasRoom(peer, CONNECTIONS_MAX, arriving)) return true
     socket.on('error', () => undefined)
@@ -136,7 +136,7 @@ export class MetricsServer {
   #expectMore(socket: StreamSocket): void {
     this.#connections.set(
       socket,
-      this.#need.clock.after(TIMEOUT_MS, () => socket.destroy()),
+      this.#deps.clock.after(TIMEOUT_MS, () => socket.destroy()),
     )
   }
 
@@ -155,7 +155,7 @@ export class MetricsServer {
       this.#underWay ??= told.figures().finally(() => (this.#underWay = undefined))
       return { status: 200, text: await this.#underWay }
     } catch (error) {
-      this.#need.log.warn({ reason: errorMessage(error) }, 'the metrics could not be put together')
+      this.#deps.log.warn({ reason: errorMessage(error) }, 'the metrics could not be put together')
       return { status: 500, text: 'see the log of the node\n' }
     }
   }

@@ -4,7 +4,7 @@
  */
 import { errorCode } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
-import type { RareWarnings } from '../../lib/rare-warnings.ts'
+import type { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
 import { newNonce, NONCE_BYTES, type PeerAuth, PeerProofs } from './peer-auth.ts'
 import {
   formatRefusal,
@@ -21,12 +21,12 @@ import {
 import type { PeerSocket } from './peer-socket.ts'
 import { PeerFrameKind, type PeerFrame } from './peer-wire.ts'
 
-export interface IncomingPeersNeeds {
+export interface IncomingPeersDeps {
   readonly identity: () => Identity
   readonly members: () => KnownMembers
   readonly auth: PeerAuth | undefined
   readonly log: Log
-  readonly warnings: RareWarnings
+  readonly warnings: RateLimitedLogger
   /** A peer is let in. Called before it is answered. */
   readonly greeted: (hello: Hello) => void
   readonly raftFrame: (from: string, frame: PeerFrame) => void
@@ -48,15 +48,15 @@ interface Caller {
 const CALLERS_MAX = 64
 
 export class IncomingPeers {
-  readonly #need: IncomingPeersNeeds
+  readonly #deps: IncomingPeersDeps
   readonly #callers = new Map<PeerSocket, Caller>()
   /** Connections that are not admitted, and what takes their next frame. */
   readonly #handshakes = new Map<PeerSocket, (frame: PeerFrame) => void>()
   #failures = 0
   #isMisreadTold = false
 
-  constructor(need: IncomingPeersNeeds) {
-    this.#need = need
+  constructor(deps: IncomingPeersDeps) {
+    this.#deps = deps
   }
 
   accept(socket: PeerSocket): void {
@@ -66,8 +66,8 @@ export class IncomingPeers {
         const caller = this.#callers.get(socket)
         if (caller === undefined) this.#handshake(socket, frame)
         else if (frame.kind === PeerFrameKind.ping) socket.send(PeerFrameKind.pong, null, [])
-        else if (caller.lane === 'service') this.#need.serviceFrame(socket, caller.from, frame)
-        else if (!caller.isRemoved) this.#need.raftFrame(caller.from, frame)
+        else if (caller.lane === 'service') this.#deps.serviceFrame(socket, caller.from, frame)
+        else if (!caller.isRemoved) this.#deps.raftFrame(caller.from, frame)
       },
       closed: (error) => {
         const caller = this.#callers.get(socket)
@@ -75,8 +75,8 @@ export class IncomingPeers {
         this.#handshakes.delete(socket)
         if (caller === undefined) return this.#tellMisread(error)
         const { from, lane, isRemoved } = caller
-        if (lane === 'service' || !isRemoved) this.#need.lost(from, lane)
-        if (!this.isConnected(from)) this.#need.left(from)
+        if (lane === 'service' || !isRemoved) this.#deps.lost(from, lane)
+        if (!this.isConnected(from)) this.#deps.left(from)
       },
     })
   }
@@ -89,7 +89,7 @@ export class IncomingPeers {
   membersChanged({ removed }: KnownMembers): void {
     for (const [socket, caller] of this.#callers) {
       if (!removed.has(caller.from)) continue
-      socket.send(PeerFrameKind.refusal, removalOf(this.#need.identity(), caller.from), [])
+      socket.send(PeerFrameKind.refusal, removalOf(this.#deps.identity(), caller.from), [])
       caller.isRemoved = true
     }
   }
@@ -109,7 +109,7 @@ export class IncomingPeers {
   /** Nothing of a hello is acted on, and nothing about this node is told, before its sender is authenticated. */
   #greet(socket: PeerSocket, frame: PeerFrame): void {
     if (frame.kind !== PeerFrameKind.hello) return socket.close()
-    const { auth } = this.#need
+    const { auth } = this.#deps
     const hello = readHello(frame.meta)
     if (hello === undefined) {
       const refusal = formatRefusal(frame.meta)
@@ -133,14 +133,14 @@ export class IncomingPeers {
   #deny(socket: PeerSocket, reason: string): void {
     this.#failures++
     const fields = { remoteHost: socket.remoteHost, reason, failures: this.#failures }
-    this.#need.warnings.warn(fields, 'a connection to the peer port failed authentication')
+    this.#deps.warnings.warn(fields, 'a connection to the peer port failed authentication')
     const refusal: Refusal = { reason: `authentication failed: ${reason} (clusterSecretFile)`, isRemoved: false }
     socket.send(PeerFrameKind.refusal, refusal, [])
   }
 
   #answer(socket: PeerSocket, hello: Hello, proofs: PeerProofs | undefined): void {
-    const own = this.#need.identity()
-    const members = this.#need.members()
+    const own = this.#deps.identity()
+    const members = this.#deps.members()
     const send = (kind: PeerFrameKind, answer: Hello | Refusal): void =>
       void socket.send(kind, answer, proofs === undefined ? [] : [proofs.ofAcceptor(answer)])
     const { from, lane } = hello
@@ -153,7 +153,7 @@ export class IncomingPeers {
     this.#callers.set(socket, { from, lane, isRemoved: false })
     this.#handshakes.delete(socket)
     socket.admit()
-    this.#need.greeted(hello)
+    this.#deps.greeted(hello)
     send(PeerFrameKind.welcome, helloOf(own, from, lane))
   }
 
@@ -167,7 +167,7 @@ export class IncomingPeers {
       if (caller.from !== peer || caller.lane !== lane) continue
       this.#callers.delete(socket)
       socket.close()
-      if (lane === 'service') this.#need.lost(peer, lane)
+      if (lane === 'service') this.#deps.lost(peer, lane)
     }
   }
 
@@ -176,6 +176,6 @@ export class IncomingPeers {
     if (this.#isMisreadTold || errorCode(error) !== 'PEER_BAD_FRAME') return
     this.#isMisreadTold = true
     const text = 'what called at the port for peers does not speak as this version does: is it a node of another one'
-    this.#need.log.warn({ reason: error?.message }, `${text}, all nodes have to be stopped for that upgrade`)
+    this.#deps.log.warn({ reason: error?.message }, `${text}, all nodes have to be stopped for that upgrade`)
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Mutual challenge-response on the cluster secret (docs/access.md).
+ * Mutual challenge-response on the cluster secret (docs/operations/security.md).
  *
  *   dialler                                   acceptor
  *   hello + nonce D                     →

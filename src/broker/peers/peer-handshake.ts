@@ -2,7 +2,7 @@
  * What two nodes tell each other before anything else. Pure: the decision is a table of reasons to refuse.
  */
 import { between, isCount, isNumber, isObject, isString, literal, maybe, struct } from '../../lib/guards.ts'
-import { isNodeId } from '../../raft/message-guards.ts'
+import { isNodeId } from '../../raft/protocol/message-guards.ts'
 import { COMMAND_VERSION, PEER_FORMAT_VERSION } from './peer-wire.ts'
 
 export type Lane = 'raft' | 'service'

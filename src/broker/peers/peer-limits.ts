@@ -1,5 +1,5 @@
 /** What the connections between two nodes may hold: as much as the options allow, and what lies beside that. */
-import type { BrokerOptions } from '../options/options.ts'
+import type { BrokerOptions } from '../config/options.ts'
 import type { PeerSocketLimits } from './peer-socket.ts'
 
 type Bounds = Pick<BrokerOptions, 'raftMaxInflightBytes' | 'forwardMaxInFlight' | 'forwardMaxInFlightBytes'>

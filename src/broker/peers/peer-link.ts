@@ -4,7 +4,7 @@
  */
 import { Alarm } from '../../lib/alarm.ts'
 import { assert } from '../../lib/assert.ts'
-import type { Loan } from '../../lib/blocks.ts'
+import type { Loan } from '../../lib/buffer-pool.ts'
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { isObject } from '../../lib/guards.ts'
 import type { Log } from '../../lib/log.ts'
@@ -46,7 +46,7 @@ export interface ServiceAnswer {
 
 export type OnServiceAnswer = (error: Error | undefined, answer: ServiceAnswer | undefined) => void
 
-export interface PeerLinkNeeds {
+export interface PeerLinkDeps {
   readonly peer: string
   readonly lane: Lane
   readonly address: PeerAddress
@@ -83,7 +83,7 @@ const SWEEP_PERIOD_MS = 50
 const SILENT_LOOKS_MAX = 5
 
 export class PeerLink {
-  readonly #need: PeerLinkNeeds
+  readonly #deps: PeerLinkDeps
   /** Rings when a request that waits may be late. */
   readonly #late: Alarm
   readonly #waiting = new TransitMap<number, Waiting>()
@@ -107,11 +107,11 @@ export class PeerLink {
   #offer: { readonly hello: Hello; readonly nonce: Buffer } | undefined
   #proofs: PeerProofs | undefined
 
-  constructor(need: PeerLinkNeeds) {
-    this.#need = need
-    this.#redialMs = need.options.redialMinMs
+  constructor(deps: PeerLinkDeps) {
+    this.#deps = deps
+    this.#redialMs = deps.options.redialMinMs
     // Timers ring before sockets are read: after this node stood still, answers that came in time wait there.
-    this.#late = new Alarm(need.clock, () => need.clock.endOfTurn(() => this.#sweep()))
+    this.#late = new Alarm(deps.clock, () => deps.clock.endOfTurn(() => this.#sweep()))
   }
 
   get isOpen(): boolean {
@@ -129,18 +129,18 @@ export class PeerLink {
 
   /** Sends a request; `done` is called exactly once. */
   request({ method, meta = null, payload = [], timeoutMs }: ServiceRequest, done: OnServiceAnswer): void {
-    if (this.#waiting.size >= this.#need.options.maxInFlight) {
+    if (this.#waiting.size >= this.#deps.options.maxInFlight) {
       return done(
-        peerErrors.create('PEER_BUSY', `${this.#waiting.size} requests to ${this.#need.peer} in flight`),
+        peerErrors.create('PEER_BUSY', `${this.#waiting.size} requests to ${this.#deps.peer} in flight`),
         undefined,
       )
     }
     const id = this.#nextRequest++
-    const deadlineMs = this.#need.clock.monotonicMs() + timeoutMs
+    const deadlineMs = this.#deps.clock.monotonicMs() + timeoutMs
     this.#waiting.set(id, { deadlineMs, done })
     if (this.send(PeerFrameKind.request, { id, method, meta }, payload)) return this.#late.before(deadlineMs)
     this.#waiting.take(id)
-    done(peerErrors.create('PEER_UNREACHABLE', `no connection to ${this.#need.peer}`), undefined)
+    done(peerErrors.create('PEER_UNREACHABLE', `no connection to ${this.#deps.peer}`), undefined)
   }
 
   /**
@@ -184,20 +184,20 @@ export class PeerLink {
 
   /** Fails requests whose time is over. */
   #sweep(): void {
-    const nowMs = this.#need.clock.monotonicMs()
+    const nowMs = this.#deps.clock.monotonicMs()
     let nextMs = Number.POSITIVE_INFINITY
     for (const [id, { deadlineMs, done }] of this.#waiting) {
       if (deadlineMs > nowMs) nextMs = Math.min(nextMs, deadlineMs)
       else {
         this.#waiting.take(id)
-        done(peerErrors.create('PEER_TIMEOUT', `${this.#need.peer} did not answer in time`), undefined)
+        done(peerErrors.create('PEER_TIMEOUT', `${this.#deps.peer} did not answer in time`), undefined)
       }
     }
     this.#late.before(Math.max(nextMs, nowMs + SWEEP_PERIOD_MS))
   }
 
   async #dial(): Promise<void> {
-    const { address, network, options } = this.#need
+    const { address, network, options } = this.#deps
     const { host, port } = (this.#isElsewhere ? address.otherwise : undefined) ?? address
     let socket: PeerSocket
     try {
@@ -210,7 +210,7 @@ export class PeerLink {
     assert(this.#socket === undefined, 'one socket a link')
     this.#socket = socket
     socket.listen({ frame: (frame) => this.#frame(frame), closed: () => this.#lost() })
-    const { identity, peer, lane, clock, auth } = this.#need
+    const { identity, peer, lane, clock, auth } = this.#deps
     this.#greeting = clock.after(options.dialTimeoutMs, () => socket.close())
     const hello = helloOf(identity(), peer, lane)
     this.#proofs = undefined
@@ -220,8 +220,8 @@ export class PeerLink {
 
   #later(): void {
     if (this.#closed || this.#isLeaving) return
-    this.#redial = this.#need.clock.after(this.#redialMs, () => void this.#dial())
-    this.#redialMs = Math.min(this.#redialMs * 2, this.#need.options.redialMaxMs)
+    this.#redial = this.#deps.clock.after(this.#redialMs, () => void this.#dial())
+    this.#redialMs = Math.min(this.#redialMs * 2, this.#deps.options.redialMaxMs)
   }
 
   #frame(frame: PeerFrame): void {
@@ -235,7 +235,7 @@ export class PeerLink {
   }
 
   #challenged({ payload }: PeerFrame): void {
-    const [offer, { auth }] = [this.#offer, this.#need]
+    const [offer, { auth }] = [this.#offer, this.#deps]
     if (auth === undefined || offer === undefined || payload.length !== NONCE_BYTES) return this.#socket?.close()
     this.#offer = undefined
     this.#proofs = new PeerProofs(auth.secret, offer.hello, { dialler: offer.nonce, acceptor: payload })
@@ -244,12 +244,12 @@ export class PeerLink {
 
   /** Whether the answer to this link's hello may be believed. */
   #isAuthentic(answer: Hello | Refusal, { payload }: PeerFrame): boolean {
-    return this.#proofs?.isOfAcceptor(payload, answer) ?? this.#need.auth?.isRequired !== true
+    return this.#proofs?.isOfAcceptor(payload, answer) ?? this.#deps.auth?.isRequired !== true
   }
 
   #welcomed(frame: PeerFrame): void {
     const welcome = readHello(frame.meta)
-    if (welcome === undefined || welcome.from !== this.#need.peer) {
+    if (welcome === undefined || welcome.from !== this.#deps.peer) {
       this.#socket?.close()
       return
     }
@@ -258,13 +258,13 @@ export class PeerLink {
       return this.#failed(reason, 'a peer failed authentication')
     }
     this.#socket?.admit()
-    this.#redialMs = this.#need.options.redialMinMs
+    this.#redialMs = this.#deps.options.redialMinMs
     this.#lastRefusal = ''
     this.#greeting?.cancel()
     this.#incarnation = welcome.incarnation
-    this.#need.greeted(welcome)
+    this.#deps.greeted(welcome)
     this.#open = true
-    this.#need.opened()
+    this.#deps.opened()
   }
 
   #refused(frame: PeerFrame): void {
@@ -273,19 +273,19 @@ export class PeerLink {
     if (!refusal.isRemoved || !(this.#open || this.#isAuthentic(refusal, frame))) {
       return this.#failed(refusal.reason, 'a peer refuses this node')
     }
-    this.#need.removed()
+    this.#deps.removed()
     this.#backOff()
   }
 
   /** One line for each new reason, however often the peer is dialled again. */
   #failed(reason: string, message: string): void {
-    if (reason !== this.#lastRefusal) this.#need.log.warn({ peer: this.#need.peer, reason }, message)
+    if (reason !== this.#lastRefusal) this.#deps.log.warn({ peer: this.#deps.peer, reason }, message)
     this.#lastRefusal = reason
     this.#backOff()
   }
 
   #backOff(): void {
-    this.#redialMs = this.#need.options.redialMaxMs
+    this.#redialMs = this.#deps.options.redialMaxMs
     // What was asked over a link that was open is still answered.
     if (!this.#open) this.#socket?.close()
   }
@@ -306,7 +306,7 @@ export class PeerLink {
     this.#greeting?.cancel()
     for (const [id, waiting] of this.#waiting) {
       this.#waiting.take(id)
-      waiting.done(peerErrors.create('PEER_TIMEOUT', `the connection to ${this.#need.peer} was lost`), undefined)
+      waiting.done(peerErrors.create('PEER_TIMEOUT', `the connection to ${this.#deps.peer} was lost`), undefined)
     }
     this.#later()
   }

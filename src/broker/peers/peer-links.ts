@@ -3,7 +3,7 @@ import type { Clock, Timer } from '../../lib/clock.ts'
 import type { KnownMembers, Lane } from './peer-handshake.ts'
 import type { PeerAddress, PeerLink } from './peer-link.ts'
 
-export interface PeerLinksNeeds {
+export interface PeerLinksDeps {
   readonly ownId: string
   readonly clock: Clock
   readonly link: (peer: string, address: PeerAddress, lane: Lane) => PeerLink
@@ -23,15 +23,15 @@ const LINGER_MS = 5_000
 const LOOK_PERIOD_MS = 2_000
 
 export class PeerLinks {
-  readonly #need: PeerLinksNeeds
+  readonly #deps: PeerLinksDeps
   readonly #pairs = new Map<string, Pair>()
   readonly #leaving = new Set<PeerLink>()
   #looking: Timer | undefined
   #isStarted = false
   #isClosed = false
 
-  constructor(need: PeerLinksNeeds) {
-    this.#need = need
+  constructor(deps: PeerLinksDeps) {
+    this.#deps = deps
   }
 
   get ids(): readonly string[] {
@@ -50,7 +50,7 @@ export class PeerLinks {
   start(): void {
     this.#isStarted = true
     for (const pair of this.#pairs.values()) dial(pair)
-    this.#looking = this.#need.clock.every(LOOK_PERIOD_MS, () => {
+    this.#looking = this.#deps.clock.every(LOOK_PERIOD_MS, () => {
       for (const { raft, service } of this.#pairs.values()) {
         raft.look()
         service.look()
@@ -73,7 +73,7 @@ export class PeerLinks {
       if (gone.has(peer) || !isConnected(peer)) this.#end(peer, pair)
     }
     for (const [peer, address] of places) {
-      if (peer === this.#need.ownId || gone.has(peer)) continue
+      if (peer === this.#deps.ownId || gone.has(peer)) continue
       const pair = this.#pairs.get(peer)
       if (pair !== undefined && isSame(pair.address, address)) pair.isGuest = false
       else this.#begin(peer, address, false)
@@ -82,7 +82,7 @@ export class PeerLinks {
 
   /** `peer` belongs to the cluster and connected from `address`, and this node has not heard of it yet. */
   welcome(peer: string, address: PeerAddress): void {
-    if (!this.#pairs.has(peer) && peer !== this.#need.ownId) this.#begin(peer, address, true)
+    if (!this.#pairs.has(peer) && peer !== this.#deps.ownId) this.#begin(peer, address, true)
   }
 
   /** `peer` runs as a new process. */
@@ -111,7 +111,7 @@ export class PeerLinks {
   #begin(peer: string, address: PeerAddress, isGuest: boolean): void {
     const before = this.#pairs.get(peer)
     if (before !== undefined) this.#end(peer, before)
-    const { link } = this.#need
+    const { link } = this.#deps
     const pair = { address, isGuest, raft: link(peer, address, 'raft'), service: link(peer, address, 'service') }
     this.#pairs.set(peer, pair)
     if (this.#isStarted && !this.#isClosed) dial(pair)
@@ -122,7 +122,7 @@ export class PeerLinks {
     raft.close()
     service.leave()
     this.#leaving.add(service)
-    this.#need.clock.after(LINGER_MS, () => {
+    this.#deps.clock.after(LINGER_MS, () => {
       this.#leaving.delete(service)
       service.close()
     })

@@ -1,11 +1,11 @@
 /** One socket between two nodes: frames in, frames out. */
 import { nextTick } from 'node:process'
-import { Blocks, type Loan } from '../../lib/blocks.ts'
+import { BufferPool, type Loan } from '../../lib/buffer-pool.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { toError } from '../../lib/errors.ts'
 import { plainHost, type Sockets, type StreamSocket, writeAll } from '../../remoting/sockets.ts'
 import { encodePeerFrame, type PeerFrame, PeerFrameKind, PeerFrameSplitter } from './peer-wire.ts'
-import { Strangers } from './strangers.ts'
+import { HandshakeTimeout } from './handshake-timeout.ts'
 
 export interface PeerSocketEvents {
   /** Of one that is `laidOut`, nothing is kept beyond the call: its memory takes the next. */
@@ -42,7 +42,7 @@ export interface PeerSocketLimits {
   readonly maxOutgoingBytes: number
 }
 
-export interface PeerNetworkNeeds {
+export interface PeerNetworkDeps {
   readonly sockets: Sockets
   readonly clock: Clock
   readonly limits: PeerSocketLimits
@@ -51,8 +51,8 @@ export interface PeerNetworkNeeds {
 /** Memory of appends that is kept for the next ones, which come one at a time and in all sizes. */
 const SPARE_BYTES = 4 * 1024 * 1024
 
-export function streamPeerNetwork({ sockets, clock, limits }: PeerNetworkNeeds): PeerNetwork {
-  const blocks = new Blocks(SPARE_BYTES)
+export function streamPeerNetwork({ sockets, clock, limits }: PeerNetworkDeps): PeerNetwork {
+  const blocks = new BufferPool(SPARE_BYTES)
   return {
     dial(host, port, timeoutMs) {
       return new Promise((resolve, reject) => {
@@ -68,7 +68,7 @@ export function streamPeerNetwork({ sockets, clock, limits }: PeerNetworkNeeds):
     },
     async listen(host, port, accept) {
       const open = new Set<StreamSocket>()
-      const strangers = new Strangers(clock)
+      const strangers = new HandshakeTimeout(clock)
       const listener = await sockets.listen({
         host,
         port,
@@ -101,7 +101,7 @@ const JOINED_BYTES = 4_096
 /** Frames of the handshake are a few hundred bytes. */
 const HANDSHAKE_FRAME_BYTES = 4_096
 
-function wrap(socket: StreamSocket, limits: PeerSocketLimits, blocks: Blocks, admitted?: () => void): PeerSocket {
+function wrap(socket: StreamSocket, limits: PeerSocketLimits, blocks: BufferPool, admitted?: () => void): PeerSocket {
   const splitter = new PeerFrameSplitter(HANDSHAKE_FRAME_BYTES, blocks)
   /** What this turn sends: all of it leaves in one call of the system. */
   let leaving: Uint8Array[] = []

@@ -12,7 +12,7 @@
  * The payload of a Raft append is whole log frames, each with its own checksum; it is never copied to be sent.
  */
 import { pack } from 'msgpackr'
-import type { Block, Blocks } from '../../lib/blocks.ts'
+import type { Block, BufferPool } from '../../lib/buffer-pool.ts'
 import { unpackBounded } from '../../lib/bounded-msgpack.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import type { Guard } from '../../lib/guards.ts'
@@ -22,7 +22,7 @@ import { peerErrors } from './peer-errors.ts'
 
 /** Version of this framing and of the log's frames; nodes that differ do not talk. */
 export const PEER_FORMAT_VERSION = 3
-/** Highest version of table commands that this build understands (see `docs/members.md`, An upgrade). */
+/** Highest version of table commands that this build understands (see `docs/operations/membership.md`, An upgrade). */
 export const COMMAND_VERSION = 2
 
 export const PeerFrameKind = {
@@ -92,7 +92,7 @@ export class PeerFrameSplitter {
   /** May be changed between chunks. */
   maxFrameBytes: number
 
-  constructor(maxFrameBytes: number, blocks?: Blocks) {
+  constructor(maxFrameBytes: number, blocks?: BufferPool) {
     this.maxFrameBytes = maxFrameBytes
     const maxBytes = (): number => LENGTH_BYTES + this.maxFrameBytes
     const onFrame: OnFrame = (frame, block) => this.#frames.push(parse(frame, block)) > 0

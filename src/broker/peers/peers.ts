@@ -4,14 +4,14 @@
  */
 import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
-import { RareWarnings } from '../../lib/rare-warnings.ts'
-import { isMessage } from '../../raft/message-guards.ts'
-import type { Envelope } from '../../raft/ports.ts'
-import { isAnswer } from '../../raft/message.ts'
+import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
+import { isMessage } from '../../raft/protocol/message-guards.ts'
+import type { Envelope } from '../../raft/protocol/ports.ts'
+import { isAnswer } from '../../raft/protocol/message.ts'
 import { IncomingPeers } from './incoming-peers.ts'
 import type { PeerAuth } from './peer-auth.ts'
 import type { Hello, Identity, KnownMembers, Lane } from './peer-handshake.ts'
-import { parseAddress } from '../options/options-values.ts'
+import { parseAddress } from '../config/options-values.ts'
 import {
   PeerLink,
   type OnServiceAnswer,
@@ -35,7 +35,7 @@ export interface RaftEnd {
   peerLost(peer: string): void
 }
 
-export interface PeersNeeds {
+export interface PeersDeps {
   readonly identity: () => Identity
   /** The members until the log says who they are, this node included. */
   readonly addresses: ReadonlyMap<string, PeerAddress>
@@ -65,7 +65,7 @@ const HELLOS_MAX = 256
 export type PeerServices = Pick<Peers, 'handle' | 'ask'>
 
 export class Peers {
-  readonly #need: PeersNeeds
+  readonly #deps: PeersDeps
   readonly #ownId: string
   readonly #links: PeerLinks
   readonly #incoming: IncomingPeers
@@ -75,28 +75,28 @@ export class Peers {
   readonly #removedListeners: (() => void)[] = []
   readonly #openedListeners: ((peer: string) => void)[] = []
   readonly #lostListeners: ((peer: string) => void)[] = []
-  readonly #warnings: RareWarnings
+  readonly #warnings: RateLimitedLogger
   #isRemoved = false
   #members: KnownMembers
   #raft: RaftEnd | undefined
   #listener: PeerListener | undefined
 
-  constructor(need: PeersNeeds) {
-    this.#need = need
-    this.#warnings = new RareWarnings(need)
-    this.#ownId = need.identity().id
-    this.#members = { ids: new Set(need.addresses.keys()), removed: nobody }
+  constructor(deps: PeersDeps) {
+    this.#deps = deps
+    this.#warnings = new RateLimitedLogger(deps)
+    this.#ownId = deps.identity().id
+    this.#members = { ids: new Set(deps.addresses.keys()), removed: nobody }
     this.#links = new PeerLinks({
       ownId: this.#ownId,
-      clock: need.clock,
+      clock: deps.clock,
       link: (peer, address, lane) => this.#link(peer, address, lane),
     })
-    this.#links.keep(need.addresses, nobody, () => false)
+    this.#links.keep(deps.addresses, nobody, () => false)
     this.#incoming = new IncomingPeers({
-      identity: need.identity,
+      identity: deps.identity,
       members: () => this.#members,
-      auth: need.auth,
-      log: need.log,
+      auth: deps.auth,
+      log: deps.log,
       warnings: this.#warnings,
       greeted: (hello) => {
         this.#welcome(hello)
@@ -117,7 +117,7 @@ export class Peers {
 
   /** Listens, then dials. Rejects when the port cannot be had. */
   async start(): Promise<void> {
-    const { network, listen } = this.#need
+    const { network, listen } = this.#deps
     this.#listener = await network.listen(listen.host, listen.port, (socket) => this.#incoming.accept(socket))
     this.#links.start()
   }
@@ -222,7 +222,7 @@ export class Peers {
   }
 
   #link(peer: string, address: PeerAddress, lane: Lane): PeerLink {
-    const { identity, auth, network, clock, log, link } = this.#need
+    const { identity, auth, network, clock, log, link } = this.#deps
     return new PeerLink({
       peer,
       lane,
@@ -256,7 +256,7 @@ export class Peers {
 
   /** Nothing in a group depends on it, but what is to be delivered at a time: that is when the leader's clock says so. */
   #tellClocksApart(member: string, { nowMs }: Hello): void {
-    const { clock, log } = this.#need
+    const { clock, log } = this.#deps
     const aheadMs = nowMs === undefined ? 0 : nowMs - clock.nowMs()
     if (Math.abs(aheadMs) < CLOCKS_APART_MS) return
     log.warn(

@@ -8,8 +8,8 @@
  * The first is a byte, all others are 8 bytes, big-endian.
  */
 import { readInt64, writeInt64 } from '../../message/int64.ts'
-import type { Append, AppendReply, Message } from '../../raft/message.ts'
-import type { TermRun } from '../../raft/types.ts'
+import type { Append, AppendReply, Message } from '../../raft/protocol/message.ts'
+import type { TermRun } from '../../raft/protocol/types.ts'
 import { peerErrors } from './peer-errors.ts'
 
 const APPEND = 1

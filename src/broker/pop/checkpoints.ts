@@ -16,8 +16,8 @@
  * come again in the same entry, takes a list of `[checkpoint, offsets]`.
  */
 import { assert } from '../../lib/assert.ts'
-import type { Command, ReplicatedTable } from '../needs.ts'
-import { TableRows, unknownOperation } from '../tables/table-rows.ts'
+import type { Command, ReplicatedTable } from '../common/ports.ts'
+import { TableRows, unknownOperation } from '../metadata/table-rows.ts'
 import { listOf, numbersOf } from './lists.ts'
 import { OrderedPops } from './ordered-pops.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'
@@ -30,7 +30,7 @@ export interface Checkpoint extends PopQueue {
   readonly pending: ReadonlySet<number>
 }
 
-export interface PopCheckpointsNeeds {
+export interface PopCheckpointsDeps {
   /** The group's committed offset; part of the entry that is applied. */
   readonly offsetOf: (queue: PopQueue) => number | undefined
   readonly commit: (queue: PopQueue, queueOffset: number) => void
@@ -56,13 +56,13 @@ interface InFlight {
 export class PopCheckpoints implements ReplicatedTable {
   readonly name = TABLE
   readonly ordered: OrderedPops
-  readonly #need: PopCheckpointsNeeds
+  readonly #deps: PopCheckpointsDeps
   readonly #rows = new TableRows<Row>()
   readonly #queues = new Map<string, InFlight>()
 
-  constructor(need: PopCheckpointsNeeds) {
-    this.#need = need
-    this.ordered = new OrderedPops(need)
+  constructor(deps: PopCheckpointsDeps) {
+    this.#deps = deps
+    this.ordered = new OrderedPops(deps)
   }
 
   get(key: string): Checkpoint | undefined {
@@ -156,7 +156,7 @@ export class PopCheckpoints implements ReplicatedTable {
     const [queueId, popTimeMs, invisibleMs, from, next] = numbersOf(rest.slice(0, 5))
     const offsets = numbersOf(rest[5])
     const queue = { topic: String(topic), group: String(group), queueId: queueId ?? 0 }
-    if ((this.#need.offsetOf(queue) ?? -1) !== from) return false
+    if ((this.#deps.offsetOf(queue) ?? -1) !== from) return false
     const start = offsets[0]
     if (start !== undefined) {
       const key = checkpointKey(queue, start, popTimeMs ?? 0)
@@ -164,7 +164,7 @@ export class PopCheckpoints implements ReplicatedTable {
       const times = { popTimeMs: popTimeMs ?? 0, invisibleMs: invisibleMs ?? 0 }
       this.#add({ ...queue, ...times, key, start, pending: new Set(offsets) })
     }
-    this.#need.commit(queue, next ?? 0)
+    this.#deps.commit(queue, next ?? 0)
     return true
   }
 

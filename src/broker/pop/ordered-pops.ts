@@ -3,8 +3,8 @@
  * acknowledged or visible again, and then begins with the first that is not acknowledged. At most one row a queue; part
  * of `checkpoints.ts`, which describes the changes.
  */
-import { TableRows, unknownOperation } from '../tables/table-rows.ts'
-import type { PopChange, PopCheckpointsNeeds } from './checkpoints.ts'
+import { TableRows, unknownOperation } from '../metadata/table-rows.ts'
+import type { PopChange, PopCheckpointsDeps } from './checkpoints.ts'
 import { listOf, numbersOf } from './lists.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'
 
@@ -33,11 +33,11 @@ export interface UnfinishedPop extends PopQueue {
 const PREFIX = '~order@'
 
 export class OrderedPops {
-  readonly #need: PopCheckpointsNeeds
+  readonly #deps: PopCheckpointsDeps
   readonly #rows = new TableRows<Row>()
 
-  constructor(need: PopCheckpointsNeeds) {
-    this.#need = need
+  constructor(deps: PopCheckpointsDeps) {
+    this.#deps = deps
   }
 
   static isOwn(key: string): boolean {
@@ -106,7 +106,7 @@ export class OrderedPops {
   }
 
   #pop(queue: PopQueue, [popTime, invisible, from, list, attempt]: readonly unknown[]): readonly number[] | false {
-    if ((this.#need.offsetOf(queue) ?? -1) !== from) return false
+    if ((this.#deps.offsetOf(queue) ?? -1) !== from) return false
     const offsets = numbersOf(list)
     const [popTimeMs = 0, invisibleMs = 0] = numbersOf([popTime, invisible])
     // Asked here, too: who took it may have led no more, and not have seen what the next leader gave a moment before.
@@ -129,7 +129,7 @@ export class OrderedPops {
       ...fresh,
     })
     // From now on the group has a place in the queue, wherever it ends.
-    if (from === -1) this.#need.commit(queue, offsets[0] ?? 0)
+    if (from === -1) this.#deps.commit(queue, offsets[0] ?? 0)
     return counts
   }
 
@@ -137,7 +137,7 @@ export class OrderedPops {
     row.acked[at] = true
     const first = row.acked.indexOf(false)
     const last = row.offsets.at(-1) ?? 0
-    this.#need.commit(row, first < 0 ? last + 1 : (row.offsets[first] ?? 0))
+    this.#deps.commit(row, first < 0 ? last + 1 : (row.offsets[first] ?? 0))
     if (first < 0) this.#rows.delete(keyOf(row))
   }
 }

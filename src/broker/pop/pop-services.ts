@@ -3,26 +3,26 @@ import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Random } from '../../lib/prng.ts'
 import type { MessageStore } from '../../store/message-store.ts'
-import type { AutoCreate } from '../tables/auto-create.ts'
-import { Claims } from '../log/claims.ts'
-import type { Leadership } from '../group/leadership.ts'
-import type { Proposals } from '../needs.ts'
-import type { NodeTables } from '../node/node-tables.ts'
-import type { BrokerOptions } from '../options/options.ts'
-import type { BrokerStats } from '../stats/broker-stats.ts'
-import type { RottenMessages } from '../log/rotten-messages.ts'
+import type { AutoCreate } from '../metadata/auto-create.ts'
+import { Claims } from '../replication/claims.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import type { Proposals } from '../common/ports.ts'
+import type { NodeTables } from '../replication/node-tables.ts'
+import type { BrokerOptions } from '../config/options.ts'
+import type { BrokerStats } from '../metrics/broker-stats.ts'
+import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
 import { AcksInFlight } from './acks-in-flight.ts'
-import { ClosedQueues } from './closed-queues.ts'
-import { PopHold } from './hold.ts'
-import { Pops, type PopsNeeds } from './pops.ts'
-import { PopProposer } from './proposer.ts'
+import { BlockedQueues } from './blocked-queues.ts'
+import { PopHold } from './pop-hold.ts'
+import { Pops, type PopsDeps } from './pops.ts'
+import { PopProposer } from './checkpoint-proposer.ts'
 import { PopRevival } from './revival.ts'
 
-export interface PopServicesNeeds {
+export interface PopServicesDeps {
   readonly tables: Pick<NodeTables, 'checkpoints' | 'offsets' | 'topics' | 'groups'>
   readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'isYoung'>
-  readonly rotten: Pick<RottenMessages, 'behind'>
-  readonly answers: PopsNeeds['answers']
+  readonly rotten: Pick<CorruptMessages, 'behind'>
+  readonly answers: PopsDeps['answers']
   readonly proposals: Proposals
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
   readonly autoCreate: AutoCreate
@@ -49,18 +49,18 @@ export class PopServices {
   readonly proposer: PopProposer
   readonly acks = new AcksInFlight()
   readonly #revival: PopRevival
-  readonly #closed: ClosedQueues
+  readonly #closed: BlockedQueues
 
-  constructor(need: PopServicesNeeds) {
-    const { checkpoints, offsets, topics, groups } = need.tables
+  constructor(deps: PopServicesDeps) {
+    const { checkpoints, offsets, topics, groups } = deps.tables
     const { acks } = this
-    this.popHold = new PopHold({ clock: need.clock, options: HOLD })
-    this.proposer = new PopProposer({ ...need, maxPending: MAX_PENDING_CHANGES })
-    const claims = new Claims<string>(need.leadership)
-    this.pops = new Pops({ ...need, checkpoints, offsets, topics, groups, proposer: this.proposer, claims })
-    this.#revival = new PopRevival({ ...need, checkpoints, acks, claims: new Claims<string>(need.leadership) })
+    this.popHold = new PopHold({ clock: deps.clock, options: HOLD })
+    this.proposer = new PopProposer({ ...deps, maxPending: MAX_PENDING_CHANGES })
+    const claims = new Claims<string>(deps.leadership)
+    this.pops = new Pops({ ...deps, checkpoints, offsets, topics, groups, proposer: this.proposer, claims })
+    this.#revival = new PopRevival({ ...deps, checkpoints, acks, claims: new Claims<string>(deps.leadership) })
     const { popHold, proposer } = this
-    this.#closed = new ClosedQueues({ ...need, ordered: checkpoints.ordered, proposer, popHold })
+    this.#closed = new BlockedQueues({ ...deps, ordered: checkpoints.ordered, proposer, popHold })
   }
 
   close(): void {

@@ -7,21 +7,21 @@ import type { Clock } from '../../lib/clock.ts'
 import type { Random } from '../../lib/prng.ts'
 import { popRetryTopics } from '../../message/pop-retries.ts'
 import { recordQueueOffset, recordSize } from '../../message/record.ts'
-import type { PullRequest } from '../../store/consume-queue-pull.ts'
+import type { PullRequest } from '../../store/consumequeue/consume-queue-pull.ts'
 import type { MessageStore } from '../../store/message-store.ts'
-import type { Claims } from '../log/claims.ts'
-import type { ConsumerOffsets } from '../tables/consumer-offsets.ts'
-import type { SubscriptionGroups } from '../tables/subscription-groups.ts'
-import type { Topics } from '../tables/topics.ts'
-import type { RottenMessages } from '../log/rotten-messages.ts'
+import type { Claims } from '../replication/claims.ts'
+import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
+import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
+import type { Topics } from '../metadata/topics.ts'
+import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
 import { type PopCheckpoints, popChanges } from './checkpoints.ts'
 import { orderChanges } from './ordered-pops.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'
-import type { PopProposer } from './proposer.ts'
+import type { PopProposer } from './checkpoint-proposer.ts'
 import type { PoppedQueue } from './receipt.ts'
 import { ownRetries } from './retry-topics.ts'
 
-export interface PopsNeeds {
+export interface PopsDeps {
   readonly checkpoints: PopCheckpoints
   readonly offsets: Pick<ConsumerOffsets, 'get'>
   readonly topics: Pick<Topics, 'get'>
@@ -30,7 +30,7 @@ export interface PopsNeeds {
   /** Queues that a pop takes from now, by `queueKey`. */
   readonly claims: Claims<string>
   readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'isYoung'>
-  readonly rotten: Pick<RottenMessages, 'behind'>
+  readonly rotten: Pick<CorruptMessages, 'behind'>
   /** Answers that wait to leave: see `RemotingServer`. */
   readonly answers: { readonly isBackedUp: boolean }
   readonly random: Random
@@ -89,15 +89,15 @@ const ANSWER_BYTES_MAX = 4 * 1024 * 1024
 const AGAIN_MAX = 4
 
 export class Pops {
-  readonly #need: PopsNeeds
+  readonly #deps: PopsDeps
 
-  constructor(need: PopsNeeds) {
-    this.#need = need
+  constructor(deps: PopsDeps) {
+    this.#deps = deps
   }
 
   /** Rejects as `Proposals.command` does. */
   async pop(request: PopRequest): Promise<PopResult> {
-    const { clock, options } = this.#need
+    const { clock, options } = this.#deps
     const maxBytes = Math.max(ANSWER_BYTES_MAX, options.maxTransferBytesOnMessageInMemory)
     const taken: Taken[] = []
     let rest = 0
@@ -137,10 +137,10 @@ export class Pops {
 
   /** Whether a pop would find something to look at now. */
   isWorthwhile(request: PopRequest): boolean {
-    const nowMs = this.#need.clock.nowMs()
+    const nowMs = this.#deps.clock.nowMs()
     return this.#queues(request).some((queue) => {
-      if (this.#need.claims.has(queueKey(queue)) || this.#isFull(queue)) return false
-      if (request.ordered && this.#need.checkpoints.ordered.isBlocked(queue, nowMs, request.attemptId)) return false
+      if (this.#deps.claims.has(queueKey(queue)) || this.#isFull(queue)) return false
+      if (request.ordered && this.#deps.checkpoints.ordered.isBlocked(queue, nowMs, request.attemptId)) return false
       return this.#left(queue) > 0
     })
   }
@@ -148,7 +148,7 @@ export class Pops {
   /** In how many milliseconds a queue opens to an ordered pop though nobody acknowledges; undefined: none does. */
   opensInMs({ topic, group, queueId, ordered }: PopRequest): number | undefined {
     if (!ordered) return undefined
-    const { checkpoints, clock } = this.#need
+    const { checkpoints, clock } = this.#deps
     const nowMs = clock.nowMs()
     let first: number | undefined
     for (const queue of this.#queuesOf(topic, group)) {
@@ -161,7 +161,7 @@ export class Pops {
 
   /** The queues of the topic and, but for ordered pops, those of its retry topics, in the order to try them. */
   #queues({ topic, group, queueId, ordered }: PopRequest): PopQueue[] {
-    const { random, options } = this.#need
+    const { random, options } = this.#deps
     const own = this.#queuesOf(topic, group).filter((queue) => queueId < 0 || queue.queueId === queueId)
     const first = own.length > 1 ? random.integer(0, own.length - 1) : 0
     const rotated = [...own.slice(first), ...own.slice(0, first)]
@@ -171,12 +171,12 @@ export class Pops {
   }
 
   #queuesOf(topic: string, group: string): PopQueue[] {
-    const count = this.#need.topics.get(topic)?.readQueueNums ?? 0
+    const count = this.#deps.topics.get(topic)?.readQueueNums ?? 0
     return Array.from({ length: count }, (_, queueId) => ({ topic, group, queueId }))
   }
 
   #left(queue: PopQueue): number {
-    const { offsets, store } = this.#need
+    const { offsets, store } = this.#deps
     const bounds = store.queueBounds(queue.topic, queue.queueId)
     if (bounds === undefined) return 0
     const from = offsets.get(queue.topic, queue.group, queue.queueId) ?? bounds.min
@@ -185,12 +185,12 @@ export class Pops {
 
   /** Messages of the queue behind what was taken. */
   #behind({ queue: { topic, queueId }, next }: Taken): number {
-    return Math.max(0, (this.#need.store.queueBounds(topic, queueId)?.max ?? 0) - next)
+    return Math.max(0, (this.#deps.store.queueBounds(topic, queueId)?.max ?? 0) - next)
   }
 
   /** Nothing to read, and nowhere to move to: most queues of most pops. */
   #isAtEnd({ topic, group, queueId }: PopQueue): boolean {
-    const { offsets, store } = this.#need
+    const { offsets, store } = this.#deps
     const place = offsets.get(topic, group, queueId)
     if (place === undefined) return false
     const bounds = store.queueBounds(topic, queueId)
@@ -198,12 +198,12 @@ export class Pops {
   }
 
   #isFull(queue: PopQueue): boolean {
-    return this.#need.checkpoints.inFlight(queue) >= this.#need.options.popInflightMessageThreshold
+    return this.#deps.checkpoints.inFlight(queue) >= this.#deps.options.popInflightMessageThreshold
   }
 
   /** Claims the queue and reads from it; undefined, without a claim, when there is nothing to record. */
   async #take(queue: PopQueue, room: Room, request: PopRequest): Promise<Taken | undefined> {
-    const { claims, checkpoints, clock } = this.#need
+    const { claims, checkpoints, clock } = this.#deps
     if (claims.has(queueKey(queue)) || this.#isFull(queue) || this.#isAtEnd(queue)) return undefined
     if (request.ordered && checkpoints.ordered.isBlocked(queue, clock.nowMs(), request.attemptId)) return undefined
     const release = claims.take([queueKey(queue)])
@@ -219,7 +219,7 @@ export class Pops {
   }
 
   async #read(queue: PopQueue, room: Room, request: PopRequest): Promise<Omit<Taken, 'release'> | undefined> {
-    const { offsets, store, rotten, answers, options } = this.#need
+    const { offsets, store, rotten, answers, options } = this.#deps
     const { topic, group, queueId } = queue
     const from = offsets.get(topic, group, queueId)
     let at = from ?? (await this.#beginning(queue, request))
@@ -233,7 +233,7 @@ export class Pops {
         // One message always goes.
         maxBytes: answers.isBackedUp ? 1 : Math.min(room.bytes, options.maxTransferBytesOnMessageInMemory),
         ...(isOwn && request.tagsCodes !== undefined ? { tagsCodes: request.tagsCodes } : {}),
-        accept: ownRetries(this.#need.groups, queue, isOwn ? request.accept : undefined),
+        accept: ownRetries(this.#deps.groups, queue, isOwn ? request.accept : undefined),
       }
       const read = store.pull(pull)
       const result = read instanceof Promise ? await read.catch((error: unknown) => rotten.behind(pull, error)) : read
@@ -255,7 +255,7 @@ export class Pops {
 
   /** RocketMQ getInitOffset: from the first message, or, unless the queue is young, from the last. */
   async #beginning({ topic, queueId }: PopQueue, request: PopRequest): Promise<number> {
-    const { store } = this.#need
+    const { store } = this.#deps
     const isWhole = request.initMode === 'min' || topic !== request.topic || (await store.isYoung(topic, queueId))
     const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
     return isWhole ? min : Math.max(min, max - 1)
@@ -267,7 +267,7 @@ export class Pops {
     { ordered, invisibleMs, attemptId }: PopRequest,
   ): Promise<{ popped: PoppedQueue; slices: readonly Buffer[]; bytes: number } | undefined> {
     const { queue, from, next, offsets, slices, bytes } = taken
-    const { proposer } = this.#need
+    const { proposer } = this.#deps
     const isOrdered = ordered && offsets.length > 0
     const result = await proposer.propose(
       isOrdered

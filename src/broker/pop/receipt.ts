@@ -8,7 +8,7 @@
  *     counts     retryFlag qo<queueId>%<offset> count;…
  */
 import { popRetryTopic, retryFlag } from '../../message/pop-retries.ts'
-import { refusal } from '../errors.ts'
+import { refusal } from '../common/errors.ts'
 
 /** The reviveQid that marks an ordered pop (RocketMQ KeyBuilder.POP_ORDER_REVIVE_QUEUE). */
 export const ORDER_REVIVE_QID = 999

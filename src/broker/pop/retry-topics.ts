@@ -10,8 +10,8 @@ import { popRetryTopic, popRetryTopics } from '../../message/pop-retries.ts'
 import { findProperty, PropertyName } from '../../message/properties.ts'
 import { recordProperties } from '../../message/record.ts'
 import { isRetryTopic, RETRY_TOPIC_PREFIX, retryTopic } from '../../message/topic-name.ts'
-import type { SubscriptionGroups } from '../tables/subscription-groups.ts'
-import type { Topics } from '../tables/topics.ts'
+import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
+import type { Topics } from '../metadata/topics.ts'
 
 export interface RetryTables {
   readonly topics: Pick<Topics, 'has' | 'all'>

@@ -8,25 +8,25 @@ import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { popRetryTopic } from '../../message/pop-retries.ts'
 import { findProperty, noteProperty, PropertyName, removeProperty } from '../../message/properties.ts'
-import { draftFrom } from '../../message/real-place.ts'
+import { draftFrom } from '../../message/real-destination.ts'
 import { oneMoreTime } from '../../message/reconsume-times.ts'
 import { decodeRecord, type RecordDraft, type StoredMessage } from '../../message/record.ts'
 import { isRetryTopic } from '../../message/topic-name.ts'
-import type { PullRequest } from '../../store/consume-queue-pull.ts'
+import type { PullRequest } from '../../store/consumequeue/consume-queue-pull.ts'
 import type { MessageStore } from '../../store/message-store.ts'
-import type { AutoCreate } from '../tables/auto-create.ts'
-import type { Claims } from '../log/claims.ts'
-import type { Leadership } from '../group/leadership.ts'
-import type { Proposals } from '../needs.ts'
-import type { BrokerStats } from '../stats/broker-stats.ts'
-import { topicConfig } from '../tables/topics.ts'
-import type { RottenMessages } from '../log/rotten-messages.ts'
+import type { AutoCreate } from '../metadata/auto-create.ts'
+import type { Claims } from '../replication/claims.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import type { Proposals } from '../common/ports.ts'
+import type { BrokerStats } from '../metrics/broker-stats.ts'
+import { topicConfig } from '../metadata/topics.ts'
+import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
 import { type AcksInFlight, messageKey } from './acks-in-flight.ts'
 import { type Checkpoint, type PopCheckpoints, popCommands } from './checkpoints.ts'
 import { isSharedRetryTopic, type RetryTables } from './retry-topics.ts'
-import { SeenPops } from './seen-pops.ts'
+import { PopExpiryTracker } from './pop-expiry-tracker.ts'
 
-export interface PopRevivalNeeds {
+export interface PopRevivalDeps {
   readonly checkpoints: PopCheckpoints
   readonly tables: RetryTables
   /** What this leader has proposed to let come again, by `messageKey`. */
@@ -35,7 +35,7 @@ export interface PopRevivalNeeds {
   readonly acks: Pick<AcksInFlight, 'has'>
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
   readonly store: Pick<MessageStore, 'pull'>
-  readonly rotten: Pick<RottenMessages, 'behind'>
+  readonly rotten: Pick<CorruptMessages, 'behind'>
   readonly autoCreate: Pick<AutoCreate, 'topic'>
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly stats: Pick<BrokerStats, 'delivered'>
@@ -55,20 +55,20 @@ const MESSAGES_PER_ENTRY = 64
 const BYTES_PER_ENTRY = 1 << 20
 
 export class PopRevival {
-  readonly #need: PopRevivalNeeds
+  readonly #deps: PopRevivalDeps
   readonly #timer: Timer
-  readonly #seen: SeenPops
+  readonly #seen: PopExpiryTracker
   #isRunning = false
 
-  constructor(need: PopRevivalNeeds) {
-    this.#need = need
-    this.#seen = new SeenPops(need.clock)
-    this.#timer = need.clock.every(PERIOD_MS, () => void this.run())
+  constructor(deps: PopRevivalDeps) {
+    this.#deps = deps
+    this.#seen = new PopExpiryTracker(deps.clock)
+    this.#timer = deps.clock.every(PERIOD_MS, () => void this.run())
   }
 
   /** On a ready leader: lets come again what is due. Never rejects: what could not be done is due at the next run. */
   async run(): Promise<void> {
-    const { checkpoints, leadership, log, clock } = this.#need
+    const { checkpoints, leadership, log, clock } = this.#deps
     if (this.#isRunning || !leadership.isReady) return
     this.#isRunning = true
     try {
@@ -103,7 +103,7 @@ export class PopRevival {
   }
 
   async #revive(due: readonly Due[]): Promise<void> {
-    const { checkpoints, claims, acks, proposals, leadership, stats } = this.#need
+    const { checkpoints, claims, acks, proposals, leadership, stats } = this.#deps
     // Looked at again: while the disk was read, some were acknowledged, and some acknowledgements are on their way.
     const left = due.filter(({ checkpoint, offset }) => {
       const isPending = checkpoints.get(checkpoint.key)?.pending.has(offset) === true
@@ -132,7 +132,7 @@ export class PopRevival {
       return { checkpoint, offset, draft: await this.#draft(checkpoint, offset) }
     } catch (error) {
       if (errorCode(error) === 'RMQ_ASSERTION') throw error
-      this.#need.log.debug(
+      this.#deps.log.debug(
         { offset, key: checkpoint.key, reason: errorMessage(error) },
         'a message cannot come again now',
       )
@@ -142,7 +142,7 @@ export class PopRevival {
 
   /** The message as it comes again; undefined when it left the log, or is lost: then its checkpoint just ends. */
   async #draft({ topic, group, queueId, popTimeMs }: Checkpoint, offset: number): Promise<RecordDraft | undefined> {
-    const { store, rotten, options, autoCreate, tables } = this.#need
+    const { store, rotten, options, autoCreate, tables } = this.#deps
     const pull: PullRequest = { topic, queueId, queueOffset: offset, maxCount: 1, maxBytes: 1 }
     const read = await Promise.resolve(store.pull(pull)).catch((error: unknown) => rotten.behind(pull, error))
     const record = read.status === 'found' ? read.slices[0] : undefined

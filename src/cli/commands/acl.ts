@@ -4,7 +4,7 @@ import type { Which } from '../../client/admin/connection.ts'
 import type { AclInfo } from '../../remoting/bodies/auth.ts'
 import { counted, jsonOption, namesrvOption, note, print, processIo, table, tell, withConnection } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
-import { withWhich } from './which.ts'
+import { withWhich } from './broker-selection.ts'
 
 interface AclFlags extends Which {
   readonly namesrv: string
@@ -26,7 +26,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   const acl = program
     .command('acl')
     .summary('list, show, set, delete or copy what users may do')
-    .description('What users may do at brokers that control access (docs/access.md).')
+    .description('What users may do at brokers that control access (docs/operations/security.md).')
   const command = (words: string, description: string): Command =>
     acl.command(words).description(description).addOption(namesrvOption()).addOption(jsonOption())
 

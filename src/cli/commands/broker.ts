@@ -1,10 +1,10 @@
 import { type Command, Option } from 'commander'
-import { brokerFilePolicy, brokerKeys } from '../../broker/options/options.ts'
+import { brokerFilePolicy, brokerKeys } from '../../broker/config/options.ts'
 import { reviewArguments } from '../../lib/file-policy.ts'
-import { javaTlsArguments } from '../arguments.ts'
-import { type BrokerSources, loadBrokerConfiguration } from '../broker-configuration.ts'
-import type { BrokerProcessOptions } from '../broker-process.ts'
-import { describeOptions } from '../option-report.ts'
+import { javaTlsArguments } from '../support/arguments.ts'
+import { type BrokerSources, loadBrokerConfiguration } from '../../host/broker-configuration.ts'
+import type { BrokerProcessOptions } from '../../host/broker-process.ts'
+import { describeOptions } from '../support/option-report.ts'
 
 interface BrokerFlags extends BrokerSources {
   readonly printConfig?: boolean
@@ -49,6 +49,6 @@ async function run(
     process.stdout.write(describeOptions({ effective, keys: brokerKeys, said: properties }))
     return
   }
-  const { runBrokerProcess } = await import('../broker-process.ts')
+  const { runBrokerProcess } = await import('../../host/broker-process.ts')
   await runBrokerProcess({ ...configuration, warnings }, { ...how, configFile: flags.configFile })
 }

@@ -1,7 +1,7 @@
 import { Argument } from 'commander'
 import type { Command } from 'commander'
-import { clean, cleanable } from '../../client/admin/cleaning.ts'
-import type { Cleaned } from '../../client/admin/cleaning.ts'
+import { clean, cleanable } from '../../client/admin/cleanup.ts'
+import type { Cleaned } from '../../client/admin/cleanup.ts'
 import { jsonOption, namesrvOption, processIo, tell, withConnection } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
 

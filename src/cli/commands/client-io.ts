@@ -9,7 +9,7 @@ import { systemClock } from '../../lib/clock.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { silentLog } from '../../lib/log.ts'
 import type { Log } from '../../lib/log.ts'
-import { connectingOfEnvironment, type Connecting } from '../environment.ts'
+import { connectingOfEnvironment, type Connecting } from '../support/environment.ts'
 
 export interface ClientIo {
   readonly input: NodeJS.ReadableStream

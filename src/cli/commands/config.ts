@@ -1,7 +1,7 @@
 import { InvalidArgumentError } from 'commander'
 import type { Command } from 'commander'
 import { Admin } from '../../client/admin/admin.ts'
-import { BrokerFigures } from '../../client/admin/broker-figures.ts'
+import { BrokerStats } from '../../client/admin/broker-stats.ts'
 import { NameServers } from '../../client/admin/name-servers.ts'
 import { untoldMembers } from '../../client/admin/node-settings.ts'
 import { jsonOption, namesrvOption, print, processIo, tell, withConnection } from './client-io.ts'
@@ -20,7 +20,9 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   const config = program
     .command('config')
     .summary('show or change the configuration of a broker group or of the name servers')
-    .description('The configuration of a broker group, or without --broker that of the name servers (docs/options.md).')
+    .description(
+      'The configuration of a broker group, or without --broker that of the name servers (docs/reference/options.md).',
+    )
   config
     .command('show')
     .description('show every key with its value')
@@ -46,8 +48,7 @@ function pairs(text: string, before: readonly Pair[] | undefined): readonly Pair
 
 function show({ broker, json = false, ...flags }: ConfigFlags, io: ClientIo): Promise<void> {
   return withConnection(flags, io, async (at) => {
-    const config =
-      broker === undefined ? await new NameServers(at).config() : await new BrokerFigures(at).config(broker)
+    const config = broker === undefined ? await new NameServers(at).config() : await new BrokerStats(at).config(broker)
     const rows = [...config].sort(([a], [b]) => (a < b ? -1 : 1))
     if (json) return print(io, `${JSON.stringify(Object.fromEntries(rows))}\n`)
     await print(io, rows.map(([key, value]) => `${key}=${value}\n`).join(''))

@@ -2,7 +2,7 @@ import type { Command } from 'commander'
 import { DeadLetters } from '../../client/admin/dead-letters.ts'
 import type { DeadLetter } from '../../client/admin/dead-letters.ts'
 import { Producer } from '../../client/producer/producer.ts'
-import { integerArgument } from '../arguments.ts'
+import { integerArgument } from '../support/arguments.ts'
 import { counted, jsonOption, namesrvOption, note, print, processIo, table, tell, withConnection } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
 

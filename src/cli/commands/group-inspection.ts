@@ -4,7 +4,7 @@ import { brokerLags } from '../../client/admin/broker-lags.ts'
 import type { QueueLag } from '../../client/admin/broker-lags.ts'
 import { groupClients, subscribeAlike } from '../../client/admin/group-clients.ts'
 import type { ClientState } from '../../client/admin/group-clients.ts'
-import { integerArgument } from '../arguments.ts'
+import { integerArgument } from '../support/arguments.ts'
 import { counted, jsonOption, namesrvOption, note, print, table, withConnection } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
 

@@ -3,7 +3,7 @@ import { InvalidArgumentError, Option } from 'commander'
 import type { Command } from 'commander'
 import { GroupSettings } from '../../client/admin/group-settings.ts'
 import { setRequestMode } from '../../client/admin/request-modes.ts'
-import { integerArgument } from '../arguments.ts'
+import { integerArgument } from '../support/arguments.ts'
 import { jsonOption, namesrvOption, print, tell, withConnection } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
 

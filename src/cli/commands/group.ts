@@ -6,7 +6,7 @@ import type { AdminConnection } from '../../client/admin/connection.ts'
 import { GroupOffsets } from '../../client/admin/group-offsets.ts'
 import type { ResetTo } from '../../client/admin/group-offsets.ts'
 import { GroupSettings } from '../../client/admin/group-settings.ts'
-import { integerArgument, misused, parseTime } from '../arguments.ts'
+import { integerArgument, misused, parseTime } from '../support/arguments.ts'
 import {
   counted,
   jsonOption,

@@ -3,9 +3,9 @@ import { Producer } from '../../client/producer/producer.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { StoredMessage } from '../../message/record.ts'
 import { type ClientIo, findTopic } from './client-io.ts'
-import { meantPlace, sentAgain } from './lost-again.ts'
+import { meantPlace, sentAgain } from './lost-message.ts'
 
-export interface LostSenderNeeds {
+export interface LostSenderDeps {
   readonly namesrv: string
   /** The broker group that the messages were in, where it is known. */
   readonly group: string | undefined
@@ -21,12 +21,12 @@ const ownFaults: ReadonlySet<string | undefined> = new Set([
 
 export class LostSender {
   readonly #producer: Producer
-  readonly #to: LostSenderNeeds
+  readonly #to: LostSenderDeps
   readonly #io: ClientIo
   /** Topics that are there: a send would make others anew. */
   readonly #topics = new Map<string, boolean>()
 
-  constructor(to: LostSenderNeeds, io: ClientIo) {
+  constructor(to: LostSenderDeps, io: ClientIo) {
     this.#to = to
     this.#io = io
     this.#producer = new Producer({ namesrv: to.namesrv, group: 'raftmq_lost', clock: io.clock, ...io.connecting })

@@ -1,11 +1,11 @@
 import type { Command } from 'commander'
-import { folderArgument } from '../arguments.ts'
-import { groupOfFolder, lostMessagesIn } from '../../broker/group/lost-folder.ts'
+import { folderArgument } from '../support/arguments.ts'
+import { groupOfFolder, lostMessagesIn } from '../../broker/cluster/lost-directory.ts'
 import { decodeProperties, PropertyName } from '../../message/properties.ts'
 import type { StoredMessage } from '../../message/record.ts'
 import { counted, jsonOption, namesrvOption, note, print, processIo, table, tell } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
-import { isWaiting, meantPlace } from './lost-again.ts'
+import { isWaiting, meantPlace } from './lost-message.ts'
 import { LostSender } from './lost-sender.ts'
 
 interface LostFlags {
@@ -23,7 +23,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .summary('list or resend messages that a former leader had to cut off its log')
     .description(
       'Messages that a node had acknowledged before they were replicated, and that another leader cut off: the node keeps ' +
-        'them in the folder "lost" of its data (docs/durability.md).',
+        'them in the folder "lost" of its data (docs/concepts/durability.md).',
     )
   lost
     .command('list')

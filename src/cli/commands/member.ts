@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import type { GroupChange, GroupMembers } from '../../client/admin/member-admin.ts'
-import { integerArgument } from '../arguments.ts'
+import { integerArgument } from '../support/arguments.ts'
 import { namesrvOption, note, print, processIo, table, withAdmin } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
 

@@ -2,7 +2,7 @@ import { Option } from 'commander'
 import type { Command } from 'commander'
 import type { Admin } from '../../client/admin/admin.ts'
 import { groupModes, setGroupMode, type GroupModeChange } from '../../client/admin/group-modes.ts'
-import { misused } from '../arguments.ts'
+import { misused } from '../support/arguments.ts'
 import { jsonOption, namesrvOption, print, processIo, table, tell, withAdmin } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
 
@@ -22,7 +22,9 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   const mode = program
     .command('mode')
     .summary('show or change when a broker group acknowledges a send')
-    .description('When a broker group acknowledges a send: what counts as held, and by whom (docs/durability.md).')
+    .description(
+      'When a broker group acknowledges a send: what counts as held, and by whom (docs/concepts/durability.md).',
+    )
   mode
     .command('show')
     .description('show the mode of every broker group')

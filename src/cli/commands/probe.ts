@@ -4,7 +4,7 @@ import { compareQueues } from '../../client/core/message-queue.ts'
 import type { MessageQueue } from '../../client/core/message-queue.ts'
 import { Producer } from '../../client/producer/producer.ts'
 import { errorMessage } from '../../lib/errors.ts'
-import { integerArgument } from '../arguments.ts'
+import { integerArgument } from '../support/arguments.ts'
 import { jsonOption, namesrvOption, note, print, processIo, table, withConnection } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
 

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { BrokerFigures } from '../../client/admin/broker-figures.ts'
+import { BrokerStats } from '../../client/admin/broker-stats.ts'
 import { jsonOption, namesrvOption, note, print, processIo, table, withConnection } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
 
@@ -19,7 +19,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .addOption(jsonOption())
     .action(({ group, json = false, ...flags }: ProducersFlags) =>
       withConnection(flags, io, async (at) => {
-        const all = await new BrokerFigures(at).producers()
+        const all = await new BrokerStats(at).producers()
         const found = all.filter((producer) => group === undefined || producer.group === group)
         if (json) return print(io, `${JSON.stringify(found)}\n`)
         if (found.length === 0) return note(io, 'no producer is connected')

@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { queueUnits } from '../../client/admin/queue-units.ts'
-import { integerArgument } from '../arguments.ts'
+import { integerArgument } from '../support/arguments.ts'
 import { jsonOption, namesrvOption, note, print, processIo, table, withConnection } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
 

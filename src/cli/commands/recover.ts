@@ -1,7 +1,7 @@
 import { type Command, Option } from 'commander'
 import type { Admin, BrokerNode } from '../../client/admin/admin.ts'
 import { errorMessage } from '../../lib/errors.ts'
-import { misused } from '../arguments.ts'
+import { misused } from '../support/arguments.ts'
 import { jsonOption, namesrvOption, note, processIo, table, tell, withAdmin } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
 
@@ -22,8 +22,8 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .description(
       'After a loss of power in async flush a group waits until all its voters are back. If one never will be, --broker lets ' +
         'the others elect whose log is the best of theirs. What only the missing node still has is lost ' +
-        '(docs/durability.md).\n\nWhere no majority of the voters comes back, --alone makes a group of the one node that is left. ' +
-        'It is done where that node was, while it does not run (docs/members.md).',
+        '(docs/concepts/durability.md).\n\nWhere no majority of the voters comes back, --alone makes a group of the one node that is left. ' +
+        'It is done where that node was, while it does not run (docs/operations/membership.md).',
     )
     .addOption(namesrvOption())
     .option('--broker <name>', 'broker group whose majority runs, for example broker-a')
@@ -43,7 +43,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
 async function alone({ configFile, ...flags }: RecoverFlags, command: Command, io: ClientIo): Promise<void> {
   if (configFile === undefined) misused(command, 'say which node: -c with the .properties file that it is started with')
   // It needs the parts of a node, which none of the others do.
-  const { recoverAlone } = await import('./recover-alone.ts')
+  const { recoverAlone } = await import('./recover-single-node.ts')
   await recoverAlone({ ...flags, configFile }, io)
 }
 

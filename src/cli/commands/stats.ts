@@ -1,9 +1,9 @@
 import type { Command } from 'commander'
 import { Admin } from '../../client/admin/admin.ts'
-import { BrokerFigures } from '../../client/admin/broker-figures.ts'
+import { BrokerStats } from '../../client/admin/broker-stats.ts'
 import type { AdminConnection } from '../../client/admin/connection.ts'
 import { topicConsumers } from '../../client/admin/topic-consumers.ts'
-import { isUserTopic } from '../user-topics.ts'
+import { isUserTopic } from '../support/user-topics.ts'
 import { jsonOption, namesrvOption, print, processIo, table, withConnection } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
 
@@ -64,7 +64,7 @@ async function stats(
 }
 
 async function rowsOf(at: AdminConnection, topic: string): Promise<Row[]> {
-  const figures = new BrokerFigures(at)
+  const figures = new BrokerStats(at)
   const incoming = await figures.incoming(topic)
   const head = { topic, inPerSecond: incoming.perSecond, inDay: incoming.day }
   const groups = await topicConsumers(at, topic)

@@ -3,7 +3,7 @@ import { InvalidArgumentError, Option } from 'commander'
 import type { Command } from 'commander'
 import { OrderedTopics } from '../../client/admin/ordered-topics.ts'
 import { allocateQueuesBy, allocateStrategies } from '../../client/consumer/allocate-queues.ts'
-import { misused } from '../arguments.ts'
+import { misused } from '../support/arguments.ts'
 import { jsonOption, namesrvOption, note, print, table, tell, withConnection } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
 

@@ -3,10 +3,10 @@ import type { Command } from 'commander'
 import { Admin } from '../../client/admin/admin.ts'
 import type { AdminConnection } from '../../client/admin/connection.ts'
 import { OrderedTopics } from '../../client/admin/ordered-topics.ts'
-import { topicShapes, type TopicShape } from '../../client/admin/topic-shapes.ts'
+import { topicShapes, type TopicShape } from '../../client/admin/topic-configs.ts'
 import { leaderOf } from '../../client/core/topic-route.ts'
-import { integerArgument } from '../arguments.ts'
-import { isUserTopic } from '../user-topics.ts'
+import { integerArgument } from '../support/arguments.ts'
+import { isUserTopic } from '../support/user-topics.ts'
 import {
   counted,
   jsonOption,

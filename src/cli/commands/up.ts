@@ -1,11 +1,11 @@
 import { Option, type Command } from 'commander'
 import { systemClock } from '../../lib/clock.ts'
-import { describeCluster, describeClusterJson, overruledBy } from '../cluster-report.ts'
-import { startLocalCluster, type LocalCluster } from '../local-cluster.ts'
-import { folderArgument, integerArgument } from '../arguments.ts'
-import { MAX_BROKERS, MAX_NODES } from '../cluster-plan.ts'
-import { stopSignal } from '../stop-signal.ts'
-import { STANDARD_ERROR, STANDARD_OUTPUT, writeOut } from '../write-out.ts'
+import { describeCluster, describeClusterJson, overruledBy } from '../support/cluster-report.ts'
+import { startLocalCluster, type LocalCluster } from '../../cluster/local-cluster.ts'
+import { folderArgument, integerArgument } from '../support/arguments.ts'
+import { MAX_BROKERS, MAX_NODES } from '../../cluster/cluster-plan.ts'
+import { stopSignal } from '../../host/stop-signal.ts'
+import { STANDARD_ERROR, STANDARD_OUTPUT, writeOut } from '../../host/safe-output.ts'
 
 interface UpFlags {
   readonly nodes?: number

@@ -3,10 +3,10 @@ import type { Command } from 'commander'
 import { Access } from '../../client/admin/access.ts'
 import type { UserSettings } from '../../client/admin/access.ts'
 import type { Which } from '../../client/admin/connection.ts'
-import { isTerminal, promptSecrets, readSecret } from '../secret-input.ts'
+import { isTerminal, promptSecrets, readSecret } from '../support/secret-input.ts'
 import { counted, jsonOption, namesrvOption, note, print, processIo, table, tell, withConnection } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
-import { withWhich } from './which.ts'
+import { withWhich } from './broker-selection.ts'
 
 interface UserFlags extends Which {
   readonly namesrv: string
@@ -42,7 +42,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   const user = program
     .command('user')
     .summary('list, show, create, change, delete or copy users of brokers that control access')
-    .description('Users of brokers that control access (docs/access.md). Each broker group has its own.')
+    .description('Users of brokers that control access (docs/operations/security.md). Each broker group has its own.')
   const command = (words: string, description: string): Command =>
     user.command(words).description(description).addOption(namesrvOption()).addOption(jsonOption())
 

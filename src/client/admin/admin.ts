@@ -22,7 +22,7 @@ import type {
 } from './admin-types.ts'
 import { AdminConnection } from './connection.ts'
 import { changeMembers, checkChange, listMembers } from './member-admin.ts'
-import type { GroupChange, GroupMembers, MemberAdminNeeds } from './member-admin.ts'
+import type { GroupChange, GroupMembers, MemberAdminDeps } from './member-admin.ts'
 import { changeSettings } from './node-settings.ts'
 import { OrderedTopics } from './ordered-topics.ts'
 
@@ -45,7 +45,7 @@ const WITHIN = { low: 0, high: 86_400_000 }
  */
 export class Admin {
   readonly #at: AdminConnection
-  readonly #memberNeeds: MemberAdminNeeds
+  readonly #memberNeeds: MemberAdminDeps
 
   /** On a connection that is there, or one of its own. */
   constructor(at: ClientOptions | AdminConnection) {
@@ -222,7 +222,7 @@ export class Admin {
 
   /**
    * Lets the node at `address` count the votes of `voters`, which must all be running, also where their logs are in doubt, until somebody leads
-   * (docs/durability.md).
+   * (docs/concepts/durability.md).
    */
   async acceptDoubt(address: string, voters: readonly string[]): Promise<void> {
     checkText('address', address)

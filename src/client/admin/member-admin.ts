@@ -64,7 +64,7 @@ export function checkChange(change: GroupChange): void {
   for (const name of names) checkText(name, texts.get(name))
 }
 
-export interface MemberAdminNeeds {
+export interface MemberAdminDeps {
   readonly groupOf: (broker: string) => Promise<BrokerGroup>
   readonly invoke: Invoke
   readonly clock: Clock
@@ -89,35 +89,35 @@ const PASSING_WITHIN_MS = 10_000
 const RETRY_MS = 200
 
 /** The members by the leader's word. Errors: `CLIENT_NO_LEADER` and those of a request. */
-export async function listMembers(need: MemberAdminNeeds, broker: string): Promise<GroupMembers> {
-  const answer = await awake(need.clock, () =>
-    passingly(need, () => ask(need, broker, { code: RaftmqCode.GET_MEMBERS })),
+export async function listMembers(deps: MemberAdminDeps, broker: string): Promise<GroupMembers> {
+  const answer = await awake(deps.clock, () =>
+    passingly(deps, () => ask(deps, broker, { code: RaftmqCode.GET_MEMBERS })),
   )
   return membersOf(parseBody(answer.body))
 }
 
 /**
  * Resolves once the group is as asked, also when it was so before. A voter to be may take `withinMs` to catch up. Errors:
- * the codes `RAFT_*` that say why a change is not begun (`docs/errors.md`), `CLIENT_REFUSED`, and those of a request.
+ * the codes `RAFT_*` that say why a change is not begun (`docs/reference/errors.md`), `CLIENT_REFUSED`, and those of a request.
  */
 export async function changeMembers(
-  need: MemberAdminNeeds,
+  deps: MemberAdminDeps,
   broker: string,
   change: GroupChange,
   withinMs: number,
 ): Promise<void> {
   const request = { code: RaftmqCode.CHANGE_MEMBERS, header: { ...change } }
-  const work = (): Promise<unknown> => passingly(need, () => ask(need, broker, request))
-  await awake(need.clock, () => patiently(need, withinMs, (code) => code === NOT_CAUGHT_UP, work))
+  const work = (): Promise<unknown> => passingly(deps, () => ask(deps, broker, request))
+  await awake(deps.clock, () => patiently(deps, withinMs, (code) => code === NOT_CAUGHT_UP, work))
 }
 
 /** Asks again what meets something that passes. */
-function passingly<T>(need: MemberAdminNeeds, work: () => Promise<T>): Promise<T> {
-  return patiently(need, PASSING_WITHIN_MS, (code) => passing.has(code), work)
+function passingly<T>(deps: MemberAdminDeps, work: () => Promise<T>): Promise<T> {
+  return patiently(deps, PASSING_WITHIN_MS, (code) => passing.has(code), work)
 }
 
 async function patiently<T>(
-  { clock }: MemberAdminNeeds,
+  { clock }: MemberAdminDeps,
   withinMs: number,
   mayPass: (code: string) => boolean,
   work: () => Promise<T>,
@@ -134,7 +134,7 @@ async function patiently<T>(
 }
 
 /** The answer of the first node that gives one, the leader asked first. */
-async function ask({ groupOf, invoke }: MemberAdminNeeds, broker: string, request: Request): Promise<RemotingCommand> {
+async function ask({ groupOf, invoke }: MemberAdminDeps, broker: string, request: Request): Promise<RemotingCommand> {
   const { addresses } = await groupOf(broker)
   const inOrder = [...addresses].sort(([a], [b]) => Number(b === LEADER_ID) - Number(a === LEADER_ID) || a - b)
   let failure: unknown = clientErrors.create('CLIENT_NO_LEADER', `no node of ${broker} is registered`)

@@ -9,7 +9,7 @@ import type { Clock, Timer } from '../../lib/clock.ts'
 import { faultText, toError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { isPromiseLike } from '../../lib/promise-like.ts'
-import { RareWarnings } from '../../lib/rare-warnings.ts'
+import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
 import { channels } from '../core/diagnostics.ts'
 import type { ReceiveEvent } from '../core/diagnostics.ts'
 import { clientErrors } from '../core/errors.ts'
@@ -17,18 +17,18 @@ import { Idle } from '../core/idle.ts'
 import type { Namespace } from '../core/namespace.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
 import { controllerForMany } from '../core/signals.ts'
-import type { Failures } from './failures.ts'
-import type { Delivery, Feed } from './feed.ts'
+import type { FailureHandling } from './failure-handling.ts'
+import type { Delivery, Feed } from '../core/feed.ts'
 import { Context } from './message-context.ts'
 import type { ContextTerms, MessageHandler } from './message-context.ts'
 import { Roster } from './roster.ts'
-import { Running } from './running.ts'
+import { RunningDelivery } from './running-delivery.ts'
 
-export interface DispatcherNeeds {
+export interface DispatcherDeps {
   readonly options: DispatcherOptions
   readonly clock: Clock
   readonly log: Log
-  readonly failures: Pick<Failures, 'of'>
+  readonly failures: Pick<FailureHandling, 'of'>
 }
 
 export interface DispatcherOptions {
@@ -45,11 +45,11 @@ const OVERDUE_CHECK_MS = 1_000
 const LANE_SHARE = 64
 
 export class Dispatcher {
-  readonly #needs: DispatcherNeeds
+  readonly #deps: DispatcherDeps
   readonly #terms: ContextTerms
   readonly #ordered: boolean
   readonly #ready: Feed[] = []
-  readonly #running = new Roster<Running>()
+  readonly #running = new Roster<RunningDelivery>()
   readonly #idle = new Idle(() => this.#running.isEmpty)
   readonly #overdue: Timer
   #handler: MessageHandler | undefined
@@ -58,15 +58,15 @@ export class Dispatcher {
   #lanes = 0
   #isStopped = false
   readonly #stopping = controllerForMany()
-  readonly #warnings: RareWarnings
+  readonly #warnings: RateLimitedLogger
 
-  constructor(needs: DispatcherNeeds) {
-    this.#needs = needs
-    const { namespace, group } = needs.options
-    this.#terms = { ...needs.options, group: namespace.unwrap(group), clock: needs.clock }
-    this.#ordered = needs.options.ordered
-    this.#warnings = new RareWarnings(needs)
-    this.#overdue = needs.clock.every(OVERDUE_CHECK_MS, () => this.#lookForOverdue())
+  constructor(deps: DispatcherDeps) {
+    this.#deps = deps
+    const { namespace, group } = deps.options
+    this.#terms = { ...deps.options, group: namespace.unwrap(group), clock: deps.clock }
+    this.#ordered = deps.options.ordered
+    this.#warnings = new RateLimitedLogger(deps)
+    this.#overdue = deps.clock.every(OVERDUE_CHECK_MS, () => this.#lookForOverdue())
   }
 
   /** Hands messages to `handler` from now on. */
@@ -101,7 +101,7 @@ export class Dispatcher {
   /** For iteration: the loop was left with `delivery` in hand. It comes again, unless it would only end the next loop, too. */
   async abandoned(delivery: Delivery): Promise<void> {
     if (!delivery.message.isBodyCorrupt) return delivery.release()
-    const againInMs = await this.#needs.failures.of(delivery, new Context(this.#terms, delivery.deliveries, delivery))
+    const againInMs = await this.#deps.failures.of(delivery, new Context(this.#terms, delivery.deliveries, delivery))
     if (againInMs === undefined) delivery.settle()
     else delivery.release()
     this.offer(delivery.feed)
@@ -127,14 +127,14 @@ export class Dispatcher {
     const idle = this.#idle.when()
     let timer: Timer | undefined
     const patience = new Promise<void>((resolve) => {
-      timer = this.#needs.clock.after(patienceMs, resolve)
+      timer = this.#deps.clock.after(patienceMs, resolve)
     })
     await Promise.race([idle, patience])
     timer?.cancel()
     this.#overdue.cancel()
     const late = this.#running.all().filter(({ isDone }) => !isDone).length
     const why = 'handlers did not end within closeTimeoutMs: their messages come again'
-    if (late > 0) this.#needs.log.warn({ handlers: late }, why)
+    if (late > 0) this.#deps.log.warn({ handlers: late }, why)
     for (const running of this.#running.all()) {
       running.isAbandoned = true
       running.context.abort(clientErrors.create('CLIENT_CLOSED', 'the consumer closes'))
@@ -167,7 +167,7 @@ export class Dispatcher {
   }
 
   #pump(): void {
-    while (!this.#isStopped && this.#handler !== undefined && this.#lanes < this.#needs.options.concurrency) {
+    while (!this.#isStopped && this.#handler !== undefined && this.#lanes < this.#deps.options.concurrency) {
       const feed = this.#ready.shift()
       if (feed === undefined) return
       feed.isListed = false
@@ -185,7 +185,7 @@ export class Dispatcher {
     // What an async handler says by `AsyncLocalStorage.enterWith`, a tenant or a user, is not the next one's. Those that end at once share
     // it: one for each message would cost a tenth of the rate.
     const own = new AsyncResource('RaftmqMessages')
-    let startMs = this.#needs.clock.monotonicMs()
+    let startMs = this.#deps.clock.monotonicMs()
     for (let share = begun; share < LANE_SHARE && !this.#isStopped && feed.mayTake; share++) {
       const delivery = feed.take()
       if (delivery === undefined) break
@@ -218,10 +218,10 @@ export class Dispatcher {
     this.#endLane(feed)
   }
 
-  #begin(delivery: Delivery, startMs: number): Running {
+  #begin(delivery: Delivery, startMs: number): RunningDelivery {
     const context = new Context(this.#terms, delivery.deliveries, delivery)
-    context.overdueMs = Math.min(startMs + this.#needs.options.handlerTimeoutMs, delivery.untilMs)
-    const running = new Running(delivery, context, startMs)
+    context.overdueMs = Math.min(startMs + this.#deps.options.handlerTimeoutMs, delivery.untilMs)
+    const running = new RunningDelivery(delivery, context, startMs)
     this.#running.add(running)
     if (channels.receive.hasSubscribers) channels.receive.publish(this.#event(delivery))
     return running
@@ -232,13 +232,13 @@ export class Dispatcher {
     feed.lanes -= 1
     if (!this.#isStopped) this.#list(feed)
     // In a turn of its own: synchronous handlers must not keep the event loop for as long as there are messages.
-    this.#needs.clock.endOfTurn(this.#pumpLater)
+    this.#deps.clock.endOfTurn(this.#pumpLater)
   }
 
   readonly #pumpLater = (): void => this.#pump()
 
   /** False: the message comes again, and the lane does not go on. */
-  #succeeded(running: Running): boolean {
+  #succeeded(running: RunningDelivery): boolean {
     const isRolledBack = running.context.verdict === 'rollback'
     if (!isRolledBack) this.#settle(running)
     this.#ended(running, undefined)
@@ -246,7 +246,7 @@ export class Dispatcher {
     return !isRolledBack
   }
 
-  #failed(running: Running, thrown: unknown): void {
+  #failed(running: RunningDelivery, thrown: unknown): void {
     const { feed, message } = running.delivery
     this.#ended(running, toError(thrown))
     const { messageId, queueOffset } = message
@@ -259,7 +259,7 @@ export class Dispatcher {
    * The handler is done: only the way of its message is open. A queue in order does not hold its lane while it pauses:
    * other queues go on.
    */
-  #giveBack(running: Running): void {
+  #giveBack(running: RunningDelivery): void {
     const { feed } = running.delivery
     running.isDone = true
     const away = this.#away(running)
@@ -267,13 +267,13 @@ export class Dispatcher {
     else void away.then(() => this.#endLane(feed))
   }
 
-  async #away(running: Running): Promise<void> {
+  async #away(running: RunningDelivery): Promise<void> {
     const { delivery, context } = running
-    const againInMs = await this.#needs.failures.of(delivery, context)
+    const againInMs = await this.#deps.failures.of(delivery, context)
     if (running.isAbandoned) return
     if (againInMs === undefined) this.#settle(running)
     else {
-      await sleep(this.#needs.clock, againInMs, this.#stopping.signal).catch(() => undefined)
+      await sleep(this.#deps.clock, againInMs, this.#stopping.signal).catch(() => undefined)
       this.#running.delete(running)
       if (!this.#isStopped && context.verdict === 'rollback') delivery.rollBack()
       else if (!this.#isStopped) delivery.release()
@@ -282,7 +282,7 @@ export class Dispatcher {
   }
 
   /** The message is done with: handled, or sent back. */
-  #settle(running: Running): void {
+  #settle(running: RunningDelivery): void {
     const { delivery, context } = running
     this.#running.delete(running)
     if (running.isDone) delivery.settle()
@@ -293,7 +293,7 @@ export class Dispatcher {
   }
 
   #lookForOverdue(): void {
-    const { clock, log } = this.#needs
+    const { clock, log } = this.#deps
     const nowMs = clock.monotonicMs()
     for (const running of this.#running.all()) {
       if (running.isDone || running.isAbandoned || nowMs < running.context.overdueMs) continue
@@ -308,22 +308,22 @@ export class Dispatcher {
   }
 
   /** Takes the message away from a handler that is stuck, and the lane with it. */
-  async #abandon(running: Running): Promise<void> {
+  async #abandon(running: RunningDelivery): Promise<void> {
     const { delivery, context } = running
     running.isAbandoned = true
     running.isDone = true
     this.#running.delete(running)
-    running.tellOverdue(this.#needs.clock.monotonicMs())
+    running.tellOverdue(this.#deps.clock.monotonicMs())
     const about = { queue: delivery.feed.queue, queueOffset: delivery.message.queueOffset }
-    this.#needs.log.warn(about, 'a handler takes too long: its message is sent back')
-    if ((await this.#needs.failures.of(delivery, context)) === undefined) this.#settle(running)
+    this.#deps.log.warn(about, 'a handler takes too long: its message is sent back')
+    if ((await this.#deps.failures.of(delivery, context)) === undefined) this.#settle(running)
     else delivery.release()
     this.#endLane(delivery.feed)
   }
 
   /** The handler is done: well, or with an error. */
-  #ended(running: Running, error: Error | undefined): void {
-    const nowMs = this.#needs.clock.monotonicMs()
+  #ended(running: RunningDelivery, error: Error | undefined): void {
+    const nowMs = this.#deps.clock.monotonicMs()
     const { startMs } = running
     const { feed } = running.delivery
     feed.lastConsumeMs = nowMs

@@ -8,14 +8,14 @@ import { channels } from '../core/diagnostics.ts'
 import type { RebalanceEvent } from '../core/diagnostics.ts'
 import { queueKey } from '../core/message-queue.ts'
 import type { MessageQueue } from '../core/message-queue.ts'
-import { Trouble, type TroubleNeeds } from '../core/trouble.ts'
+import { FailureReporter, type FailureReporterDeps } from '../core/failure-reporter.ts'
 import type { Assignment } from './assignment.ts'
 import type { QueueFeed } from './queue-feed.ts'
 import type { QueueLocks } from './queue-locks.ts'
 
-export interface HeldQueuesNeeds {
+export interface HeldQueuesDeps {
   readonly group: string
-  readonly world: TroubleNeeds & { readonly closing: AbortSignal }
+  readonly world: FailureReporterDeps & { readonly closing: AbortSignal }
   /** Stores how far a queue that is given up was consumed. Never rejects. */
   handOver(feed: QueueFeed): Promise<unknown>
   /** None where order is not kept, or is nobody else's matter. */
@@ -30,7 +30,7 @@ export interface HeldQueuesNeeds {
 const HANDOVER_MS = 200
 
 export class HeldQueues {
-  readonly #needs: HeldQueuesNeeds
+  readonly #deps: HeldQueuesDeps
   readonly #feeds = new Map<string, QueueFeed>()
   /** Topic → the queues of the last round. */
   readonly #wanted = new Map<string, ReadonlySet<string>>()
@@ -39,10 +39,10 @@ export class HeldQueues {
   /** Queues that are given up and whose handler runs still, or whose offset is on its way. */
   readonly #leaving = new Map<string, QueueFeed>()
   /** Of queues that could not be begun. */
-  readonly #troubles = new Map<string, Trouble>()
+  readonly #troubles = new Map<string, FailureReporter>()
 
-  constructor(needs: HeldQueuesNeeds) {
-    this.#needs = needs
+  constructor(deps: HeldQueuesDeps) {
+    this.#deps = deps
   }
 
   get feeds(): readonly QueueFeed[] {
@@ -62,7 +62,7 @@ export class HeldQueues {
     for (const queue of fresh) void this.#begin(queue, isShared)
     await Promise.all(lost.map((feed) => this.giveUp(feed)))
     if ((lost.length > 0 || fresh.length > 0) && channels.rebalance.hasSubscribers) {
-      const event: RebalanceEvent = { group: this.#needs.group, topic, queues }
+      const event: RebalanceEvent = { group: this.#deps.group, topic, queues }
       channels.rebalance.publish(event)
     }
   }
@@ -81,8 +81,8 @@ export class HeldQueues {
   async giveUp(feed: QueueFeed): Promise<void> {
     feed.drop()
     this.#feeds.delete(queueKey(feed.queue))
-    const { locks } = this.#needs
-    if (locks === undefined) await this.#needs.handOver(feed)
+    const { locks } = this.#deps
+    if (locks === undefined) await this.#deps.handOver(feed)
     else void this.#leave(feed, locks)
   }
 
@@ -102,30 +102,31 @@ export class HeldQueues {
   async #leave(feed: QueueFeed, locks: QueueLocks): Promise<void> {
     const key = queueKey(feed.queue)
     this.#leaving.set(key, feed)
-    await doneOrAborted(feed.whenIdle(), this.#needs.world.closing)
-    await this.#needs.handOver(feed)
+    await doneOrAborted(feed.whenIdle(), this.#deps.world.closing)
+    await this.#deps.handOver(feed)
     await locks.free([feed.queue])
     this.#leaving.delete(key)
     // It may have been shared out to this consumer again meanwhile.
-    if (this.#isWanted(feed.queue)) this.#needs.again()
+    if (this.#isWanted(feed.queue)) this.#deps.again()
   }
 
   /** Never rejects: what cannot be begun now is tried again by a later round. */
   async #begin(queue: MessageQueue, isShared: boolean): Promise<void> {
     const key = queueKey(queue)
-    const { world, locks } = this.#needs
+    const { world, locks } = this.#deps
     this.#beginning.add(key)
     try {
       if (locks === undefined && isShared) await sleep(world.clock, HANDOVER_MS, world.closing)
       if (await this.#takeOver(queue)) return
       await sleep(world.clock, HANDOVER_MS, world.closing)
-      if (!(await this.#takeOver(queue))) this.#needs.again()
+      if (!(await this.#takeOver(queue))) this.#deps.again()
     } catch (error) {
       if (!this.#isWanted(queue)) return
-      const trouble = this.#troubles.get(key) ?? new Trouble(world, `beginning queues of ${queue.brokerName} fails`)
+      const trouble =
+        this.#troubles.get(key) ?? new FailureReporter(world, `beginning queues of ${queue.brokerName} fails`)
       this.#troubles.set(key, trouble)
       trouble.met(error, { queue })
-      this.#needs.again()
+      this.#deps.again()
     } finally {
       this.#beginning.delete(key)
     }
@@ -133,10 +134,10 @@ export class HeldQueues {
 
   /** False: another member has its lock still, or it was given to one and back. */
   async #takeOver(queue: MessageQueue): Promise<boolean> {
-    const { locks } = this.#needs
+    const { locks } = this.#deps
     if (!this.#isWanted(queue)) return true
     if (locks !== undefined && !(await locks.take(queue))) return false
-    const feed = await this.#needs.newFeed(queue).catch(async (error: unknown) => {
+    const feed = await this.#deps.newFeed(queue).catch(async (error: unknown) => {
       await locks?.free([queue])
       throw error
     })

@@ -18,17 +18,17 @@ import type { SubscriptionData } from '../core/subscription.ts'
 import type { ConsumerRates } from '../core/topic-rates.ts'
 import type { PoppedFeeds } from '../pop/popped-feeds.ts'
 import type { Assignment, Listed } from './assignment.ts'
-import { Beginnings } from './beginnings.ts'
+import { InitialOffset } from './initial-offset.ts'
 import type { ResolvedGroupOptions } from './group-options.ts'
 import { HeldQueues } from './held-queues.ts'
-import { MemberNews } from './member-news.ts'
+import { MembershipVersions } from './membership-versions.ts'
 import { OffsetCommits } from './offset-commits.ts'
 import type { OffsetStore, QueueOffset } from './offset-store.ts'
 import { QueueFeed } from './queue-feed.ts'
 import { LOCK_RENEWAL_MS, QueueLocks } from './queue-locks.ts'
 import { Rebalancer } from './rebalancer.ts'
 
-export interface MembershipNeeds {
+export interface MembershipDeps {
   readonly core: ClientCore
   readonly options: ResolvedGroupOptions
   readonly offsets: OffsetStore
@@ -54,14 +54,14 @@ export interface MembershipUse {
 const FINAL_COMMIT_MS = 3_000
 
 export class Membership {
-  readonly #needs: MembershipNeeds
+  readonly #deps: MembershipDeps
   readonly #subscriptions = new Map<string, SubscriptionData>()
-  readonly #beginnings: Beginnings
+  readonly #beginnings: InitialOffset
   readonly #commits: OffsetCommits
   readonly #locks: QueueLocks | undefined
   readonly #held: HeldQueues
   readonly #rebalancer: Rebalancer
-  readonly #news: MemberNews
+  readonly #news: MembershipVersions
   readonly #timers: Timer[] = []
   /** Goes on while handlers finish: their queues are this member's until then. */
   #renewal: Timer | undefined
@@ -69,17 +69,17 @@ export class Membership {
   readonly #starts = new Map<string, QueueOffset>()
   #isOpen = false
 
-  constructor(needs: MembershipNeeds) {
-    this.#needs = needs
-    const { core, options, offsets, use } = needs
+  constructor(deps: MembershipDeps) {
+    this.#deps = deps
+    const { core, options, offsets, use } = deps
     const { clock, log, group, from, requestTimeoutMs: timeoutMs } = options
-    this.#beginnings = new Beginnings({ core, group, from, timeoutMs })
+    this.#beginnings = new InitialOffset({ core, group, from, timeoutMs })
     this.#commits = new OffsetCommits({ clock, store: offsets, log })
     const locked = {
       onLost: (queue: MessageQueue) => this.#lockLost(queue),
       onRegained: (queue: MessageQueue) => this.#offer(queue),
     }
-    this.#locks = needs.isLocking ? new QueueLocks({ core, group, timeoutMs, ...locked }) : undefined
+    this.#locks = deps.isLocking ? new QueueLocks({ core, group, timeoutMs, ...locked }) : undefined
     this.#held = new HeldQueues({
       group,
       world: { ...core.queueTroubles, closing: core.closing },
@@ -88,14 +88,14 @@ export class Membership {
       newFeed: (queue) => this.#newFeed(queue),
       again: () => this.#rebalancer.later(),
     })
-    this.#news = new MemberNews(clock, options.heartbeatIntervalMs)
+    this.#news = new MembershipVersions(clock, options.heartbeatIntervalMs)
     this.#rebalancer = new Rebalancer({
       clock,
       log,
       held: {
         assign: (topic, assignment) => this.#assign(topic, assignment),
         keepTopics: (isKept) => {
-          needs.popped?.keepTopics(isKept)
+          deps.popped?.keepTopics(isKept)
           return this.#held.keepTopics(isKept)
         },
       },
@@ -130,7 +130,7 @@ export class Membership {
 
   unsubscribe(topic: string): void {
     if (!this.#subscriptions.delete(topic) || !this.#isOpen) return
-    this.#needs.core.heartbeatAll()
+    this.#deps.core.heartbeatAll()
     this.#rebalancer.soon()
   }
 
@@ -141,7 +141,7 @@ export class Membership {
 
   /** Joins the group and begins to pull. Errors: those of `checkFilters`. */
   async join(): Promise<void> {
-    const { core, options } = this.#needs
+    const { core, options } = this.#deps
     const { clock, rebalanceIntervalMs, commitIntervalMs, storesOffsets } = options
     this.#isOpen = true
     core.start()
@@ -161,12 +161,12 @@ export class Membership {
     for (const timer of this.#timers) timer.cancel()
     this.#rebalancer.close()
     this.#held.dropAll()
-    this.#needs.popped?.dropAll()
+    this.#deps.popped?.dropAll()
   }
 
   /** Stores how far all was consumed, and says goodbye. Never rejects: what cannot be stored is logged. */
   async leave(): Promise<void> {
-    const { core, options } = this.#needs
+    const { core, options } = this.#deps
     if (options.storesOffsets) {
       const failure = await Promise.race([
         this.commit(),
@@ -203,7 +203,7 @@ export class Membership {
     for (const { queue, queueOffset } of offsets) {
       if (queue.topic === topic) this.#held.feedOf(queue)?.reset(queueOffset)
     }
-    this.#needs.options.log.info({ topic, queues: offsets.length }, 'offsets were reset by the broker')
+    this.#deps.options.log.info({ topic, queues: offsets.length }, 'offsets were reset by the broker')
     void this.commit()
   }
 
@@ -217,7 +217,7 @@ export class Membership {
    * now: the last one may hold pulls in silence.
    */
   noticed(address: string): void {
-    const { routes } = this.#needs.core
+    const { routes } = this.#deps.core
     if (routes.isLeader(address)) this.#rebalancer.soon()
     else void this.#refreshRoutes().then(() => this.#rebalancer.soon())
   }
@@ -229,13 +229,13 @@ export class Membership {
 
   /** Never rejects. */
   async #refreshRoutes(): Promise<void> {
-    const { routes } = this.#needs.core
+    const { routes } = this.#deps.core
     // Of a topic too many (`maxTopics`) it throws at once.
     await Promise.allSettled([...this.#subscriptions.keys()].map(async (topic) => routes.refresh(topic)))
   }
 
   async #assign(topic: string, assignment: Assignment): Promise<void> {
-    const { popped } = this.#needs
+    const { popped } = this.#deps
     // Pops begin where the group's offset is: how far a queue was pulled is stored before.
     await this.#held.assign(topic, assignment)
     this.#forgetStarts(topic, assignment)
@@ -255,7 +255,7 @@ export class Membership {
 
   /** A topic that is pulled may have been popped: what comes again of that time is pulled, too. */
   #readAgain(topic: string, { queues, popped = [] }: Assignment): void {
-    const { group, clock } = this.#needs.options
+    const { group, clock } = this.#deps.options
     for (const again of popRetryTopics(topic, group)) {
       if (popped.length > 0) this.unsubscribe(again)
       else if (queues.length > 0 && !this.#subscriptions.has(again)) {
@@ -269,13 +269,13 @@ export class Membership {
    * change of mode nobody is told.
    */
   #lookWhoIsThere(): void {
-    if (this.#needs.popped !== undefined) this.#rebalancer.soon()
-    else if (!this.#news.isTold(this.#needs.core.routes.brokers().map(leaderOf))) this.#rebalancer.soon()
+    if (this.#deps.popped !== undefined) this.#rebalancer.soon()
+    else if (!this.#news.isTold(this.#deps.core.routes.brokers().map(leaderOf))) this.#rebalancer.soon()
   }
 
   /** Routes of all topics, then a heartbeat to all brokers, so that they list this member. */
   async #sayHello(): Promise<void> {
-    const { core } = this.#needs
+    const { core } = this.#deps
     const topics = [...this.#subscriptions.keys()]
     await Promise.all(topics.map((topic) => this.#beginnings.meet(topic)))
     const addresses = new Set(core.routes.brokers().flatMap((group) => [...group.addresses.values()]))
@@ -284,7 +284,7 @@ export class Membership {
 
   async #subscribed(topic: string): Promise<void> {
     await this.#beginnings.meet(topic)
-    this.#needs.core.heartbeatAll()
+    this.#deps.core.heartbeatAll()
     // A feed pulls with the filter it was made with.
     const filtered = this.feeds.filter((feed) => feed.queue.topic === topic)
     await Promise.all(filtered.map((feed) => this.#held.giveUp(feed)))
@@ -293,13 +293,13 @@ export class Membership {
 
   #routeChanged(): void {
     for (const feed of this.feeds) feed.leaderChanged()
-    this.#needs.popped?.leaderChanged()
+    this.#deps.popped?.leaderChanged()
     this.#rebalancer.soon()
   }
 
   /** Where the group is in the queue, or where it begins. Undefined: the topic is not subscribed to any more. */
   async #newFeed(queue: MessageQueue): Promise<QueueFeed | undefined> {
-    const { core, options, offsets, use } = this.#needs
+    const { core, options, offsets, use } = this.#deps
     const stored = await offsets.read(queue, core.closing)
     const key = queueKey(queue)
     const begun = this.#starts.get(key)?.queueOffset ?? stored ?? (await this.#begin(queue))
@@ -313,7 +313,7 @@ export class Membership {
       at: { queue, startOffset, subscription },
       isOpen: (of) => this.#locks?.isHeld(of) ?? true,
       isPaused: (of) => use.isPaused?.(of) ?? false,
-      rates: this.#needs.rates.of(queue.topic),
+      rates: this.#deps.rates.of(queue.topic),
       onMessages: (from) => use.onMessages(from),
     })
     this.#commits.begun(feed, stored)
@@ -325,7 +325,7 @@ export class Membership {
    * member that died before its first commit would pass over what that one had in hand. Nothing counts as consumed by it.
    */
   async #begin(queue: MessageQueue): Promise<number> {
-    const { core, options, offsets } = this.#needs
+    const { core, options, offsets } = this.#deps
     const queueOffset = await this.#beginnings.of(queue)
     if (options.from === 'last') {
       await offsets.commit([{ queue, queueOffset }], core.closing).catch((error: unknown) => {
@@ -337,14 +337,14 @@ export class Membership {
 
   #offer(queue: MessageQueue): void {
     const feed = this.feedOf(queue)
-    if (feed !== undefined) this.#needs.use.onMessages(feed)
+    if (feed !== undefined) this.#deps.use.onMessages(feed)
   }
 
   #lockLost(queue: MessageQueue): void {
-    this.#needs.options.log.info({ queue }, 'the lock of a queue went to another member')
+    this.#deps.options.log.info({ queue }, 'the lock of a queue went to another member')
     const feed = this.#held.forget(queue)
     const why = clientErrors.create('CLIENT_QUEUE_LOST', `${queueKey(queue)} went to another member`)
-    if (feed !== undefined) this.#needs.use.onLost(feed, why)
+    if (feed !== undefined) this.#deps.use.onLost(feed, why)
     this.#rebalancer.later()
   }
 }

@@ -2,7 +2,7 @@
 import type { Clock } from '../../lib/clock.ts'
 import { checkWithin, unfit } from '../core/call-options.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
-import type { Delivery } from './feed.ts'
+import type { Delivery } from '../core/feed.ts'
 
 export interface MessageContext {
   readonly group: string

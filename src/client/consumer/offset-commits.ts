@@ -6,11 +6,11 @@ import type { Clock } from '../../lib/clock.ts'
 import { toError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { controllerForMany, forMany } from '../core/signals.ts'
-import { Trouble } from '../core/trouble.ts'
+import { FailureReporter } from '../core/failure-reporter.ts'
 import type { OffsetStore } from './offset-store.ts'
 import type { QueueFeed } from './queue-feed.ts'
 
-export interface OffsetCommitsNeeds {
+export interface OffsetCommitsDeps {
   readonly clock: Clock
   readonly store: OffsetStore
   readonly log: Log
@@ -26,13 +26,13 @@ interface Given {
 }
 
 export class OffsetCommits {
-  readonly #needs: OffsetCommitsNeeds
+  readonly #deps: OffsetCommitsDeps
   /** By broker group, the last one that is under way. */
   readonly #last = new Map<string, Promise<Error | undefined>>()
   /** By broker group. */
   readonly #given = new Map<string, Given>()
   /** By broker group, where the last one failed. */
-  readonly #troubles = new Map<string, Trouble>()
+  readonly #troubles = new Map<string, FailureReporter>()
   /** What was read or stored last. */
   readonly #known = new WeakMap<QueueFeed, number>()
   /** Queues that others may have, or have had, until when (monotonic); infinity before this consumer is back. */
@@ -40,8 +40,8 @@ export class OffsetCommits {
   /** Fires with the next doubt. */
   #sure = controllerForMany()
 
-  constructor(needs: OffsetCommitsNeeds) {
-    this.#needs = needs
+  constructor(deps: OffsetCommitsDeps) {
+    this.#deps = deps
   }
 
   /** The queue begins; `stored` is what was read of it. */
@@ -134,7 +134,7 @@ export class OffsetCommits {
         return queueOffset === undefined ? [] : [{ feed, messages: feed.messages, queue: feed.queue, queueOffset }]
       })
       const offsets = due.map(({ queue, queueOffset }) => ({ queue, queueOffset }))
-      if (offsets.length > 0) await this.#needs.store.commit(offsets, signal)
+      if (offsets.length > 0) await this.#deps.store.commit(offsets, signal)
       // Also where nothing was left to store: what could not be is another member's by now.
       this.#troubles.delete(brokerName)
       for (const { feed, messages, queueOffset } of due) {
@@ -144,7 +144,7 @@ export class OffsetCommits {
       return undefined
     } catch (error) {
       const trouble =
-        this.#troubles.get(brokerName) ?? new Trouble(this.#needs, 'storing how far queues are consumed fails')
+        this.#troubles.get(brokerName) ?? new FailureReporter(this.#deps, 'storing how far queues are consumed fails')
       this.#troubles.set(brokerName, trouble)
       trouble.met(error, { brokerName })
       return toError(error)
@@ -158,13 +158,13 @@ export class OffsetCommits {
   async #lookAtDoubtful(feed: QueueFeed, signal: AbortSignal): Promise<boolean> {
     if (!this.#doubts.has(feed)) return true
     if (feed.uncommitted === undefined) return false
-    const stored = await this.#needs.store.read(feed.queue, signal)
-    const nowMs = this.#needs.clock.monotonicMs()
+    const stored = await this.#deps.store.read(feed.queue, signal)
+    const nowMs = this.#deps.clock.monotonicMs()
     const untilMs = Math.min(this.#doubts.get(feed) ?? nowMs, nowMs + AGREED_MS)
     if (untilMs > nowMs) this.#doubts.set(feed, untilMs)
     else this.#doubts.delete(feed)
     if (stored === undefined || stored === this.#known.get(feed) || stored <= feed.messages.commitOffset) return true
-    this.#needs.log.info({ queue: feed.queue, queueOffset: stored }, 'another member went on with a queue')
+    this.#deps.log.info({ queue: feed.queue, queueOffset: stored }, 'another member went on with a queue')
     feed.reset(stored)
     this.begun(feed, stored)
     return true

@@ -2,7 +2,7 @@
 import { oncePerTurn } from '../../lib/clock.ts'
 import type { Timer } from '../../lib/clock.ts'
 import { isRetryTopic, retryTopic } from '../../message/topic-name.ts'
-import { askedConsumer } from '../core/asked-consumer.ts'
+import { askedConsumer } from '../core/broker-request-handlers.ts'
 import { signalOf } from '../core/call-options.ts'
 import type { RunOptions } from '../core/call-options.ts'
 import { ClientCore } from '../core/client-core.ts'
@@ -14,15 +14,15 @@ import type { ReceivedMessage } from '../core/received-message.ts'
 import { subscriptionOf } from '../core/subscription.ts'
 import type { Filter, SubscriptionData } from '../core/subscription.ts'
 import { ConsumerRates } from '../core/topic-rates.ts'
-import { Trouble } from '../core/trouble.ts'
-import { PopRoom } from '../pop/pop-room.ts'
+import { FailureReporter } from '../core/failure-reporter.ts'
+import { PopCapacity } from '../pop/pop-capacity.ts'
 import { PoppedFeeds } from '../pop/popped-feeds.ts'
 import { ObservedHandling } from '../producer/observed-handling.ts'
 import { consumerHeartbeat } from './consumer-heartbeat.ts'
 import { Dispatcher } from './dispatcher.ts'
-import { Failures } from './failures.ts'
+import { FailureHandling } from './failure-handling.ts'
 import type { MessageHandler } from './message-context.ts'
-import { Outlet } from './outlet.ts'
+import { MessageOutlet } from './message-outlet.ts'
 import { resolvePopOptions } from './pop-options.ts'
 import type { PopConsumerOptions, ResolvedPopOptions } from './pop-options.ts'
 import { sendBackVia } from './send-back.ts'
@@ -52,11 +52,11 @@ export class PopConsumer implements AsyncIterable<ReceivedMessage> {
   readonly #feeds: PoppedFeeds
   readonly #dispatcher: Dispatcher
   readonly #observed: ObservedHandling
-  readonly #outlet: Outlet
+  readonly #outlet: MessageOutlet
   #state: 'new' | 'started' | 'closing' | 'closed' = 'new'
   #closed: Promise<void> | undefined
   #isPaused = false
-  readonly #trouble: Trouble
+  readonly #trouble: FailureReporter
   #looking: Timer | undefined
 
   /** Errors: `CLIENT_OPTION`. */
@@ -82,19 +82,19 @@ export class PopConsumer implements AsyncIterable<ReceivedMessage> {
       }),
     })
     this.#core = core
-    this.#trouble = new Trouble(this.#options, 'looking for a topic fails')
+    this.#trouble = new FailureReporter(this.#options, 'looking for a topic fails')
     this.#feeds = new PoppedFeeds({
       core,
       options: { ...this.#options, isFromFirst: this.#options.from === 'first' },
-      room: new PopRoom(concurrency),
+      room: new PopCapacity(concurrency),
       rates,
       isPaused: () => this.#isPaused,
       onMessages: (feed) => this.#dispatcher.offer(feed),
     })
     this.#observed = new ObservedHandling(this.#options)
-    const failures = new Failures({ ...this.#options, sendBack: sendBackVia(core, this.#options) })
+    const failures = new FailureHandling({ ...this.#options, sendBack: sendBackVia(core, this.#options) })
     this.#dispatcher = new Dispatcher({ options: this.#options, clock, log, failures })
-    this.#outlet = new Outlet(this.#dispatcher, this.#observed)
+    this.#outlet = new MessageOutlet(this.#dispatcher, this.#observed)
   }
 
   /** This client's name as brokers see it. */

@@ -20,10 +20,10 @@ import type { OffsetStore } from './offset-store.ts'
 import { offsetStoreOf } from './offset-stores.ts'
 import { pollKeys, resolvePullOptions } from './pull-options.ts'
 import type { PollOptions, PullConsumerOptions, ResolvedPullOptions } from './pull-options.ts'
-import { queuePlace } from './queue-place.ts'
-import type { Place } from './queue-place.ts'
+import { queuePlace } from './seek-position.ts'
+import type { Place } from './seek-position.ts'
 import { ObservedHandling } from '../producer/observed-handling.ts'
-import { Polled } from './polled.ts'
+import { PollBuffer } from './poll-buffer.ts'
 
 const PULL = 'CONSUME_ACTIVELY'
 const POLL_TIMEOUT_MS = 5_000
@@ -49,7 +49,7 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
   readonly #core: ClientCore
   readonly #offsets: OffsetStore
   readonly #membership: Membership
-  readonly #polled: Polled
+  readonly #polled: PollBuffer
   readonly #observed: ObservedHandling
   /** The queues of `assign`; undefined: they are shared out. */
   #assigned: readonly MessageQueue[] | undefined
@@ -84,7 +84,7 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
     this.#core = core
     this.#offsets = offsetStoreOf(core, this.#options)
     this.#observed = new ObservedHandling(this.#options)
-    this.#polled = new Polled({
+    this.#polled = new PollBuffer({
       feeds: () => this.#membership.feeds,
       observed: this.#observed,
       clock: this.#options.clock,

@@ -11,7 +11,7 @@ import type { ReceivedMessage } from '../core/received-message.ts'
 import { subscriptionOf } from '../core/subscription.ts'
 import type { Filter } from '../core/subscription.ts'
 import { ConsumerRates } from '../core/topic-rates.ts'
-import { PopRoom } from '../pop/pop-room.ts'
+import { PopCapacity } from '../pop/pop-capacity.ts'
 import { PoppedFeeds } from '../pop/popped-feeds.ts'
 import { assignmentOf } from './assignment.ts'
 import { brokerAssignment } from './broker-assignment.ts'
@@ -21,13 +21,13 @@ import type { PushConsumerOptions, ResolvedConsumerOptions } from './consumer-op
 import { consumerRequests } from './consumer-requests.ts'
 import { ObservedHandling } from '../producer/observed-handling.ts'
 import { Dispatcher } from './dispatcher.ts'
-import { Failures } from './failures.ts'
+import { FailureHandling } from './failure-handling.ts'
 import { Membership } from './membership.ts'
 import type { MessageHandler } from './message-context.ts'
 import { offsetStoreOf } from './offset-stores.ts'
-import { Outlet } from './outlet.ts'
+import { MessageOutlet } from './message-outlet.ts'
 import { sendBackVia } from './send-back.ts'
-import { SubscriptionsWatch } from './subscriptions-watch.ts'
+import { SubscriptionMismatch } from './subscription-mismatch.ts'
 
 const PUSH = 'CONSUME_PASSIVELY'
 /** The most that a broker gives to one pop. */
@@ -57,7 +57,7 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
   readonly #popped: PoppedFeeds | undefined
   readonly #dispatcher: Dispatcher
   readonly #observed: ObservedHandling
-  readonly #outlet: Outlet
+  readonly #outlet: MessageOutlet
   #state: 'new' | 'started' | 'closing' | 'closed' = 'new'
   #closed: Promise<void> | undefined
   #isPaused = false
@@ -67,7 +67,7 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
     this.#options = resolveConsumerOptions(options)
     const { clock, log, ordered, model, clientRebalance } = this.#options
     const rates = new ConsumerRates(clock)
-    const watch = new SubscriptionsWatch(this.#options)
+    const watch = new SubscriptionMismatch(this.#options)
     const core = new ClientCore({
       options: this.#options,
       isFollowerTold: true,
@@ -107,9 +107,9 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
       },
     })
     this.#observed = new ObservedHandling(this.#options)
-    const failures = new Failures({ ...this.#options, sendBack: sendBackVia(core, this.#options) })
+    const failures = new FailureHandling({ ...this.#options, sendBack: sendBackVia(core, this.#options) })
     this.#dispatcher = new Dispatcher({ options: this.#options, clock, log, failures })
-    this.#outlet = new Outlet(this.#dispatcher, this.#observed)
+    this.#outlet = new MessageOutlet(this.#dispatcher, this.#observed)
   }
 
   /** This client's name as brokers see it. */
@@ -248,7 +248,7 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
     return new PoppedFeeds({
       core,
       options: { ...this.#options, isFromFirst: from === 'first', pollMs, popBatch: POP_BATCH },
-      room: new PopRoom(concurrency),
+      room: new PopCapacity(concurrency),
       rates,
       isPaused: () => this.#isPaused,
       onMessages: (feed) => this.#dispatcher.offer(feed),

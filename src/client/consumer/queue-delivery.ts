@@ -1,6 +1,6 @@
 /** A message in hand that was pulled: its way back is a place in its queue. */
 import type { ReceivedMessage } from '../core/received-message.ts'
-import type { Delivery, SendBack } from './feed.ts'
+import type { Delivery, SendBack } from '../core/feed.ts'
 import type { ProcessQueue, Taken } from './process-queue.ts'
 import type { QueueFeed } from './queue-feed.ts'
 

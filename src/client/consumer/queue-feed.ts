@@ -10,7 +10,7 @@ import type { ClientCore } from '../core/client-core.ts'
 import { clientErrors } from '../core/errors.ts'
 import { Idle } from '../core/idle.ts'
 import type { MessageQueue } from '../core/message-queue.ts'
-import type { Feed } from './feed.ts'
+import type { Feed } from '../core/feed.ts'
 import type { ResolvedGroupOptions } from './group-options.ts'
 import { ProcessQueue } from './process-queue.ts'
 import { QueueDelivery } from './queue-delivery.ts'
@@ -18,10 +18,10 @@ import { receivedMessages } from '../core/received-message.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
 import { wants } from '../core/subscription.ts'
 import type { TopicRates } from '../core/topic-rates.ts'
-import { Trouble } from '../core/trouble.ts'
+import { FailureReporter } from '../core/failure-reporter.ts'
 import type { SubscriptionData } from '../core/subscription.ts'
 
-export interface QueueFeedNeeds {
+export interface QueueFeedDeps {
   readonly core: ClientCore
   readonly options: ResolvedGroupOptions
   readonly at: {
@@ -45,7 +45,7 @@ const ROUTE_PAUSE_MS = 50
 
 export class QueueFeed implements Feed {
   readonly queue: MessageQueue
-  readonly #needs: QueueFeedNeeds
+  readonly #deps: QueueFeedDeps
   #messages: ProcessQueue<ReceivedMessage>
   /** What is stored as this queue's offset; undefined: nothing that this feed knows of. */
   #committed: number | undefined = undefined
@@ -70,15 +70,15 @@ export class QueueFeed implements Feed {
   lastConsumeMs: number
   isListed = false
   lanes = 0
-  readonly #trouble: Trouble
+  readonly #trouble: FailureReporter
 
-  constructor(needs: QueueFeedNeeds) {
-    const { options, at } = needs
-    this.#needs = needs
+  constructor(deps: QueueFeedDeps) {
+    const { options, at } = deps
+    this.#deps = deps
     this.queue = at.queue
     this.#messages = this.#newMessages(at.startOffset)
-    this.rates = needs.rates
-    this.#trouble = new Trouble(needs.core.queueTroubles, `pulling from ${at.queue.brokerName} fails`)
+    this.rates = deps.rates
+    this.#trouble = new FailureReporter(deps.core.queueTroubles, `pulling from ${at.queue.brokerName} fails`)
     this.lastPullMs = options.clock.monotonicMs()
     this.lastConsumeMs = this.lastPullMs
   }
@@ -98,12 +98,12 @@ export class QueueFeed implements Feed {
 
   get mayTake(): boolean {
     if (this.#isDropped || this.#messages.waiting === 0) return false
-    return this.#needs.isOpen(this.queue) && !this.#needs.isPaused(this.queue)
+    return this.#deps.isOpen(this.queue) && !this.#deps.isPaused(this.queue)
   }
 
   /** The offset to commit; undefined when it is stored already, or when it may be another member's by now. */
   get uncommitted(): number | undefined {
-    if (!this.#needs.isOpen(this.queue)) return undefined
+    if (!this.#deps.isOpen(this.queue)) return undefined
     const { commitOffset } = this.#messages
     return commitOffset === this.#committed ? undefined : commitOffset
   }
@@ -116,9 +116,9 @@ export class QueueFeed implements Feed {
   async run(): Promise<void> {
     while (!this.#isDropped) {
       try {
-        const next = this.#messages.hasRoom && !this.#needs.isPaused(this.queue) ? this.#pullOnce() : this.#room()
+        const next = this.#messages.hasRoom && !this.#deps.isPaused(this.queue) ? this.#pullOnce() : this.#room()
         // Requests leave at the end of the turn, and this comes behind them.
-        if (this.#isOfferOwed) this.#needs.options.clock.endOfTurn(this.#offer)
+        if (this.#isOfferOwed) this.#deps.options.clock.endOfTurn(this.#offer)
         this.#isOfferOwed = false
         await next
       } catch (error) {
@@ -155,7 +155,7 @@ export class QueueFeed implements Feed {
 
   /** The route changed: a pull held by a broker that no longer leads is useless. Told once for each topic, which change together. */
   leaderChanged(): void {
-    const reader = this.#needs.core.routes.reader(this.queue.brokerName)
+    const reader = this.#deps.core.routes.reader(this.queue.brokerName)
     if (reader === this.#address || reader === this.#movedTo) return
     this.#movedTo = reader
     this.#restartPull()
@@ -169,7 +169,7 @@ export class QueueFeed implements Feed {
   }
 
   handled(delivery: QueueDelivery, isCommitted: boolean): void {
-    const { keepsHandled, log } = this.#needs.options
+    const { keepsHandled, log } = this.#deps.options
     if (!keepsHandled) return this.settle(delivery)
     const { source, place } = delivery
     source.keep(place)
@@ -212,7 +212,7 @@ export class QueueFeed implements Feed {
   }
 
   async #pullOnce(): Promise<void> {
-    const { core, options, at } = this.#needs
+    const { core, options, at } = this.#deps
     const address = core.routes.reader(this.queue.brokerName)
     if (address === undefined)
       throw clientErrors.create('CLIENT_NO_LEADER', `${this.queue.brokerName} has no leader now`)
@@ -236,7 +236,7 @@ export class QueueFeed implements Feed {
   }
 
   async #take(answer: PullAnswer): Promise<void> {
-    const { options, at } = this.#needs
+    const { options, at } = this.#deps
     const { subscription } = at
     const messages = this.#messages
     if (answer.status === 'offsetMoved') return this.#move(answer)
@@ -265,13 +265,13 @@ export class QueueFeed implements Feed {
   }
 
   readonly #offer = (): void => {
-    if (!this.#isDropped) this.#needs.onMessages(this)
+    if (!this.#isDropped) this.#deps.onMessages(this)
   }
 
   /** The offset asked for is not in the queue any more, or not yet, or the group was moved: go where the broker says. */
   async #move(answer: PullAnswer): Promise<void> {
     const messages = this.#messages
-    const { log } = this.#needs.options
+    const { log } = this.#deps.options
     const moved = { queue: this.queue, from: messages.pulledTo, to: answer.nextOffset }
     if (messages.pulledTo >= answer.minOffset && messages.pulledTo <= answer.maxOffset) {
       log.info(moved, 'the offset was reset by an administrator')
@@ -285,7 +285,7 @@ export class QueueFeed implements Feed {
   }
 
   async #recover(error: unknown): Promise<void> {
-    const { core } = this.#needs
+    const { core } = this.#deps
     const code = errorCode(error)
     if (code === 'RMQ_ASSERTION') throw error
     if (code === 'CLIENT_ABORTED') return
@@ -304,7 +304,7 @@ export class QueueFeed implements Feed {
   }
 
   async #pause(milliseconds: number): Promise<void> {
-    await sleep(this.#needs.options.clock, milliseconds, this.#pulling.signal).catch(() => undefined)
+    await sleep(this.#deps.options.clock, milliseconds, this.#pulling.signal).catch(() => undefined)
   }
 
   /** Resolves when something was settled, or the feed ended or begins anew. */
@@ -328,7 +328,7 @@ export class QueueFeed implements Feed {
       maxMessagesPerQueue: maxMessages,
       maxBytesPerQueue: maxBytes,
       maxSpanPerQueue: maxSpan,
-    } = this.#needs.options
+    } = this.#deps.options
     return new ProcessQueue(startOffset, { maxMessages, maxBytes, maxSpan })
   }
 }

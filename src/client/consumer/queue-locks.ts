@@ -16,7 +16,7 @@ import type { ClientCore } from '../core/client-core.ts'
 import { queueKey } from '../core/message-queue.ts'
 import type { MessageQueue } from '../core/message-queue.ts'
 
-export interface QueueLocksNeeds {
+export interface QueueLocksDeps {
   readonly core: Pick<ClientCore, 'options' | 'clientId' | 'closing' | 'invoke' | 'callLeader'>
   readonly group: string
   readonly timeoutMs: number
@@ -46,16 +46,16 @@ const BELIEVED_MS = 30_000
 const LEASE_MS = 60_000
 
 export class QueueLocks {
-  readonly #needs: QueueLocksNeeds
+  readonly #deps: QueueLocksDeps
   readonly #clock: Clock
   readonly #locks = new Map<string, Lock>()
   /** Locks that are asked for. */
   readonly #taking = new Set<Promise<unknown>>()
   #isRenewing = false
 
-  constructor(needs: QueueLocksNeeds) {
-    this.#needs = needs
-    this.#clock = needs.core.options.clock
+  constructor(deps: QueueLocksDeps) {
+    this.#deps = deps
+    this.#clock = deps.core.options.clock
   }
 
   /** False: another member holds it. Errors: those of `ClientCore.callLeader`. */
@@ -121,7 +121,7 @@ export class QueueLocks {
     try {
       held = await this.#lock(locks.map(({ queue }) => queue))
     } catch (error) {
-      this.#needs.core.options.log.debug({ error: errorMessage(error) }, 'locks of queues could not be renewed')
+      this.#deps.core.options.log.debug({ error: errorMessage(error) }, 'locks of queues could not be renewed')
       return
     }
     for (const lock of locks) {
@@ -133,12 +133,12 @@ export class QueueLocks {
       if (held.has(key) && !wasOver) {
         const hadLapsed = !this.isHeld(lock.queue)
         lock.asked = asked
-        if (hadLapsed) this.#needs.onRegained(lock.queue)
+        if (hadLapsed) this.#deps.onRegained(lock.queue)
         continue
       }
       if (held.has(key)) void this.#unlock([lock.queue])
       this.#locks.delete(key)
-      this.#needs.onLost(lock.queue)
+      this.#deps.onLost(lock.queue)
     }
   }
 
@@ -147,7 +147,7 @@ export class QueueLocks {
     const [queue] = queues
     if (queue === undefined) return new Set()
     const request = { code: RequestCode.LOCK_BATCH_MQ, body: this.#body(queues) }
-    const { core, timeoutMs } = this.#needs
+    const { core, timeoutMs } = this.#deps
     const answer = await core.callLeader(
       queue,
       async (address, options) => succeeded(await core.invoke(address, request, options)),
@@ -160,7 +160,7 @@ export class QueueLocks {
     const [queue] = queues
     if (queue === undefined) return
     const request = { code: RequestCode.UNLOCK_BATCH_MQ, body: this.#body(queues) }
-    const { core, timeoutMs } = this.#needs
+    const { core, timeoutMs } = this.#deps
     try {
       await core.callLeader(
         queue,
@@ -173,7 +173,7 @@ export class QueueLocks {
   }
 
   #body(queues: readonly MessageQueue[]): Buffer {
-    const { core, group } = this.#needs
+    const { core, group } = this.#deps
     return LockBatchRequestBody.encode({
       clientId: core.clientId,
       consumerGroup: group,

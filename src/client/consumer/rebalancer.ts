@@ -2,11 +2,11 @@
 import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
 import { isRetryTopic } from '../../message/topic-name.ts'
-import { Trouble } from '../core/trouble.ts'
+import { FailureReporter } from '../core/failure-reporter.ts'
 import type { Assignment, Listed } from './assignment.ts'
 import type { HeldQueues } from './held-queues.ts'
 
-export interface RebalancerNeeds {
+export interface RebalancerDeps {
   readonly clock: Clock
   readonly log: Log
   readonly held: Pick<HeldQueues, 'assign' | 'keepTopics'>
@@ -20,16 +20,16 @@ export interface RebalancerNeeds {
 const AGAIN_MS = 1_000
 
 export class Rebalancer {
-  readonly #needs: RebalancerNeeds
+  readonly #deps: RebalancerDeps
   #state: 'new' | 'open' | 'closed' = 'new'
-  readonly #troubles = new Map<string, Trouble>()
+  readonly #troubles = new Map<string, FailureReporter>()
   #isRunning = false
   #isAsked = false
   /** A round is timed for later. */
   #isDue = false
 
-  constructor(needs: RebalancerNeeds) {
-    this.#needs = needs
+  constructor(deps: RebalancerDeps) {
+    this.#deps = deps
   }
 
   /** The first round begins, unless it is closed already. */
@@ -53,7 +53,7 @@ export class Rebalancer {
   later(): void {
     if (this.#isDue) return
     this.#isDue = true
-    this.#needs.clock.after(AGAIN_MS, () => {
+    this.#deps.clock.after(AGAIN_MS, () => {
       this.#isDue = false
       this.soon()
     })
@@ -65,15 +65,15 @@ export class Rebalancer {
       this.#isAsked = false
       const listed: Listed = new Map()
       const rounds: Promise<boolean>[] = []
-      for (const topic of this.#needs.topics()) {
-        const shared = this.#needs.share(topic, listed)
+      for (const topic of this.#deps.topics()) {
+        const shared = this.#deps.share(topic, listed)
         // Not waited for one by one: to store how far a queue was consumed takes long where its broker is away.
         rounds.push(this.#round(topic, shared))
         await shared.catch(() => undefined)
       }
       const isBalanced = (await Promise.all(rounds)).every(Boolean)
       if (!this.#isOpen()) break
-      await this.#needs.held.keepTopics((topic) => this.#needs.topics().includes(topic))
+      await this.#deps.held.keepTopics((topic) => this.#deps.topics().includes(topic))
       if (!isBalanced) this.later()
     }
     this.#isRunning = false
@@ -86,7 +86,7 @@ export class Rebalancer {
       if (!this.#isOpen()) return true
       if (assignment === undefined) return false
       this.#troubles.delete(topic)
-      await this.#needs.held.assign(topic, assignment)
+      await this.#deps.held.assign(topic, assignment)
       return true
     } catch (error) {
       // A group's retry topic is there once its brokers heard of the group.
@@ -95,8 +95,9 @@ export class Rebalancer {
     }
   }
 
-  #troubleOf(topic: string): Trouble {
-    const trouble = this.#troubles.get(topic) ?? new Trouble(this.#needs, 'sharing the queues of a topic out fails')
+  #troubleOf(topic: string): FailureReporter {
+    const trouble =
+      this.#troubles.get(topic) ?? new FailureReporter(this.#deps, 'sharing the queues of a topic out fails')
     this.#troubles.set(topic, trouble)
     return trouble
   }

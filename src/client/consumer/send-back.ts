@@ -1,7 +1,7 @@
 /** Gives a message that failed back to its broker, which delivers it again later or files it with the dead letters. */
 import { sendBack } from '../core/broker-api.ts'
 import type { ClientCore } from '../core/client-core.ts'
-import type { SendBack } from './feed.ts'
+import type { SendBack } from '../core/feed.ts'
 
 export interface SendBackOptions {
   readonly group: string

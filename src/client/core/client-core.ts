@@ -5,7 +5,7 @@
 import { sleep } from '../../lib/clock.ts'
 import type { Timer } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
-import { RareWarnings } from '../../lib/rare-warnings.ts'
+import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
 import { RemotingClient } from '../../remoting/client.ts'
 import { LanguageCode, RequestCode } from '../../remoting/codes.ts'
 import type { RemotingCommand } from '../../remoting/command.ts'
@@ -21,16 +21,16 @@ import { abortedError, clientErrors, isElsewhere, ownError } from './errors.ts'
 import { newClientId } from './identity.ts'
 import type { Identity } from './identity.ts'
 import { parseBody } from './java-json.ts'
-import { NamesrvTurns } from './namesrv-turns.ts'
+import { NamesrvSelector } from './namesrv-selector.ts'
 import type { ResolvedClientOptions } from './options.ts'
 import { RouteCache } from './route-cache.ts'
-import { RouteRounds } from './route-rounds.ts'
+import { RouteRefresher } from './route-refresher.ts'
 import { controllerForMany } from './signals.ts'
 import { LEADER_ID, leaderOf, parseBrokerGroups } from './topic-route.ts'
 import type { TopicRoute } from './topic-route.ts'
-import type { TroubleNeeds } from './trouble.ts'
+import type { FailureReporterDeps } from './failure-reporter.ts'
 
-export interface ClientCoreNeeds {
+export interface ClientCoreDeps {
   readonly options: ResolvedClientOptions
   /** Answers to what servers ask of this client. */
   readonly routes?: readonly Route<unknown>[]
@@ -68,42 +68,42 @@ export class ClientCore {
   readonly routes: RouteCache
   readonly remoting: RemotingClient
   /** For what ails all queues of a broker at once: it is warned of once a minute, and not for each queue. */
-  readonly queueTroubles: TroubleNeeds
-  readonly #needs: ClientCoreNeeds
+  readonly queueTroubles: FailureReporterDeps
+  readonly #deps: ClientCoreDeps
   readonly #closing = controllerForMany()
   readonly #timers: Timer[] = []
-  readonly #rounds: RouteRounds
+  readonly #rounds: RouteRefresher
   readonly #introduced = new WeakSet<Connection>()
   /** Brokers whose connection broke. */
   readonly #lost = new Set<string>()
-  readonly #namesrv: NamesrvTurns
+  readonly #namesrv: NamesrvSelector
   /** Brokers that a heartbeat is on its way to; true: they are told again behind it, of what changed meanwhile. */
   readonly #telling = new Map<string, boolean>()
   #alive: Timer | undefined
   /** A heartbeat behind the goodbye would have brokers count this client in for two minutes more. */
   #hasLeft = false
 
-  constructor(needs: ClientCoreNeeds) {
-    const { options } = needs
+  constructor(deps: ClientCoreDeps) {
+    const { options } = deps
     const { clock, log, random, sockets, identity } = options
-    this.#needs = needs
+    this.#deps = deps
     this.options = options
     this.identity = identity
     this.clientId = newClientId(this.identity, clock.nowMs(), options.instanceName)
     const { namesrv: addresses, requestTimeoutMs } = options
-    this.#namesrv = new NamesrvTurns({ addresses, first: random.integer(0, addresses.length - 1), requestTimeoutMs })
+    this.#namesrv = new NamesrvSelector({ addresses, first: random.integer(0, addresses.length - 1), requestTimeoutMs })
     this.remoting = new RemotingClient({
       clock,
       log,
       sockets,
-      router: new Router({ routes: needs.routes ?? [], log }),
+      router: new Router({ routes: deps.routes ?? [], log }),
       connectTimeoutMs: options.connectTimeoutMs,
       credentials: credentialsOf(options),
       limits: { invocationsMax: 1_000_000, outgoingBytesRequestMax: OUTGOING_BYTES },
       onConnection: (connection, address) => this.#watch(connection, address),
     })
-    const rare = new RareWarnings({ clock, log })
-    const ofQueues: TroubleNeeds['log'] = {
+    const rare = new RateLimitedLogger({ clock, log })
+    const ofQueues: FailureReporterDeps['log'] = {
       debug: (about, text) => log.debug(about, text),
       warn: (about, text) => rare.warn(about, text),
     }
@@ -115,7 +115,7 @@ export class ClientCore {
       query: (topic, fruitless) => this.#queryRoute(topic, fruitless),
     })
     this.routes.onChange((route) => this.#routeChanged(route))
-    this.#rounds = new RouteRounds({ routes: this.routes, log })
+    this.#rounds = new RouteRefresher({ routes: this.routes, log })
   }
 
   /** Fires when `close` begins. */
@@ -166,7 +166,7 @@ export class ClientCore {
   #leaveSilent(address: string, { code }: Request, timeoutMs: number): void {
     // Name servers hold no request: one that did not answer in time says nothing.
     if (this.options.namesrv.includes(address)) this.remoting.leaveSilent(address, timeoutMs)
-    else if (code !== RequestCode.HEART_BEAT && this.#needs.heartbeatData !== undefined) this.askSilent(address)
+    else if (code !== RequestCode.HEART_BEAT && this.#deps.heartbeatData !== undefined) this.askSilent(address)
     else this.remoting.leaveSilent(address)
   }
 
@@ -227,7 +227,7 @@ export class ClientCore {
   heartbeatAll(): void {
     for (const group of this.routes.brokers()) {
       for (const [brokerId, address] of group.addresses) {
-        if (brokerId === LEADER_ID || this.#needs.isFollowerTold === true) void this.#tellNews(address)
+        if (brokerId === LEADER_ID || this.#deps.isFollowerTold === true) void this.#tellNews(address)
       }
     }
   }
@@ -268,12 +268,12 @@ export class ClientCore {
 
   /** Resolves when the broker has it, or has not: heartbeats are best effort. */
   async heartbeatTo(address: string): Promise<boolean> {
-    const data = this.#needs.heartbeatData?.(this.clientId)
+    const data = this.#deps.heartbeatData?.(this.clientId)
     if (data === undefined || this.#hasLeft || this.closing.aborted) return false
     try {
       const news = await heartbeat(this.invoke, address, data)
       // Asked for by itself: where nobody listens, an argument of the call would never be.
-      this.#needs.onHeartbeat?.(address, news)
+      this.#deps.onHeartbeat?.(address, news)
       return true
     } catch (error) {
       this.options.log.debug({ address, error: errorMessage(error) }, 'heartbeat failed')
@@ -330,7 +330,7 @@ export class ClientCore {
       if (this.closing.aborted || this.options.namesrv.includes(address)) return
       if (this.#lost.size >= LOST_MAX) this.#lost.clear()
       this.#lost.add(address)
-      this.#needs.onConnectionLost?.(address)
+      this.#deps.onConnectionLost?.(address)
     })
   }
 }

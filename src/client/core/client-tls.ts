@@ -3,10 +3,10 @@ import type { Clock } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { knownKeys, shapeFault } from '../../lib/known-keys.ts'
 import type { Log } from '../../lib/log.ts'
-import { RareWarnings } from '../../lib/rare-warnings.ts'
+import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
 import { nodeSockets } from '../../remoting/sockets.ts'
 import type { Sockets } from '../../remoting/sockets.ts'
-import { diallingByTls, fixedContext } from '../../remoting/tls/dialling.ts'
+import { diallingByTls, fixedContext } from '../../remoting/tls/dialer.ts'
 import { certificateOf, reasonOf } from '../../remoting/tls/pem.ts'
 import { clientErrors } from './errors.ts'
 
@@ -44,7 +44,7 @@ export function socketsByTls(
 ): Sockets {
   if (typeof tls !== 'function') return { ...nodeSockets, connect: diallingAs(tls) }
   let dial = diallingAs(tls())
-  const warnings = new RareWarnings(world)
+  const warnings = new RateLimitedLogger(world)
   return {
     ...nodeSockets,
     connect(place, connected) {

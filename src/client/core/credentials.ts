@@ -2,7 +2,7 @@
 import type { Clock } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
-import { RareWarnings } from '../../lib/rare-warnings.ts'
+import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
 import type { Credentials } from '../../remoting/signature.ts'
 import { clientErrors } from './errors.ts'
 
@@ -29,7 +29,7 @@ export function credentialsOf(options: CredentialOptions): Credentials | (() => 
 
 /** The same object as long as the keys are the same. */
 function renewed(ask: () => Credentials, { clock, log }: CredentialOptions): () => Credentials {
-  const warnings = new RareWarnings({ clock, log })
+  const warnings = new RateLimitedLogger({ clock, log })
   const now = (): Credentials => {
     const given = checked(ask())
     if (given === undefined) throw unfit('credentials: there are none')

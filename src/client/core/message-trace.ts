@@ -22,7 +22,7 @@ export interface TraceMessage {
   readonly keys: readonly string[]
 }
 
-export interface MessageTraceNeeds {
+export interface MessageTraceDeps {
   readonly clock: Clock
   readonly log: Log
   /** Sends one message of trace rows. */
@@ -103,14 +103,14 @@ const WAITING_MAX = 4_096
 const SENDING_MAX = 64
 
 export class MessageTrace {
-  readonly #needs: MessageTraceNeeds
+  readonly #deps: MessageTraceDeps
   #rows: Row[] = []
   #timer: Timer | undefined
   readonly #sending = new Set<Promise<unknown>>()
   #dropped = 0
 
-  constructor(needs: MessageTraceNeeds) {
-    this.#needs = needs
+  constructor(deps: MessageTraceDeps) {
+    this.#deps = deps
   }
 
   published(row: Published): void {
@@ -158,19 +158,19 @@ export class MessageTrace {
     const text = fields.map((value) => (value === undefined || value === '' ? 'null' : String(value))).join('\u0001')
     this.#rows.push({ text: `${text}\u0002`, keys: [messageId, ...keys] })
     if (this.#rows.length >= ROWS_MAX) this.#send()
-    else this.#timer ??= this.#needs.clock.after(GATHER_MS, () => this.#send())
+    else this.#timer ??= this.#deps.clock.after(GATHER_MS, () => this.#send())
   }
 
   #send(): void {
     this.#timer?.cancel()
     this.#timer = undefined
-    const { log } = this.#needs
+    const { log } = this.#deps
     if (this.#dropped > 0) log.warn({ rows: this.#dropped }, 'rows of the message trace were dropped: too many wait')
     this.#dropped = 0
     const rows = this.#rows
     this.#rows = []
     for (const message of messagesOf(rows)) {
-      const sending = this.#needs
+      const sending = this.#deps
         .send(message)
         .catch((error: unknown) => log.debug({ error: errorMessage(error) }, 'a message trace could not be sent'))
         .finally(() => this.#sending.delete(sending))

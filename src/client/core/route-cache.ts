@@ -8,7 +8,7 @@ import { clientErrors } from './errors.ts'
 import { leaderOf, readerOf, sameRoute } from './topic-route.ts'
 import type { BrokerGroup, TopicRoute } from './topic-route.ts'
 
-export interface RouteCacheNeeds {
+export interface RouteCacheDeps {
   readonly clock: Clock
   /**
    * Asks a name server. Undefined: the topic does not exist. Rejects when none answers. `fruitless`: how many queries in a
@@ -46,7 +46,7 @@ const SUSPECT_MS = 300
 const LASTING = { share: 1 / 20, longestMs: 1_000 }
 
 export class RouteCache {
-  readonly #needs: RouteCacheNeeds
+  readonly #deps: RouteCacheDeps
   readonly #rows = new Map<string, Row>()
   readonly #brokers = new Map<string, BrokerGroup>()
   /** Broker name → how many topics' routes name it. */
@@ -54,8 +54,8 @@ export class RouteCache {
   readonly #suspects = new Map<string, number>()
   readonly #listeners = new Set<(route: TopicRoute) => void>()
 
-  constructor(needs: RouteCacheNeeds) {
-    this.#needs = needs
+  constructor(deps: RouteCacheDeps) {
+    this.#deps = deps
   }
 
   /** The route as last heard, without asking. */
@@ -106,7 +106,7 @@ export class RouteCache {
     if (address === undefined) return false
     const untilMs = this.#suspects.get(address)
     if (untilMs === undefined) return true
-    if (untilMs > this.#needs.clock.monotonicMs()) return false
+    if (untilMs > this.#deps.clock.monotonicMs()) return false
     this.#suspects.delete(address)
     return true
   }
@@ -114,7 +114,7 @@ export class RouteCache {
   /** The address did not answer, or said that it does not lead. */
   suspect(address: string, forMs = SUSPECT_MS): void {
     if (this.#suspects.size >= 1_024) this.#suspects.clear()
-    this.#suspects.set(address, this.#needs.clock.monotonicMs() + forMs)
+    this.#suspects.set(address, this.#deps.clock.monotonicMs() + forMs)
   }
 
   /** Calls `listener` whenever a route is new or different. */
@@ -141,8 +141,8 @@ export class RouteCache {
   }
 
   #newRow(topic: string): Row {
-    if (this.#rows.size >= this.#needs.maxTopics) {
-      throw clientErrors.create('CLIENT_OPTION', `more than ${this.#needs.maxTopics} topics in one client (maxTopics)`)
+    if (this.#rows.size >= this.#deps.maxTopics) {
+      throw clientErrors.create('CLIENT_OPTION', `more than ${this.#deps.maxTopics} topics in one client (maxTopics)`)
     }
     const never = Number.NEGATIVE_INFINITY
     const row: Row = { route: undefined, pending: undefined, fruitless: 0, fruitlessFromMs: never, endedAtMs: never }
@@ -151,13 +151,13 @@ export class RouteCache {
   }
 
   async #ask(topic: string, row: Row): Promise<TopicRoute | undefined> {
-    const { clock, backOffMs } = this.#needs
+    const { clock, backOffMs } = this.#deps
     const sinceLastMs = clock.monotonicMs() - row.endedAtMs
     if (sinceLastMs > 4 * backOffMs.longest) row.fruitless = 0
     const pauseMs = this.#pauseMs(row)
     if (pauseMs > sinceLastMs) await sleep(clock, pauseMs - sinceLastMs)
     try {
-      const route = await this.#needs.query(topic, row.fruitless)
+      const route = await this.#deps.query(topic, row.fruitless)
       this.#learn(row, route)
       return route
     } catch (error) {
@@ -171,7 +171,7 @@ export class RouteCache {
 
   #pauseMs({ fruitless, fruitlessFromMs, endedAtMs }: Row): number {
     if (fruitless === 0) return 0
-    const { first, longest } = this.#needs.backOffMs
+    const { first, longest } = this.#deps.backOffMs
     const lastingMs = Math.min((endedAtMs - fruitlessFromMs) * LASTING.share, LASTING.longestMs)
     return Math.max(Math.min(first * 2 ** (fruitless - 1), longest), lastingMs)
   }

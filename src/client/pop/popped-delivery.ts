@@ -1,5 +1,5 @@
 /** A message in hand that was popped: its way back is an answer to its broker. */
-import type { Delivery, SendBack } from '../consumer/feed.ts'
+import type { Delivery, SendBack } from '../core/feed.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
 import type { Popped } from './pop-requests.ts'
 import type { PoppedFeed } from './popped-feed.ts'

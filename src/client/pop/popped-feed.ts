@@ -6,7 +6,7 @@ import { sleep } from '../../lib/clock.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
-import type { Feed } from '../consumer/feed.ts'
+import type { Feed } from '../core/feed.ts'
 import type { ClientCore } from '../core/client-core.ts'
 import { clientErrors } from '../core/errors.ts'
 import type { MessageQueue } from '../core/message-queue.ts'
@@ -14,8 +14,8 @@ import type { Namespace } from '../core/namespace.ts'
 import { wants } from '../core/subscription.ts'
 import type { SubscriptionData } from '../core/subscription.ts'
 import type { ConsumerRates, TopicRates } from '../core/topic-rates.ts'
-import { Trouble } from '../core/trouble.ts'
-import type { PopRoom } from './pop-room.ts'
+import { FailureReporter } from '../core/failure-reporter.ts'
+import type { PopCapacity } from './pop-capacity.ts'
 import { acknowledge, changeInvisible, pop } from './pop-requests.ts'
 import type { Popped } from './pop-requests.ts'
 import { PoppedDelivery } from './popped-delivery.ts'
@@ -35,10 +35,10 @@ export interface PoppedFeedOptions {
   readonly maxReconsumeTimes: number
 }
 
-export interface PoppedFeedNeeds {
+export interface PoppedFeedDeps {
   readonly core: ClientCore
   readonly options: PoppedFeedOptions
-  readonly room: PopRoom
+  readonly room: PopCapacity
   readonly rates: ConsumerRates
   /** queueId -1: all queues of the broker. */
   readonly queue: MessageQueue
@@ -60,7 +60,7 @@ export class PoppedFeed implements Feed {
   readonly queue: MessageQueue
   readonly subscription: SubscriptionData
   readonly options: PoppedFeedOptions
-  readonly #needs: PoppedFeedNeeds
+  readonly #deps: PoppedFeedDeps
   /** In the order in which they came. */
   #waiting: PoppedDelivery[] = []
   #inHand = 0
@@ -71,21 +71,21 @@ export class PoppedFeed implements Feed {
   #moveOn: ((none: readonly Popped[]) => void) | undefined
   /** What brokers are told of messages. */
   readonly #answering = new Set<Promise<unknown>>()
-  readonly #trouble: Trouble
+  readonly #trouble: FailureReporter
   readonly rates: TopicRates
   lastPopMs: number
   lastConsumeMs: number
   isListed = false
   lanes = 0
 
-  constructor(needs: PoppedFeedNeeds) {
-    this.#needs = needs
-    this.queue = needs.queue
-    this.subscription = needs.subscription
-    this.options = needs.options
-    this.rates = needs.rates.of(needs.queue.topic)
-    this.#trouble = new Trouble(needs.core.queueTroubles, `popping from ${needs.queue.brokerName} fails`)
-    this.lastPopMs = needs.options.clock.monotonicMs()
+  constructor(deps: PoppedFeedDeps) {
+    this.#deps = deps
+    this.queue = deps.queue
+    this.subscription = deps.subscription
+    this.options = deps.options
+    this.rates = deps.rates.of(deps.queue.topic)
+    this.#trouble = new FailureReporter(deps.core.queueTroubles, `popping from ${deps.queue.brokerName} fails`)
+    this.lastPopMs = deps.options.clock.monotonicMs()
     this.lastConsumeMs = this.lastPopMs
   }
 
@@ -104,7 +104,7 @@ export class PoppedFeed implements Feed {
 
   get mayTake(): boolean {
     this.#forgetOverdue()
-    return !this.#isDropped && !this.#needs.isPaused() && this.#waiting.length > 0
+    return !this.#isDropped && !this.#deps.isPaused() && this.#waiting.length > 0
   }
 
   take(): PoppedDelivery | undefined {
@@ -117,27 +117,27 @@ export class PoppedFeed implements Feed {
   settle(delivery: PoppedDelivery, isAcknowledged: boolean): void {
     this.#inHand -= 1
     if (isAcknowledged) this.#answer(delivery.known().then((popped) => this.#acknowledged(popped)))
-    else this.#needs.room.giveBack(1)
+    else this.#deps.room.giveBack(1)
   }
 
   release(delivery: PoppedDelivery): void {
     this.#inHand -= 1
     this.#waiting.unshift(delivery)
     if (this.#isDropped) this.#giveBackAll()
-    else this.#needs.onMessages(this)
+    else this.#deps.onMessages(this)
   }
 
   /** The message comes again after so long, unless it is acknowledged by what is returned. */
   change(popped: Popped, invisibleMs: number): Promise<Popped> {
     const { group } = this.options
     return this.#atLeader(popped, (address) =>
-      changeInvisible(this.#needs.core.invoke, address, { group, popped, invisibleMs }),
+      changeInvisible(this.#deps.core.invoke, address, { group, popped, invisibleMs }),
     )
   }
 
   /** Pops until dropped. Never rejects. */
   async run(): Promise<void> {
-    const { room, options, core, isPaused } = this.#needs
+    const { room, options, core, isPaused } = this.#deps
     let pauseMs = TROUBLE_PAUSE_MS.first
     while (!this.#isDropped) {
       if (room.free === 0 || isPaused() || (options.ordered && this.unanswered + this.#answering.size > 0)) {
@@ -165,14 +165,14 @@ export class PoppedFeed implements Feed {
 
   /** The route changed: a pop held by a broker that no longer leads is waited for no longer. */
   leaderChanged(): void {
-    if (this.#needs.core.routes.leader(this.queue.brokerName) !== this.#address) this.#moveOn?.([])
+    if (this.#deps.core.routes.leader(this.queue.brokerName) !== this.#address) this.#moveOn?.([])
   }
 
   /** No more pops. What waits goes to others; what is in hand may still be settled. */
   drop(): void {
     this.#isDropped = true
     this.#giveBackAll()
-    this.#needs.room.wake()
+    this.#deps.room.wake()
   }
 
   /** Resolves when brokers know, or cannot be told, what became of all that was settled. */
@@ -193,7 +193,7 @@ export class PoppedFeed implements Feed {
   }
 
   async #pop(maxMessages: number): Promise<Popped[]> {
-    const { core, options } = this.#needs
+    const { core, options } = this.#deps
     const { subscription } = this
     const { topic, brokerName, queueId } = this.queue
     const address = core.routes.leader(brokerName)
@@ -210,7 +210,7 @@ export class PoppedFeed implements Feed {
   }
 
   #arrived(all: readonly Popped[]): void {
-    const { room } = this.#needs
+    const { room } = this.#deps
     room.take(all.length)
     const nowMs = this.options.clock.monotonicMs()
     if (all.length > 0) this.rates.pulled(all.length, { startMs: this.lastPopMs, nowMs })
@@ -223,7 +223,7 @@ export class PoppedFeed implements Feed {
       else this.#answer(this.#acknowledged(popped))
     }
     if (this.#isDropped) this.#giveBackAll()
-    else if (this.#waiting.length > 0) this.#needs.onMessages(this)
+    else if (this.#waiting.length > 0) this.#deps.onMessages(this)
   }
 
   /** Their time was over before anybody took them: they come again by themselves. */
@@ -231,7 +231,7 @@ export class PoppedFeed implements Feed {
     const nowMs = this.#waiting.length === 0 ? 0 : this.options.clock.monotonicMs()
     while (this.#waiting[0] !== undefined && this.#waiting[0].untilMs <= nowMs) {
       this.#waiting.shift()
-      this.#needs.room.giveBack(1)
+      this.#deps.room.giveBack(1)
     }
   }
 
@@ -240,7 +240,7 @@ export class PoppedFeed implements Feed {
   }
 
   #acknowledged(popped: Popped): Promise<void> {
-    const { invoke } = this.#needs.core
+    const { invoke } = this.#deps.core
     return this.#atLeader(popped, (address) => acknowledge(invoke, address, this.options.group, popped))
   }
 
@@ -252,13 +252,13 @@ export class PoppedFeed implements Feed {
       })
       .finally(() => {
         this.#answering.delete(answering)
-        this.#needs.room.giveBack(1)
+        this.#deps.room.giveBack(1)
       })
     this.#answering.add(answering)
   }
 
   #atLeader<T>({ message }: Popped, call: (address: string) => Promise<T>): Promise<T> {
     const at = { topic: this.queue.topic, brokerName: message.brokerName }
-    return this.#needs.core.callLeader(at, call, { timeoutMs: ANSWER_TIMEOUT_MS })
+    return this.#deps.core.callLeader(at, call, { timeoutMs: ANSWER_TIMEOUT_MS })
   }
 }

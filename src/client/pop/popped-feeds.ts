@@ -3,14 +3,14 @@ import type { MessageQueue } from '../core/message-queue.ts'
 import { queueKey } from '../core/message-queue.ts'
 import type { SubscriptionData } from '../core/subscription.ts'
 import { PoppedFeed } from './popped-feed.ts'
-import type { PoppedFeedNeeds } from './popped-feed.ts'
+import type { PoppedFeedDeps } from './popped-feed.ts'
 
 export class PoppedFeeds {
-  readonly #needs: Omit<PoppedFeedNeeds, 'queue' | 'subscription'>
+  readonly #deps: Omit<PoppedFeedDeps, 'queue' | 'subscription'>
   readonly #feeds = new Map<string, PoppedFeed>()
 
-  constructor(needs: Omit<PoppedFeedNeeds, 'queue' | 'subscription'>) {
-    this.#needs = needs
+  constructor(deps: Omit<PoppedFeedDeps, 'queue' | 'subscription'>) {
+    this.#deps = deps
   }
 
   get feeds(): readonly PoppedFeed[] {
@@ -26,7 +26,7 @@ export class PoppedFeeds {
     })
     for (const queue of queues) {
       if (this.#feeds.has(queueKey(queue))) continue
-      const feed = new PoppedFeed({ ...this.#needs, queue, subscription })
+      const feed = new PoppedFeed({ ...this.#deps, queue, subscription })
       this.#feeds.set(queueKey(queue), feed)
       void feed.run()
     }
@@ -38,8 +38,8 @@ export class PoppedFeeds {
 
   /** The program wants messages again. */
   resume(): void {
-    this.#needs.room.wake()
-    for (const feed of this.#feeds.values()) this.#needs.onMessages(feed)
+    this.#deps.room.wake()
+    for (const feed of this.#feeds.values()) this.#deps.onMessages(feed)
   }
 
   keepTopics(isKept: (topic: string) => boolean): void {

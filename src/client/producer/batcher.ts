@@ -19,7 +19,7 @@ import type { OutgoingMessage, PreparedMessage } from './outgoing-message.ts'
 import { type Done, tell } from './settling.ts'
 
 /** `Handle`: what a message that left by itself is given up by. */
-export interface BatcherNeeds<Result, Handle> {
+export interface BatcherDeps<Result, Handle> {
   readonly clock: Clock
   readonly limits: Given<BatchOptions>
   /** Sends two members or more; they share the first one's destination. */
@@ -80,14 +80,14 @@ const NOT_IN_BATCHES: readonly string[] = [
 ]
 
 export class Batcher<Result, Handle> {
-  readonly #needs: BatcherNeeds<Result, Handle>
+  readonly #deps: BatcherDeps<Result, Handle>
   #gatherings = new Map<string, Gathering<Result, Handle>>()
   #isFlushAsked = false
   #messages = 0
   #bytes = 0
 
-  constructor(needs: BatcherNeeds<Result, Handle>) {
-    this.#needs = needs
+  constructor(deps: BatcherDeps<Result, Handle>) {
+    this.#deps = deps
   }
 
   /** Messages that wait for the end of the turn. */
@@ -105,12 +105,12 @@ export class Batcher<Result, Handle> {
     if (isDelayed(message) || prepared.sysFlag !== 0 || isRetryTopic(message.topic)) return false
     const { properties } = message
     if (properties !== undefined && NOT_IN_BATCHES.some((name) => Object.hasOwn(properties, name))) return false
-    return weight(prepared) <= this.#needs.limits.maxBytes
+    return weight(prepared) <= this.#deps.limits.maxBytes
   }
 
   /** Returns a function that gives this one message up. */
   add(message: OutgoingMessage, prepared: PreparedMessage, done: Done<Result>): (error: Error) => void {
-    const { limits } = this.#needs
+    const { limits } = this.#deps
     const key = destination(message)
     const bytes = weight(prepared)
     let gathering = this.#gatherings.get(key)
@@ -137,7 +137,7 @@ export class Batcher<Result, Handle> {
     return (error) => {
       if (!into.isSent && member.done !== undefined) this.#left(preparedOf(member))
       if (member.alone === undefined) settle(member, error, undefined)
-      else this.#needs.giveUp(member.alone, error)
+      else this.#deps.giveUp(member.alone, error)
     }
   }
 
@@ -157,7 +157,7 @@ export class Batcher<Result, Handle> {
     // Who is answered at once may send again at once: that is for the next flush. And not by `clear`: see `TransitMap`.
     this.#gatherings = new Map()
     for (const gathering of gathered.values()) this.#send(gathering)
-    this.#needs.flushed()
+    this.#deps.flushed()
   }
 
   #askFlush(): void {
@@ -167,7 +167,7 @@ export class Batcher<Result, Handle> {
       this.#isFlushAsked = false
       this.flush()
     }
-    const { clock, limits } = this.#needs
+    const { clock, limits } = this.#deps
     if (limits.lingerMs === 0) clock.endOfTurn(flush)
     else clock.after(limits.lingerMs, flush)
   }
@@ -180,7 +180,7 @@ export class Batcher<Result, Handle> {
     const prepared = members.map(preparedOf)
     for (const one of prepared) this.#left(one)
     if (members.length < 2) return this.#sendEach(first, members)
-    const isShared = isForAnyQueue(first) && this.#needs.inFlight() < SHARED_BELOW_IN_FLIGHT
+    const isShared = isForAnyQueue(first) && this.#deps.inFlight() < SHARED_BELOW_IN_FLIGHT
     const length = isShared ? shareOf(members.length) : members.length
     for (let at = 0; at < members.length; at += length) {
       this.#sendShare(first, members.slice(at, at + length), prepared.slice(at, at + length))
@@ -193,7 +193,7 @@ export class Batcher<Result, Handle> {
     prepared: readonly PreparedMessage[],
   ): void {
     for (const member of members) member.prepared = undefined
-    this.#needs.sendBatch(first, prepared, (error, results, unpack) => {
+    this.#deps.sendBatch(first, prepared, (error, results, unpack) => {
       const code = errorCode(error)
       if (code === 'CLIENT_REFUSED' || code === 'CLIENT_MESSAGE_ILLEGAL') {
         const unpacked = unpack()
@@ -221,7 +221,7 @@ export class Batcher<Result, Handle> {
       const { done } = member
       if (done === undefined) continue
       member.done = undefined
-      member.alone = this.#needs.sendAlone(first, preparedOf(member), done)
+      member.alone = this.#deps.sendAlone(first, preparedOf(member), done)
     }
   }
 }

@@ -5,7 +5,7 @@
 import { clientErrors } from '../core/errors.ts'
 import type { SendRequest } from './send-request.ts'
 
-export interface InFlightNeeds {
+export interface InFlightDeps {
   readonly limits: { readonly maxInFlight: number; readonly maxInFlightBytes: number }
   /** What waits for the end of the turn. */
   readonly gathered: () => { readonly messages: number; readonly bytes: number }
@@ -14,12 +14,12 @@ export interface InFlightNeeds {
 }
 
 export class InFlight {
-  readonly #needs: InFlightNeeds
+  readonly #deps: InFlightDeps
   #messages = 0
   #bytes = 0
 
-  constructor(needs: InFlightNeeds) {
-    this.#needs = needs
+  constructor(deps: InFlightDeps) {
+    this.#deps = deps
   }
 
   /** Messages under way. */
@@ -32,7 +32,7 @@ export class InFlight {
    * they never are: whoever waits for room would wait for ever.
    */
   overload(messages: number, bytes: number): Error | undefined {
-    const { limits, gathered } = this.#needs
+    const { limits, gathered } = this.#deps
     const waiting = gathered()
     const before = this.#messages + waiting.messages
     if (before === 0) return undefined
@@ -53,6 +53,6 @@ export class InFlight {
   }
 
   freed(): void {
-    this.#needs.freed()
+    this.#deps.freed()
   }
 }

@@ -6,7 +6,7 @@ import type { OutgoingMessage } from './outgoing-message.ts'
 import type { SendDone, SendResult } from './send-request.ts'
 import type { TracedSend } from './traced-send.ts'
 
-export interface ObservedSendsNeeds {
+export interface ObservedSendsDeps {
   readonly group: string
   readonly traced: TracedSend | undefined
   readonly telemetry: Telemetry | undefined
@@ -27,15 +27,15 @@ export async function observedSends(
 }
 
 export class ObservedSends {
-  readonly #needs: ObservedSendsNeeds
+  readonly #deps: ObservedSendsDeps
 
-  constructor(needs: ObservedSendsNeeds) {
-    this.#needs = needs
+  constructor(deps: ObservedSendsDeps) {
+    this.#deps = deps
   }
 
   /** The message with what it carries besides, and `done` with the ends of what looks on. */
   begin(message: OutgoingMessage, done: SendDone): { readonly message: OutgoingMessage; readonly done: SendDone } {
-    const { group, traced, telemetry } = this.#needs
+    const { group, traced, telemetry } = this.#deps
     const told = traced?.of(message, done) ?? done
     if (telemetry === undefined) return { message, done: told }
     const { topic, body, properties } = message
@@ -63,7 +63,7 @@ export class ObservedSends {
 
   /** Tells a broker of a message that it has, in a span where there are spans. */
   settle(what: Settlement, topic: string, tell: () => Promise<void>): Promise<void> {
-    const { group, telemetry } = this.#needs
+    const { group, telemetry } = this.#deps
     return telemetry === undefined ? tell() : telemetry.settling(what, { topic, group }, tell)
   }
 }

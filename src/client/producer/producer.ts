@@ -23,7 +23,7 @@ import { PendingRequests, replyEnvelope, replyTermsOf, requestProperties } from 
 import type { ReplyMessage, RequestOptions } from './requests.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
 import type { SendHandle } from './send.ts'
-import { SendRoom } from './send-room.ts'
+import { SendCapacity } from './send-capacity.ts'
 import { Sender } from './sender.ts'
 import { TracedSend } from './traced-send.ts'
 import { messageRequest, type SendDone, type SendRequest, type SendResult } from './send-request.ts'
@@ -50,7 +50,7 @@ export class Producer {
   readonly #requests: PendingRequests
   readonly #traced: TracedSend | undefined
   readonly #inFlight: InFlight
-  readonly #room: SendRoom
+  readonly #room: SendCapacity
   #observed: ObservedSends | undefined
   /** Of the last message. To look one up among thousands costs more than to check it again. */
   #legalTopic: string | undefined
@@ -72,7 +72,9 @@ export class Producer {
     const none = { messages: 0, bytes: 0 }
     const turn = { gathered: () => this.#batcher ?? none, freed: () => this.#room.look() }
     this.#inFlight = new InFlight({ limits: this.#options, ...turn })
-    this.#room = new SendRoom((bytes) => this.#state !== 'closed' && this.#inFlight.overload(1, bytes) !== undefined)
+    this.#room = new SendCapacity(
+      (bytes) => this.#state !== 'closed' && this.#inFlight.overload(1, bytes) !== undefined,
+    )
     this.#sender = new Sender(this.#core, this.#options, this.#inFlight)
     this.#newMessageId = uniqueIds({ clock, random, ...this.#core.identity })
     const leader = (brokerName: string): string | undefined => this.#core.routes.leader(brokerName)

@@ -149,7 +149,7 @@ export function verdictOfTrouble(trouble: Trouble): Verdict {
 
 /**
  * The first pause of a send that met a busy broker; each next one is twice as long, up to the last. What the log of a busy
- * node holds takes it 350 ms (docs/decisions/0008): who comes back much sooner is mostly refused again.
+ * node holds takes it 350 ms (docs/internals/decisions/0008): who comes back much sooner is mostly refused again.
  */
 const FIRST_PAUSE_MS = 400
 const LAST_PAUSE_MS = 2_000

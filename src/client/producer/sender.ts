@@ -15,21 +15,21 @@ import type { ClientCore } from '../core/client-core.ts'
 import { channels } from '../core/diagnostics.ts'
 import { clientErrors } from '../core/errors.ts'
 import { Idle } from '../core/idle.ts'
-import { Courier } from './courier.ts'
+import { SendTransport } from './send-transport.ts'
 import { Destinations } from './destinations.ts'
 import type { InFlight } from './in-flight.ts'
-import { Parkings } from './parkings.ts'
+import { RetryQueue } from './retry-queue.ts'
 import type { ResolvedProducerOptions } from './producer-options.ts'
-import type { SendAnswer } from './send-answer.ts'
+import type { SendResponse } from './send-response.ts'
 import type { SendDone, SendRequest, SendResult } from './send-request.ts'
 import { BackOff, decideSend, sendStatus, verdictOfResponse, verdictOfTrouble } from './send-retry.ts'
 import type { Trouble, Verdict } from './send-retry.ts'
 import { Send } from './send.ts'
 import type { SendHandle } from './send.ts'
 import { refusedLater, tell } from './settling.ts'
-import { SilenceWatch } from './silence-watch.ts'
+import { FailureDetector } from './failure-detector.ts'
 import { noWriteQueueError, type TopicRoute } from '../core/topic-route.ts'
-import { WaitingRoom } from './waiting-room.ts'
+import { BackpressureQueue } from './backpressure-queue.ts'
 
 /** Between two looks at whose time is over. */
 const LOOK_MS = 50
@@ -52,13 +52,13 @@ export class Sender {
   readonly #inFlight: InFlight
   readonly #idle = new Idle(() => this.#inFlight.messages === 0)
   readonly #alarm: Alarm
-  readonly #silence: SilenceWatch
-  readonly #parkings: Parkings
-  readonly #room: WaitingRoom<Send>
-  readonly #courier: Courier
+  readonly #silence: FailureDetector
+  readonly #parkings: RetryQueue
+  readonly #room: BackpressureQueue<Send>
+  readonly #courier: SendTransport
   #order = 0
   /** Parts of a request that is refused as a whole have one answer. With one pause they come back as one request, too. */
-  #lastRefusal: { readonly answer: SendAnswer; readonly error: Error; readonly moment: Moment } | undefined
+  #lastRefusal: { readonly answer: SendResponse; readonly error: Error; readonly moment: Moment } | undefined
 
   constructor(core: ClientCore, options: ResolvedProducerOptions, inFlight: InFlight) {
     this.#core = core
@@ -66,19 +66,19 @@ export class Sender {
     this.#options = options
     this.#clock = options.clock
     this.#destinations = new Destinations(core, options, (address) => this.#silence.isSilent(address))
-    this.#silence = new SilenceWatch({
+    this.#silence = new FailureDetector({
       clock: options.clock,
       silentMs: SILENT_MS,
       refreshRoutes: () => this.#destinations.refreshLeaders(),
       isLeader: (address) => core.routes.isLeader(address),
       giveUp: (address) => core.remoting.disconnect(address, 'it kept silent, and leads no more'),
     })
-    this.#room = new WaitingRoom({
+    this.#room = new BackpressureQueue({
       clock: options.clock,
       hasRoom: (address) => core.remoting.existing(address)?.hasRoom !== false,
       goOn: (send) => this.#attempt(send, true),
     })
-    this.#courier = new Courier({
+    this.#courier = new SendTransport({
       core,
       silence: this.#silence,
       options,
@@ -87,7 +87,7 @@ export class Sender {
       sendAgain: (send) => this.#attempt(send),
       forwardedBy: (address) => this.#destinations.forwardedBy(address),
     })
-    this.#parkings = new Parkings({
+    this.#parkings = new RetryQueue({
       clock: options.clock,
       closing: core.closing,
       refresh: (topic) => this.#destinations.refresh(topic),
@@ -173,7 +173,7 @@ export class Sender {
     this.#courier.carry(send)
   }
 
-  #answered(send: Send, answer: SendAnswer): void {
+  #answered(send: Send, answer: SendResponse): void {
     const status = sendStatus(answer.code)
     if (status === undefined) return this.#refused(send, answer)
     const queue = present(send.queue, 'what was answered went to a queue')
@@ -189,7 +189,7 @@ export class Sender {
     })
   }
 
-  #refused(send: Send, answer: SendAnswer): void {
+  #refused(send: Send, answer: SendResponse): void {
     if (this.#lastRefusal?.answer !== answer) {
       this.#lastRefusal = { answer, error: withoutStack(() => refusal(answer)), moment: this.#moment() }
     }

@@ -13,7 +13,7 @@ import { isDelayed } from './outgoing-message.ts'
 import type { OutgoingMessage } from './outgoing-message.ts'
 import type { SendDone } from './send-request.ts'
 
-export interface TracedSendNeeds {
+export interface TracedSendDeps {
   readonly clock: Clock
   readonly log: Log
   readonly group: string
@@ -34,18 +34,18 @@ export interface EndedMessage {
 }
 
 export class TracedSend {
-  readonly #needs: TracedSendNeeds
+  readonly #deps: TracedSendDeps
   readonly #trace: MessageTrace
 
-  constructor(needs: TracedSendNeeds) {
-    this.#needs = { ...needs, group: needs.namespace.unwrap(needs.group) }
-    this.#trace = new MessageTrace(needs)
+  constructor(deps: TracedSendDeps) {
+    this.#deps = { ...deps, group: deps.namespace.unwrap(deps.group) }
+    this.#trace = new MessageTrace(deps)
   }
 
   /** `done`, with the row of the trace written before it. */
   of(message: OutgoingMessage, done: SendDone): SendDone {
     if (message.topic === SystemTopic.trace) return done
-    const { clock, group, leader } = this.#needs
+    const { clock, group, leader } = this.#deps
     const startMs = Math.round(clock.nowMs())
     const beganMs = clock.monotonicMs()
     return (error, result) => {
@@ -72,7 +72,7 @@ export class TracedSend {
 
   /** The broker is told what became of a transaction. */
   ended(message: EndedMessage, state: 'commit' | 'rollback', isFromCheck: boolean): void {
-    const { clock, group, leader } = this.#needs
+    const { clock, group, leader } = this.#deps
     const { topic, brokerName, messageId, tag, keys } = message
     const storeHost = leader(brokerName) ?? ''
     const atMs = Math.round(clock.nowMs())
@@ -81,7 +81,7 @@ export class TracedSend {
 
   /** A broker answered whether it takes a message back. */
   recalled({ topic, messageId }: { readonly topic: string; readonly messageId: string }, isSuccess: boolean): void {
-    const { clock, group } = this.#needs
+    const { clock, group } = this.#deps
     this.#trace.recalled({ group, topic, messageId, keys: [], atMs: Math.round(clock.nowMs()), isSuccess })
   }
 

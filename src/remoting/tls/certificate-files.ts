@@ -21,7 +21,7 @@ export interface CertificatePaths {
   readonly trustCertPath: string
 }
 
-export interface CertificateFilesNeeds {
+export interface CertificateFilesDeps {
   readonly paths: CertificatePaths
   readonly clock: Clock
   readonly log: Log
@@ -47,7 +47,7 @@ const LAST_PART_MAX_MS = 14 * 86_400_000
 const WARNING_PERIOD_MS = 86_400_000
 
 export class CertificateFiles {
-  readonly #need: CertificateFilesNeeds
+  readonly #deps: CertificateFilesDeps
   #certificates: Certificates
   /** Of the files that are used. */
   #marks: string
@@ -58,18 +58,18 @@ export class CertificateFiles {
   #warnedMs = Number.NEGATIVE_INFINITY
 
   /** @throws `REMOTING_TLS_FILE`, which names the file. */
-  constructor(need: CertificateFilesNeeds) {
-    this.#need = need
-    this.#lookedMs = need.clock.monotonicMs()
+  constructor(deps: CertificateFilesDeps) {
+    this.#deps = deps
+    this.#lookedMs = deps.clock.monotonicMs()
     // Before the files: what changes while they are read is seen at the next look.
-    this.#marks = marksOf(need.paths)
+    this.#marks = marksOf(deps.paths)
     this.#certificates = this.#read()
     this.#warnOfAge()
   }
 
   /** What to speak by now: another object once the files were renewed. */
   get current(): Certificates {
-    const nowMs = this.#need.clock.monotonicMs()
+    const nowMs = this.#deps.clock.monotonicMs()
     if (nowMs - this.#lookedMs < LOOK_MS) return this.#certificates
     this.#lookedMs = nowMs
     this.#renew()
@@ -78,7 +78,7 @@ export class CertificateFiles {
   }
 
   #renew(): void {
-    const { log, paths } = this.#need
+    const { log, paths } = this.#deps
     const marks = marksOf(paths)
     if (marks === this.#marks) return
     try {
@@ -99,7 +99,7 @@ export class CertificateFiles {
   }
 
   #read(): Certificates {
-    const { certPath, keyPath, keyPassword, trustCertPath } = this.#need.paths
+    const { certPath, keyPath, keyPassword, trustCertPath } = this.#deps.paths
     const passphrase = keyPassword === '' ? {} : { passphrase: keyPassword }
     const [cert, certificate] = parsed(certPath, certificateOf)
     const [key, privateKey] = parsed(keyPath, (pem) => createPrivateKey({ key: pem, ...passphrase }))
@@ -112,7 +112,7 @@ export class CertificateFiles {
 
   /** No reason to stop: clients that verify nobody go on, and those that do say so. */
   #warnOfAge(): void {
-    const { clock, log, paths } = this.#need
+    const { clock, log, paths } = this.#deps
     const { fromMs, toMs } = this.#certificates.valid
     const nowMs = clock.nowMs()
     const lastMs = Math.min((toMs - fromMs) * LAST_PART, LAST_PART_MAX_MS)

@@ -2,7 +2,7 @@
 import { X509Certificate } from 'node:crypto'
 import { isIP } from 'node:net'
 import type { TLSSocket } from 'node:tls'
-import type { CertificateCheck } from './listening.ts'
+import type { CertificateCheck } from './listener.ts'
 
 export interface ClientRule {
   /** Whether clients are asked for a certificate, and must show one. */

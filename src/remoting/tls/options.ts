@@ -59,7 +59,7 @@ export const tlsRules: readonly ((values: TlsOptions) => Problem<keyof TlsOption
 export const tlsConfigFileRefusal: Refusal = {
   keys: ['tls.config.file'],
   applies: () => true,
-  why: 'the TLS settings in that file would not apply. Copy its lines into this file (docs/tls.md).',
+  why: 'the TLS settings in that file would not apply. Copy its lines into this file (docs/operations/tls.md).',
 }
 
 export function certificatePaths(options: TlsOptions): CertificatePaths {

@@ -2,15 +2,15 @@
 import type { PeerCertificate } from 'node:tls'
 import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
-import { RareWarnings } from '../../lib/rare-warnings.ts'
+import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
 import type { Sockets } from '../sockets.ts'
 import { CertificateFiles } from './certificate-files.ts'
 import { clientCheck, nodeCheck, nodeNameFault, type NodeNames } from './checks.ts'
-import { diallingByTls } from './dialling.ts'
-import { type CertificateCheck, listeningByTls } from './listening.ts'
+import { diallingByTls } from './dialer.ts'
+import { type CertificateCheck, listeningByTls } from './listener.ts'
 import { certificatePaths, type TlsOptions } from './options.ts'
 
-export interface ServerSocketsNeeds {
+export interface ServerSocketsDeps {
   readonly options: TlsOptions
   /** Whether others are dialled by TLS. */
   readonly isDialling: boolean
@@ -35,12 +35,12 @@ export interface ServerSockets {
 type TlsMode = TlsOptions['tls.server.mode']
 
 /** @throws `REMOTING_TLS_FILE`. */
-export function serverSockets({ options, isDialling, nodeNames, ...need }: ServerSocketsNeeds): ServerSockets {
-  const { sockets } = need
-  const warnings = new RareWarnings(need)
-  const files = new CertificateFiles({ ...need, paths: certificatePaths(options) })
-  const listening = (check: CertificateCheck, mode = options['tls.server.mode'], log = need.log): Sockets['listen'] =>
-    listeningByTls({ ...need, log, files, check, isPlainTaken: mode === 'permissive' })
+export function serverSockets({ options, isDialling, nodeNames, ...deps }: ServerSocketsDeps): ServerSockets {
+  const { sockets } = deps
+  const warnings = new RateLimitedLogger(deps)
+  const files = new CertificateFiles({ ...deps, paths: certificatePaths(options) })
+  const listening = (check: CertificateCheck, mode = options['tls.server.mode'], log = deps.log): Sockets['listen'] =>
+    listeningByTls({ ...deps, log, files, check, isPlainTaken: mode === 'permissive' })
   // Nodes are moved, and are known by addresses: what counts is who gave them their certificates, not for which name.
   const how = { checkServerIdentity: () => undefined }
   const dialling = isDialling

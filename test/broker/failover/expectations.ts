@@ -1,10 +1,10 @@
 /** What logs of these tests begin with, and what must hold of one in which messages waited. */
 import { expect } from 'vitest'
-import { topicConfig } from '../../../src/broker/tables/topics.ts'
+import { topicConfig } from '../../../src/broker/metadata/topics.ts'
 import { encodeProperties, findProperty } from '../../../src/message/properties.ts'
 import type { StoredMessage } from '../../../src/message/record.ts'
 import { draft } from '../../message/drafts.ts'
-import type { MemoryEntry } from '../processors/memory-log.ts'
+import type { MemoryEntry } from '../../gateway/remoting/processors/memory-log.ts'
 
 /** For what a tick, a read and a commit take, and for each leader that was lost. */
 const LATE_MS = 300

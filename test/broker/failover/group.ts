@@ -1,8 +1,8 @@
 /** Leaders one after the other over one log, and a client that asks whoever leads until it is answered. */
-import { digestRows } from '../../../src/broker/tables/table-rows.ts'
+import { digestRows } from '../../../src/broker/metadata/table-rows.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
-import { createHarness, type Harness, type TestReply } from '../processors/harness.ts'
-import type { MemoryEntry } from '../processors/memory-log.ts'
+import { createHarness, type Harness, type TestReply } from '../../gateway/remoting/processors/harness.ts'
+import type { MemoryEntry } from '../../gateway/remoting/processors/memory-log.ts'
 import { type End, Leader, type Step } from './leader.ts'
 
 export interface Setting {

@@ -3,16 +3,16 @@
  * somebody else can see, or waits for: a read, a proposal, its commit, telling who proposed it, a question to a client,
  * an answer.
  */
-import { refusal } from '../../../src/broker/errors.ts'
-import type { Command, Proposals, Stored } from '../../../src/broker/needs.ts'
-import { DelaySchedule } from '../../../src/broker/timed/delay-schedule.ts'
-import { isTimerRemoval } from '../../../src/broker/timed/timer-removals.ts'
-import { TransactionChecks, type TransactionChecksNeeds } from '../../../src/broker/transactions/transaction-checks.ts'
+import { refusal } from '../../../src/broker/common/errors.ts'
+import type { Command, Proposals, Stored } from '../../../src/broker/common/ports.ts'
+import { DelaySchedule } from '../../../src/broker/schedule/delay-schedule.ts'
+import { isTimerRemoval } from '../../../src/broker/schedule/timer-removals.ts'
+import { TransactionChecks, type TransactionChecksDeps } from '../../../src/broker/transaction/transaction-checks.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import type { RecordDraft } from '../../../src/message/record.ts'
 import type { ManualClock } from '../../support/manual-clock.ts'
-import { createHarness, type Harness, identity } from '../processors/harness.ts'
-import type { MemoryEntry } from '../processors/memory-log.ts'
+import { createHarness, type Harness, identity } from '../../gateway/remoting/processors/harness.ts'
+import type { MemoryEntry } from '../../gateway/remoting/processors/memory-log.ts'
 
 /** `deposed`: it goes on as a follower, with all that it has in memory. */
 export type Way = 'dies' | 'deposed'
@@ -37,7 +37,7 @@ interface Flight {
   readonly done: (error: Error | undefined, stored: readonly Stored[], result: unknown) => void
 }
 
-export interface LeaderNeeds {
+export interface LeaderDeps {
   /** What a majority holds, in order. */
   readonly shared: MemoryEntry[]
   readonly clock: ManualClock
@@ -54,15 +54,15 @@ export class Leader implements Proposals {
   readonly steps: Step[] = []
   readonly delays: DelaySchedule
   readonly checks: TransactionChecks
-  readonly #need: LeaderNeeds
+  readonly #deps: LeaderDeps
   readonly #closing: { close(): void }[]
   #flights: Flight[] = []
   #applied = 0
   #state: 'leads' | 'follows' | 'dead' = 'follows'
 
-  constructor(need: LeaderNeeds) {
-    this.#need = need
-    const { clock, options } = need
+  constructor(deps: LeaderDeps) {
+    this.#deps = deps
+    const { clock, options } = deps
     this.harness = createHarness({
       clock,
       options,
@@ -70,11 +70,11 @@ export class Leader implements Proposals {
       beforeRead: () => this.#beforeRead(),
     })
     this.harness.leadership.isReady = false
-    if (need.fromSnapshot) this.#loadSnapshot()
+    if (deps.fromSnapshot) this.#loadSnapshot()
     this.catchUp()
     const { delayOffsets: offsets, delayLevels: levels, timers, pop } = this.harness
     const delays = { ...this.harness, offsets, proposals: this, levels, log: silentLog }
-    const relay: TransactionChecksNeeds['relay'] = {
+    const relay: TransactionChecksDeps['relay'] = {
       notify: (member, request) => {
         if (this.step('ask')) this.harness.relay.notify(member, request)
       },
@@ -104,7 +104,7 @@ export class Leader implements Proposals {
   step(what: Step['what']): boolean {
     if (this.#state !== 'leads') return this.#state === 'follows'
     this.steps.push({ what, inFlight: this.#flights.length })
-    const { end } = this.#need
+    const { end } = this.#deps
     if (this.steps.length !== end?.step) return true
     this.lose(end.way, end.kept)
     return false
@@ -113,7 +113,7 @@ export class Leader implements Proposals {
   lose(way: Way, kept: number): void {
     this.harness.leadership.isReady = false
     this.#state = way === 'dies' ? 'dead' : 'follows'
-    this.#need.shared.push(...this.#flights.slice(0, kept).map(({ entry }) => entry))
+    this.#deps.shared.push(...this.#flights.slice(0, kept).map(({ entry }) => entry))
     if (way === 'dies') this.close()
   }
 
@@ -124,7 +124,7 @@ export class Leader implements Proposals {
   }
 
   catchUp(): void {
-    const { shared } = this.#need
+    const { shared } = this.#deps
     while (this.#applied < shared.length && !this.#isDead) {
       const entry = shared[this.#applied++]
       if (entry === undefined) throw new Error('the log has no holes')
@@ -162,7 +162,7 @@ export class Leader implements Proposals {
   }
 
   #propose(command: Command | undefined, drafts: readonly RecordDraft[], done: Flight['done']): void {
-    const { clock } = this.#need
+    const { clock } = this.#deps
     if (!this.step('propose') && this.#isDead) return
     if (!this.leads) return done(refusal('BROKER_NOT_LEADER', 'it was deposed'), [], undefined)
     this.#flights.push({ entry: { command, drafts, timestampMs: clock.nowMs() }, done })
@@ -173,7 +173,7 @@ export class Leader implements Proposals {
     if (!this.leads || !this.step('commit')) return
     const [flight] = this.#flights
     if (flight === undefined) throw new Error('what is committed was in flight')
-    this.#need.shared.push(flight.entry)
+    this.#deps.shared.push(flight.entry)
     this.catchUp()
   }
 
@@ -183,7 +183,7 @@ export class Leader implements Proposals {
   }
 
   #loadSnapshot(): void {
-    const { shared, options } = this.#need
+    const { shared, options } = this.#deps
     const first = createHarness({ options })
     const snapshots = new Map([...first.log.tables.keys()].map((name) => [name, new Map<string, unknown>()]))
     // The last entry is applied after the snapshot: as every step is tried, so is every place for one.

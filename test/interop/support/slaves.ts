@@ -45,7 +45,7 @@ export interface Pair {
   close(): Promise<void>
 }
 
-export interface PairNeeds {
+export interface PairDeps {
   readonly namesrv: string
   readonly masterRole: MasterRole
   readonly broker?: string | undefined
@@ -54,7 +54,7 @@ export interface PairNeeds {
 }
 
 /** A RaftMQ master and its slave, not started yet. */
-export async function makePair({ namesrv, masterRole, broker = PAIR, more = '' }: PairNeeds): Promise<Pair> {
+export async function makePair({ namesrv, masterRole, broker = PAIR, more = '' }: PairDeps): Promise<Pair> {
   const folder = temporaryFolder('slaves')
   // The slave's port for its master is the one beside its own.
   const first = await freePorts(4)

@@ -1,4 +1,4 @@
-/** What rows of the table in docs/testing.md have in common: a beginning before the leader is killed, and an end after it. */
+/** What rows of the table in docs/internals/testing.md have in common: a beginning before the leader is killed, and an end after it. */
 import type { Driver, Received, Sent } from '../../support/driver.ts'
 import { type Context, pause, until } from '../../support/scenario.ts'
 

@@ -1,0 +1,65 @@
+/** What one user may do, by its policies: the entry that speaks of a request most exactly decides. */
+import type { Policy, PolicyEntry } from '../metadata/acls.ts'
+import { AddressRanges } from '../../remoting/address-ranges.ts'
+import type { AskedRight } from '../../gateway/remoting/required-permissions.ts'
+import { covers, parseResource, type Resource, vagueness } from './resource.ts'
+
+/** Undecided: no entry speaks of it, which is a no. */
+export type Decision = PolicyEntry['decision'] | 'undecided'
+
+interface Entry {
+  readonly resource: Resource
+  readonly actions: ReadonlySet<string>
+  /** Undefined: from anywhere. */
+  readonly from: AddressRanges | undefined
+  readonly decision: PolicyEntry['decision']
+}
+
+/** Decisions remembered; a user that asks for more has them made again. */
+const DECISIONS_MAX = 4_096
+/** Topics and groups have shorter names; a request may name anything. */
+const KEY_LENGTH_MAX = 512
+
+export class AclPolicy {
+  readonly #custom: readonly Entry[]
+  readonly #default: readonly Entry[]
+  readonly #decisions = new Map<string, Decision>()
+
+  constructor(policies: readonly Policy[]) {
+    const entriesOf = (type: Policy['policyType']): Entry[] =>
+      policies
+        .filter(({ policyType }) => policyType === type)
+        .flatMap(({ entries }) => entries.flatMap(read))
+        .sort((a, b) => vagueness(a.resource) - vagueness(b.resource))
+    this.#custom = entriesOf('Custom')
+    this.#default = entriesOf('Default')
+  }
+
+  /** Whether any of the actions of `asked` is allowed from `address`. Requests of one `code` ask for the same ones. */
+  decide(asked: AskedRight, address: string, code: number): Decision {
+    const key = `${code} ${address} ${asked.type}:${asked.name}`
+    const known = this.#decisions.get(key)
+    if (known !== undefined) return known
+    const decision = this.#decided(asked, address)
+    if (key.length > KEY_LENGTH_MAX) return decision
+    if (this.#decisions.size >= DECISIONS_MAX) this.#decisions.clear()
+    this.#decisions.set(key, decision)
+    return decision
+  }
+
+  #decided(asked: AskedRight, address: string): Decision {
+    const speaks = ({ resource, actions, from }: Entry): boolean =>
+      covers(resource, asked.type, asked.name) &&
+      (actions.has('All') || asked.actions.some((action) => actions.has(action))) &&
+      (from === undefined || from.has(address))
+    const entry = this.#custom.find(speaks) ?? this.#default.find(speaks)
+    return entry?.decision ?? 'undecided'
+  }
+}
+
+function read({ resource: text, actions, sourceIps, decision }: PolicyEntry): Entry[] {
+  const resource = parseResource(text)
+  if (resource === undefined) return []
+  const from = sourceIps.length === 0 ? undefined : new AddressRanges(sourceIps)
+  return [{ resource, actions: new Set(actions), from, decision }]
+}

@@ -1,0 +1,61 @@
+/**
+ * The table commands that a follower may ask its leader to propose. Every replica applies a committed command at every start, so
+ * these are checked in full. All other commands arise only on a leader, from a validated request.
+ */
+import {
+  arrayOf,
+  between,
+  type Guard,
+  isBoolean,
+  isInteger,
+  isObject,
+  isString,
+  literal,
+  recordOf,
+  struct,
+  tupleOf,
+} from '../../lib/guards.ts'
+import { groupFault } from '../../message/topic-name.ts'
+import type { Command } from '../common/ports.ts'
+import { subscriptionGroup } from '../metadata/subscription-groups.ts'
+import { digestRows } from '../metadata/table-rows.ts'
+import { TOPIC_QUEUES_MAX, type TopicConfig } from '../metadata/topics.ts'
+
+/** `@` separates and marks the keys of rows. */
+const isName: Guard<string> = (value): value is string => isString(value) && /^[^@]{1,512}$/.test(value)
+const isQueueCount = between(0, TOPIC_QUEUES_MAX)
+
+const isTopic = struct<TopicConfig>({
+  topicName: isName,
+  readQueueNums: isQueueCount,
+  writeQueueNums: isQueueCount,
+  perm: isInteger,
+  topicFilterType: literal('SINGLE_TAG', 'MULTI_TAG'),
+  topicSysFlag: isInteger,
+  order: isBoolean,
+  attributes: recordOf(isString),
+})
+
+/** Followers create groups with default settings only. */
+function isDefaultGroup(row: unknown): row is unknown {
+  const name = isObject(row) ? row['groupName'] : undefined
+  if (!isString(name) || groupFault(name) !== undefined) return false
+  return digestRows([[name, row]]) === digestRows([[name, subscriptionGroup(name)]])
+}
+
+/** `[topic, group, queueId, queueOffset, …]`. */
+function isOffsetCommit(commit: unknown): commit is unknown {
+  if (!Array.isArray(commit) || commit.length < 2 || commit.length % 2 !== 0) return false
+  return commit.every((value, at) => (at < 2 ? isString(value) : isInteger(value)))
+}
+
+const argumentsOf: ReadonlyMap<string, Guard<unknown>> = new Map<string, Guard<unknown>>([
+  ['topics create', tupleOf(isTopic)],
+  ['topics update', tupleOf(arrayOf(isTopic), tupleOf())],
+  ['subscriptionGroups create', tupleOf(isDefaultGroup)],
+  ['consumerOffsets commit', tupleOf(arrayOf(isOffsetCommit))],
+])
+
+export function isForwardable({ table, op, args }: Command): boolean {
+  return argumentsOf.get(`${table} ${op}`)?.(args) === true
+}

@@ -1,0 +1,47 @@
+/** Table commands from a node that does not lead: they are proposed by the leader, once. */
+import { isForwardable } from './forwardable-commands.ts'
+import type { LeaderLocator } from './leader-locator.ts'
+import { encodeCommand, readCommand, versionOf } from '../metadata/command-codec.ts'
+import { refusal } from '../common/errors.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import type { Proposals } from '../common/ports.ts'
+import { META_VALUES_MAX } from '../peers/peer-wire.ts'
+import type { PeerServices } from '../peers/peers.ts'
+
+export interface ForwardedCommandsDeps {
+  readonly local: Proposals
+  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly locator: Pick<LeaderLocator, 'current'>
+  readonly peers: PeerServices
+  readonly ownId: string
+  readonly timeoutMs: number
+}
+
+const METHOD = 'propose'
+
+export function forwardCommands(deps: ForwardedCommandsDeps): Proposals {
+  const { local, leadership, locator, peers, ownId, timeoutMs } = deps
+  peers.handle(METHOD, async (_from, _meta, payload) => {
+    const command = readCommand(payload, META_VALUES_MAX)
+    if (!isForwardable(command)) throw refusal('BROKER_REFUSED', `invalid command for ${command.table} from a peer`)
+    return { meta: await local.command(command) }
+  })
+  return {
+    refusalOf: (bytes) => local.refusalOf(bytes),
+    records: (drafts, done, when) => local.records(drafts, done, when),
+    commandWithRecords: (command, drafts) => local.commandWithRecords(command, drafts),
+    async command(command) {
+      const leader = locator.current()
+      const isLocal = leadership.isReady || leader === undefined || leader.id === ownId
+      if (isLocal || !isForwardable(command)) return local.command(command)
+      try {
+        // The leader may be of the former version, in an upgrade.
+        const payload = [encodeCommand(command, versionOf(command))]
+        const answer = await peers.ask(leader.id, { method: METHOD, payload, timeoutMs })
+        return answer.meta
+      } catch (error) {
+        throw refusal('BROKER_NOT_LEADER', `the leader did not take the command: ${String(error)}`)
+      }
+    },
+  }
+}

@@ -1,0 +1,97 @@
+/** What a node has for its clients, put together: what they wait for, where they have read to, and their groups. */
+import type { Clock } from '../../lib/clock.ts'
+import type { Log } from '../../lib/log.ts'
+import type { AutoCreate } from '../metadata/auto-create.ts'
+import type { Proposals } from '../common/ports.ts'
+import type { NodeTables } from '../replication/node-tables.ts'
+import type { BrokerOptions } from '../config/options.ts'
+import type { TopicConfig } from '../metadata/topics.ts'
+import type { ClientRelay } from '../sessions/client-relay.ts'
+import { ClientSessions, type ClientSessionsDeps } from '../sessions/client-sessions.ts'
+import type { Clients } from '../sessions/clients.ts'
+import { TruncatedQueues } from './truncated-queues.ts'
+import { leaveTopic } from './deleted-topics.ts'
+import { MissingTopics } from './missing-topics.ts'
+import { RecreatedTopicNotifier, type RecreatedTopicNotifierDeps } from './recreated-topic-notifier.ts'
+import { OffsetCommits, type OffsetCommitsDeps } from './offset-commits.ts'
+import { PullHold } from './pull-hold.ts'
+import { PullOffsets } from './pull-offsets.ts'
+import { PullResets } from './pull-resets.ts'
+import { hasToTellMembers } from './pulling-groups.ts'
+import { SubscriptionWaits } from '../sessions/subscription-waits.ts'
+
+export interface ClientServicesDeps {
+  readonly tables: Pick<NodeTables, 'offsets' | 'topics' | 'groups' | 'requestModes'>
+  readonly store: RecreatedTopicNotifierDeps['store']
+  readonly identity: RecreatedTopicNotifierDeps['identity']
+  readonly clients: Clients
+  readonly relay: ClientSessionsDeps['relay'] & Pick<ClientRelay, 'sharePullOffsets' | 'onPullOffsets'>
+  readonly autoCreate: AutoCreate
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly leadership: OffsetCommitsDeps['leadership'] &
+    ClientSessionsDeps['leadership'] &
+    RecreatedTopicNotifierDeps['leadership']
+  /** Whether this node leads by an election that stood on logs in doubt. */
+  readonly isElectedInDoubt: () => boolean
+  readonly clock: Clock
+  readonly log: Log
+  readonly options: Pick<BrokerOptions, 'maxParkedPulls' | 'slaveReadEnable'> & ClientSessionsDeps['options']
+}
+
+/** From a consumer's first pull to its heartbeat on the same new connection, with room for a busy machine. */
+const HEARTBEAT_WITHIN_MS = 500
+const OFFSETS = { periodMs: 200, maxPending: 200_000 }
+
+export class ClientServices {
+  readonly hold: PullHold
+  readonly subscriptionWaits: SubscriptionWaits
+  readonly resets: PullResets
+  readonly goneTopics: MissingTopics
+  readonly commits: OffsetCommits
+  readonly pullOffsets: PullOffsets
+  readonly cutQueues: TruncatedQueues
+  readonly sessions: ClientSessions
+  readonly #nextStarts: RecreatedTopicNotifier
+  readonly #deps: ClientServicesDeps
+
+  constructor(deps: ClientServicesDeps) {
+    this.#deps = deps
+    const { topics, groups, offsets, requestModes: modes } = deps.tables
+    const { maxParkedPulls } = deps.options
+    this.hold = new PullHold({ clock: deps.clock, maxParked: maxParkedPulls })
+    this.subscriptionWaits = new SubscriptionWaits({ ...deps, maxWaiting: maxParkedPulls, waitMs: HEARTBEAT_WITHIN_MS })
+    this.resets = new PullResets((group) => hasToTellMembers(deps, group))
+    this.goneTopics = new MissingTopics(this.resets)
+    this.#nextStarts = new RecreatedTopicNotifier({ ...deps, topics, modes })
+    this.commits = new OffsetCommits({ ...deps, offsets, options: OFFSETS })
+    this.pullOffsets = new PullOffsets({ ...deps, report: (positions) => deps.relay.sharePullOffsets(positions) })
+    deps.relay.onPullOffsets((report) => this.pullOffsets.merge(report))
+    this.cutQueues = new TruncatedQueues(deps)
+    this.sessions = new ClientSessions({ ...deps, topics, groups })
+  }
+
+  /** The entry that is being applied deletes the topic. */
+  topicGoes(topic: TopicConfig): void {
+    this.#nextStarts.topicGoes(topic)
+    this.pullOffsets.forget((name) => name === topic.topicName)
+    const { resets, commits } = this
+    const { requestModes: modes } = this.#deps.tables
+    if (this.#deps.leadership.isReady) leaveTopic({ ...this.#deps, modes, resets, commits }, topic)
+  }
+
+  /** Pulls parked as a follower's may be answered by a leader, and the other way round. */
+  roleChanged(): void {
+    const { leadership, tables } = this.#deps
+    this.resets.restart(leadership.isReady ? tables.offsets.moved() : [])
+    this.#nextStarts.roleChanged()
+    if (!leadership.isReady) this.pullOffsets.forget(() => true)
+    this.hold.wakeAll()
+  }
+
+  close(): void {
+    this.commits.close()
+    this.pullOffsets.close()
+    this.hold.close()
+    this.subscriptionWaits.close()
+  }
+}

@@ -1,0 +1,86 @@
+/**
+ * How far each consumer group has fetched in each queue (RocketMQ ConsumerOffsetManager.pullOffsetTable). Consume stats
+ * report the distance to the committed offset as "in flight".
+ *
+ * As in RocketMQ, this is kept in memory only: a new leader learns the positions from the next pulls. A follower that serves
+ * pulls reports its positions to the leader in batches.
+ */
+import type { Clock, Timer } from '../../lib/clock.ts'
+import { forgetOldest } from '../../lib/evict-oldest.ts'
+import type { GroupOffset } from './offset-commits.ts'
+
+export interface PullOffsetsDeps {
+  readonly leadership: { readonly isReady: boolean }
+  readonly clock: Pick<Clock, 'after'>
+  /** Sends positions to the leader. Delivery is best effort. */
+  readonly report: (positions: readonly GroupOffset[]) => void
+}
+
+const MAX_ENTRIES = 200_000
+const MAX_ENTRIES_PER_REPORT = 1_000
+const REPORT_DELAY_MS = 500
+
+export class PullOffsets {
+  readonly #deps: PullOffsetsDeps
+  /** On the leader, all known positions. On a follower, those not reported yet. */
+  readonly #positions = new Map<string, GroupOffset>()
+  #reportTimer: Timer | undefined
+
+  constructor(deps: PullOffsetsDeps) {
+    this.#deps = deps
+  }
+
+  get(topic: string, group: string, queueId: number): number | undefined {
+    return this.#positions.get(keyOf(topic, group, queueId))?.queueOffset
+  }
+
+  /** `position.queueOffset` is the first message that the group has not fetched. */
+  record(position: GroupOffset): void {
+    this.#positions.set(keyOf(position.topic, position.group, position.queueId), position)
+    if (this.#positions.size > MAX_ENTRIES) forgetOldest(this.#positions, MAX_ENTRIES)
+    if (!this.#deps.leadership.isReady)
+      this.#reportTimer ??= this.#deps.clock.after(REPORT_DELAY_MS, () => this.#report())
+  }
+
+  /** Merges a follower's report. Malformed entries are ignored. */
+  merge(report: unknown): void {
+    if (!this.#deps.leadership.isReady || !Array.isArray(report)) return
+    for (const { topic, group, queueId, queueOffset } of report.filter(isPosition)) {
+      this.record({ topic, group, queueId, queueOffset })
+    }
+  }
+
+  /** Drops positions that an offset reset, a deletion or a change of leader has made obsolete. */
+  forget(matches: (topic: string, group: string, queueId: number) => boolean): void {
+    for (const [key, { topic, group, queueId }] of this.#positions) {
+      if (matches(topic, group, queueId)) this.#positions.delete(key)
+    }
+  }
+
+  close(): void {
+    this.#reportTimer?.cancel()
+  }
+
+  #report(): void {
+    this.#reportTimer = undefined
+    if (this.#deps.leadership.isReady) return
+    const positions = [...this.#positions.values()]
+    this.#positions.clear()
+    for (let start = 0; start < positions.length; start += MAX_ENTRIES_PER_REPORT) {
+      this.#deps.report(positions.slice(start, start + MAX_ENTRIES_PER_REPORT))
+    }
+  }
+}
+
+function isPosition(value: Partial<Record<keyof GroupOffset, unknown>> | null | undefined): value is GroupOffset {
+  return (
+    typeof value?.topic === 'string' &&
+    typeof value.group === 'string' &&
+    Number.isSafeInteger(value.queueId) &&
+    Number.isSafeInteger(value.queueOffset)
+  )
+}
+
+function keyOf(topic: string, group: string, queueId: number): string {
+  return `${topic}@${group}@${queueId}`
+}

@@ -1,7 +1,0 @@
-import { DataFolder } from '../../store/folder.ts'
-import { nodeFileSystem } from '../../store/node-file-system.ts'
-
-/** The group that the data directory at `path` belongs to; undefined if it is new. Takes no lock. */
-export async function storedGroup(path: string): Promise<string | undefined> {
-  return (await DataFolder.ownerOf(nodeFileSystem, path))?.group
-}

@@ -1,0 +1,66 @@
+/**
+ * Opens queues that an ordered pop closed for too long by a wrong clock: if that was a year ahead, they would give nothing
+ * for a year. The leader opens them once the popped messages have had their time.
+ */
+import type { Clock, Timer } from '../../lib/clock.ts'
+import { errorCode, errorMessage } from '../../lib/errors.ts'
+import type { Log } from '../../lib/log.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import type { PopHold } from './pop-hold.ts'
+import { type OrderedPops, orderChanges, type UnfinishedPop } from './ordered-pops.ts'
+import type { PopProposer } from './checkpoint-proposer.ts'
+import { PopExpiryTracker } from './pop-expiry-tracker.ts'
+
+export interface BlockedQueuesDeps {
+  readonly ordered: Pick<OrderedPops, 'unfinished' | 'opensMs'>
+  readonly proposer: Pick<PopProposer, 'propose'>
+  readonly popHold: Pick<PopHold, 'wake'>
+  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly clock: Clock
+  readonly log: Log
+}
+
+const PERIOD_MS = 1_000
+
+export class BlockedQueues {
+  readonly #deps: BlockedQueuesDeps
+  readonly #timer: Timer
+  readonly #seen: PopExpiryTracker
+  #isOpening = false
+
+  constructor(deps: BlockedQueuesDeps) {
+    this.#deps = deps
+    this.#seen = new PopExpiryTracker(deps.clock)
+    this.#timer = deps.clock.every(PERIOD_MS, () => this.#look())
+  }
+
+  close(): void {
+    this.#timer.cancel()
+  }
+
+  #look(): void {
+    const { ordered, leadership, clock, log } = this.#deps
+    if (this.#isOpening || !leadership.isReady) return
+    const nowMs = clock.nowMs()
+    // A negative time was set by a corrected clock on a pop stamped in the future: that queue opens by itself.
+    const unfinished = [...ordered.unfinished()].filter(({ invisibleMs }) => invisibleMs >= 0)
+    const overdue = this.#seen.over(unfinished).filter((pop) => ordered.opensMs(pop) > nowMs)
+    if (overdue.length === 0) return
+    this.#isOpening = true
+    Promise.all(overdue.map((pop) => this.#open(pop, nowMs)))
+      .catch((error: unknown) => {
+        if (errorCode(error) === 'RMQ_ASSERTION') throw error
+        log.debug({ reason: errorMessage(error) }, 'queues are opened later')
+      })
+      .finally(() => (this.#isOpening = false))
+  }
+
+  async #open(pop: UnfinishedPop, visibleMs: number): Promise<void> {
+    const { proposer, popHold } = this.#deps
+    const { popTimeMs, offsets } = pop
+    await Promise.all(
+      offsets.map((offset) => proposer.propose(orderChanges.move(pop, popTimeMs, { offset, visibleMs }))),
+    )
+    popHold.wake(pop.topic, pop.group)
+  }
+}

@@ -1,0 +1,248 @@
+/**
+ * Delivers delayed messages when they are due (RocketMQ ScheduleMessageService). The leader decides; what it delivers and
+ * how far it got are one entry, so that after a failover nothing is delivered again and nothing is left out.
+ */
+import type { Clock, Timer } from '../../lib/clock.ts'
+import { errorCode, errorMessage } from '../../lib/errors.ts'
+import type { Log } from '../../lib/log.ts'
+import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
+import { decodeRecords, type RecordDraft, type StoredMessage } from '../../message/record.ts'
+import { recordLength } from '../../message/record-writer.ts'
+import { SystemTopic } from '../../message/topic-name.ts'
+import type { PullRequest, PullResult } from '../../store/consumequeue/consume-queue-pull.ts'
+import { MessageAgeTracker } from '../../store/consumequeue/message-age-tracker.ts'
+import type { MessageStore } from '../../store/message-store.ts'
+import { deliveredDraft, delayQueueId, type DelayLevels, highestLevel } from './delay-levels.ts'
+import type { DelayOffsets } from './delay-offsets.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import type { Proposals } from '../common/ports.ts'
+import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
+import type { BrokerStats } from '../metrics/broker-stats.ts'
+import { type Topics, whereItIsRead } from '../metadata/topics.ts'
+import { timerDraft } from './timer-messages.ts'
+
+export interface DelayScheduleDeps {
+  readonly offsets: DelayOffsets
+  readonly store: Pick<MessageStore, 'queueBounds' | 'pull' | 'queueIds'>
+  readonly proposals: Pick<Proposals, 'command' | 'commandWithRecords'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
+  readonly topics: Pick<Topics, 'get'>
+  readonly stats: Pick<BrokerStats, 'delivered'>
+  readonly levels: DelayLevels
+  readonly rotten: Pick<CorruptMessages, 'areLost' | 'rowFrom' | 'passedOver'>
+  readonly clock: Clock
+  readonly log: Log
+}
+
+interface Level {
+  readonly level: number
+  isBusy: boolean
+  /** The first message that is not due: its queueOffset, and when it is due on the monotonic clock. */
+  head: { readonly queueOffset: number; readonly dueMs: number } | undefined
+  seen: MessageAgeTracker
+  /** A delivery whose fate is not known: nothing more is delivered until it is, or another term began. */
+  undecided: { readonly term: number; readonly next: number } | undefined
+}
+
+/** Of messages that wait those that do so no longer, from the first on. */
+type Choose = (waiting: readonly StoredMessage[]) => readonly StoredMessage[]
+/** What is stored in place of each; undefined: nothing. */
+type Make = (message: StoredMessage) => RecordDraft | undefined
+
+/** RocketMQ's DELAY_FOR_A_WHILE. */
+const TICK_MS = 100
+/** Delivered in one entry. */
+const BATCH_MESSAGES = 64
+const BATCH_BYTES = 256 * 1024
+
+export class DelaySchedule {
+  readonly #deps: DelayScheduleDeps
+  readonly #levels: Level[] = []
+  readonly #timer: Timer
+  readonly #warnings: RateLimitedLogger
+  #storedAgainBytes = 0
+  #term = -1
+
+  constructor(deps: DelayScheduleDeps) {
+    this.#deps = deps
+    this.#warnings = new RateLimitedLogger(deps)
+    this.#timer = deps.clock.every(TICK_MS, () => this.#tick())
+  }
+
+  close(): void {
+    this.#timer.cancel()
+  }
+
+  /** What `keepBefore` has stored so far. */
+  get storedAgainBytes(): number {
+    return this.#storedAgainBytes
+  }
+
+  /**
+   * What waits in records before `offset` goes on waiting at the log's end, as messages for a time of their own: in the queue of its
+   * level it would wait behind all that came since. A level that delivers just now, or whose last delivery is undecided, is left alone.
+   */
+  async keepBefore(offset: number): Promise<void> {
+    const choose: Choose = (waiting) => waiting.filter((message) => message.offset < offset)
+    for (const level of this.#levels) {
+      if (level.isBusy || this.#isUndecided(level)) continue
+      level.isBusy = true
+      await this.#take(level, choose, (message) => this.#rolled(level, message)).finally(() => {
+        level.isBusy = false
+      })
+    }
+  }
+
+  #tick(): void {
+    const { leadership } = this.#deps
+    if (!leadership.isReady) return
+    if (this.#term !== leadership.term) {
+      this.#term = leadership.term
+      const { levels, store } = this.#deps
+      const seenOf = (level: number): MessageAgeTracker => new MessageAgeTracker(levels.delayMs(level))
+      for (const level of this.#levels) Object.assign(level, { undecided: undefined, seen: seenOf(level.level) })
+      const highest = highestLevel(levels, store)
+      for (let level = this.#levels.length + 1; level <= highest; level++) {
+        this.#levels.push({ level, isBusy: false, head: undefined, seen: seenOf(level), undecided: undefined })
+      }
+    }
+    for (const level of this.#levels) {
+      if (level.isBusy || !this.#mayBeDue(level)) continue
+      level.isBusy = true
+      this.#take(
+        level,
+        (waiting) => this.#due(level, waiting),
+        (message) => this.#delivered(message),
+      )
+        .catch((error: unknown) => {
+          if (errorCode(error) === 'RMQ_ASSERTION') throw error
+          this.#warnings.warn(
+            { level: level.level, error: errorMessage(error) },
+            'delayed messages are delivered later',
+          )
+        })
+        .finally(() => {
+          level.isBusy = false
+        })
+    }
+  }
+
+  /** Whether it is worth reading the level's queue now. */
+  #mayBeDue(level: Level): boolean {
+    if (this.#isUndecided(level)) return false
+    const from = this.#nextOf(level)
+    if (from === undefined) return false
+    return level.head?.queueOffset !== from || level.head.dueMs <= this.#deps.clock.monotonicMs()
+  }
+
+  #isUndecided(level: Level): boolean {
+    const { undecided } = level
+    if (undecided !== undefined && this.#deps.offsets.get(level.level) >= undecided.next) level.undecided = undefined
+    return level.undecided !== undefined
+  }
+
+  /** The queueOffset to deliver next; undefined when nothing waits. */
+  #nextOf(level: Level): number | undefined {
+    const { store, offsets, clock } = this.#deps
+    const bounds = store.queueBounds(SystemTopic.schedule, delayQueueId(level.level))
+    level.seen.look(bounds?.max ?? 0, clock.monotonicMs())
+    if (bounds === undefined) return undefined
+    const from = Math.max(offsets.get(level.level), bounds.min)
+    return from < bounds.max ? from : undefined
+  }
+
+  /** Ends the waiting of the first messages of the level, as long as any are chosen. */
+  async #take(level: Level, choose: Choose, make: Make): Promise<void> {
+    const { leadership } = this.#deps
+    const { term } = leadership
+    for (;;) {
+      const from = this.#nextOf(level)
+      if (from === undefined) return
+      const place = { topic: SystemTopic.schedule, queueId: delayQueueId(level.level), queueOffset: from }
+      const read = await this.#read(place)
+      const rotten = read === undefined ? await this.#deps.rotten.rowFrom(place) : 0
+      if (!leadership.isReady || leadership.term !== term) return
+      if (read === undefined) {
+        if (!(await this.#advance(level, [], from + rotten))) return
+        const { topic, queueId, queueOffset } = place
+        this.#deps.rotten.passedOver(topic, { queueId, queueOffset }, rotten)
+        continue
+      }
+      if (read.status !== 'found') return
+      const waiting = read.slices.flatMap((slice) => decodeRecords(slice))
+      const taken = choose(waiting)
+      const last = taken.at(-1)
+      if (last === undefined) return
+      const drafts = taken.flatMap((message) => make(message) ?? [])
+      if (!(await this.#advance(level, drafts, last.queueOffset + 1))) return
+      if (!leadership.isReady || leadership.term !== term || this.#nextOf(level) === from) return
+    }
+  }
+
+  /** Undefined: the first message is lost. */
+  async #read(place: Pick<PullRequest, 'topic' | 'queueId' | 'queueOffset'>): Promise<PullResult | undefined> {
+    try {
+      return await this.#deps.store.pull({ ...place, maxCount: BATCH_MESSAGES, maxBytes: BATCH_BYTES })
+    } catch (error) {
+      if (this.#deps.rotten.areLost(error)) return undefined
+      throw error
+    }
+  }
+
+  /** Those of `waiting`, from its first on, whose time has come; notes when the next one's will. */
+  #due(level: Level, waiting: readonly StoredMessage[]): StoredMessage[] {
+    const { clock } = this.#deps
+    const due: StoredMessage[] = []
+    for (const message of waiting) {
+      const isKnownHead = level.head?.queueOffset === message.queueOffset
+      const dueMs = isKnownHead ? (level.head?.dueMs ?? 0) : clock.monotonicMs() + this.#leftMs(level, message)
+      if (dueMs > clock.monotonicMs()) {
+        level.head = { queueOffset: message.queueOffset, dueMs }
+        break
+      }
+      due.push(message)
+    }
+    return due
+  }
+
+  /** The age by the wall clock counts only within the bounds that the monotonic clock has observed. */
+  #leftMs({ level, seen }: Level, { queueOffset, storeTimestampMs }: StoredMessage): number {
+    const { clock, levels } = this.#deps
+    const delayMs = levels.delayMs(level)
+    const monotonicMs = clock.monotonicMs()
+    const ageMs = Math.min(clock.nowMs() - storeTimestampMs, seen.maxAgeMs(queueOffset, monotonicMs))
+    return delayMs - Math.max(ageMs, seen.ageMs(queueOffset, monotonicMs))
+  }
+
+  /** The message for its topic; undefined when that was deleted meanwhile. */
+  #delivered(message: StoredMessage): RecordDraft | undefined {
+    const draft = deliveredDraft(message)
+    return draft === undefined ? undefined : whereItIsRead(this.#deps.topics, draft)
+  }
+
+  /** `waiting` as a message for the time at which it is due; undefined when it does not say where to. */
+  #rolled(level: Level, waiting: StoredMessage): RecordDraft | undefined {
+    const delivered = deliveredDraft(waiting)
+    if (delivered === undefined) return undefined
+    const draft = timerDraft(delivered, Math.ceil(this.#deps.clock.nowMs() + this.#leftMs(level, waiting)))
+    this.#storedAgainBytes += recordLength(draft)
+    return draft
+  }
+
+  /** Nothing before `next` waits any more: `drafts` came of it. Returns whether it is done; false when that is not known. */
+  async #advance(level: Level, drafts: readonly RecordDraft[], next: number): Promise<boolean> {
+    const { offsets, proposals, leadership, stats } = this.#deps
+    const command = offsets.advance(level.level, next)
+    const { term } = leadership
+    try {
+      if (drafts.length > 0) await proposals.commandWithRecords(command, drafts)
+      else await proposals.command(command)
+      stats.delivered(drafts)
+      return true
+    } catch (error) {
+      if (errorCode(error) !== 'BROKER_UNDECIDED') throw error
+      level.undecided = { term, next }
+      return false
+    }
+  }
+}

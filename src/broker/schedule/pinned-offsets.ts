@@ -1,0 +1,47 @@
+/**
+ * How far back the log is still needed by messages that wait: those of the delay levels, and halves of transactions. Before retention
+ * drops them they are stored again.
+ */
+import { recordOffset } from '../../message/record.ts'
+import { SystemTopic } from '../../message/topic-name.ts'
+import type { MessageStore } from '../../store/message-store.ts'
+import { delayQueueId, type DelayLevels, highestLevel } from './delay-levels.ts'
+import type { DelayOffsets } from './delay-offsets.ts'
+import type { PendingHalfMessages } from '../transaction/pending-half-messages.ts'
+
+export interface PinnedOffsetsDeps {
+  readonly store: Pick<MessageStore, 'queueBounds' | 'pull' | 'queueIds'>
+  readonly delayOffsets: Pick<DelayOffsets, 'get'>
+  readonly delayLevels: DelayLevels
+  readonly halves: Pick<PendingHalfMessages, 'from'>
+}
+
+export class PinnedOffsets {
+  readonly #deps: PinnedOffsetsDeps
+
+  constructor(deps: PinnedOffsetsDeps) {
+    this.#deps = deps
+  }
+
+  /** The offset of the first record in the CommitLog that somebody waits for; Infinity when nobody does. */
+  async lowest(): Promise<number> {
+    const { store, delayLevels, delayOffsets, halves } = this.#deps
+    let lowest = await this.#offsetAt(SystemTopic.transactionHalf, 0, halves.from)
+    const highest = highestLevel(delayLevels, store)
+    for (let level = 1; level <= highest; level++) {
+      const offset = await this.#offsetAt(SystemTopic.schedule, delayQueueId(level), delayOffsets.get(level))
+      lowest = Math.min(lowest, offset)
+    }
+    return lowest
+  }
+
+  async #offsetAt(topic: string, queueId: number, from: number): Promise<number> {
+    const { store } = this.#deps
+    const bounds = store.queueBounds(topic, queueId)
+    if (bounds === undefined || from >= bounds.max) return Infinity
+    const queueOffset = Math.max(from, bounds.min)
+    const { slices } = await store.pull({ topic, queueId, queueOffset, maxCount: 1, maxBytes: 1 })
+    const first = slices[0]
+    return first === undefined ? Infinity : recordOffset(first, 0)
+  }
+}

@@ -1,0 +1,80 @@
+/**
+ * Producers that are connected, by group and by client (RocketMQ ProducerManager). Volatile; a part of `Clients`. They come
+ * and go by the thousand when a machine does: one that goes costs nothing that grows with those that stay.
+ */
+import type { Member } from './clients.ts'
+import { GroupsByConnection } from './groups-by-connection.ts'
+
+export class Producers {
+  /** By group, then by place. */
+  readonly #groups = new Map<string, Map<string, Member>>()
+  /** By client, then by place and group: what was heard last comes last. */
+  readonly #byClient = new Map<string, Map<string, Member>>()
+  readonly #groupsAt = new GroupsByConnection()
+  readonly #keyOf: (member: Member) => string
+  #count = 0
+
+  /** `keyOf`: one key for each place. */
+  constructor(keyOf: (member: Member) => string) {
+    this.#keyOf = keyOf
+  }
+
+  /** Memberships of a client in a group. */
+  get count(): number {
+    return this.#count
+  }
+
+  groups(): string[] {
+    return [...this.#groups.keys()]
+  }
+
+  ofGroup(group: string): Member[] | undefined {
+    const members = this.#groups.get(group)
+    return members === undefined ? undefined : [...members.values()]
+  }
+
+  /** Whether somebody at the place of `key` is in the group. */
+  has(group: string, key: string): boolean {
+    return this.#groups.get(group)?.has(key) === true
+  }
+
+  /** Where it was heard last, whatever the group. */
+  byClient(clientId: string): Member | undefined {
+    return [...(this.#byClient.get(clientId)?.values() ?? [])].at(-1)
+  }
+
+  join(group: string, member: Member): void {
+    const key = this.#keyOf(member)
+    this.#drop(group, key)
+    let members = this.#groups.get(group)
+    if (members === undefined) this.#groups.set(group, (members = new Map()))
+    members.set(key, member)
+    this.#groupsAt.add(key, group)
+    let own = this.#byClient.get(member.clientId)
+    if (own === undefined) this.#byClient.set(member.clientId, (own = new Map()))
+    own.set(`${key} ${group}`, member)
+    this.#count++
+  }
+
+  /** Whoever was at the place of `key` is gone. */
+  left(key: string): void {
+    for (const group of this.#groupsAt.of(key)) this.#drop(group, key)
+  }
+
+  remove(group: string, isGone: (member: Member) => boolean): void {
+    for (const [key, member] of Array.from(this.#groups.get(group) ?? [])) if (isGone(member)) this.#drop(group, key)
+  }
+
+  #drop(group: string, key: string): void {
+    const members = this.#groups.get(group)
+    const member = members?.get(key)
+    if (members === undefined || member === undefined) return
+    members.delete(key)
+    this.#groupsAt.delete(key, group)
+    if (members.size === 0) this.#groups.delete(group)
+    this.#count--
+    const own = this.#byClient.get(member.clientId)
+    own?.delete(`${key} ${group}`)
+    if (own?.size === 0) this.#byClient.delete(member.clientId)
+  }
+}

@@ -1,0 +1,104 @@
+/** What a consumer wants of a topic (RocketMQ SubscriptionData, FilterAPI, ExpressionMessageFilter). */
+import { SqlFilter } from '../../filter/sql-filter.ts'
+import { errorCode } from '../../lib/errors.ts'
+import { javaHashCode } from '../../message/tags-code.ts'
+import type { SubscriptionData } from '../../remoting/bodies/client.ts'
+import { LanguageCode } from '../../remoting/codes.ts'
+import { refusal } from '../common/errors.ts'
+
+export interface Subscription {
+  readonly data: SubscriptionData
+  /** Hashes of the tags wanted; undefined: all messages. */
+  readonly tagsCodes: ReadonlySet<number> | undefined
+  /** Of an SQL92 subscription; undefined also for one that cannot be parsed: nothing is pulled by it. */
+  readonly filter: SqlFilter | undefined
+}
+
+const ALL = '*'
+
+export function isTagExpression(type: string | undefined): boolean {
+  return type === undefined || type === '' || type === 'TAG'
+}
+
+/**
+ * Whether a client can be given all messages while its group's subscription here is older than its own. Java's clients look at
+ * the tags themselves, as a broker goes by their hashes. They raise the version whenever their queues change, and where a
+ * heartbeat is under way just then, they say so with the next one only: half a minute later.
+ */
+export function looksAtTags(expressionType: string | undefined, language: number): boolean {
+  return language === LanguageCode.JAVA && isTagExpression(expressionType)
+}
+
+/** Throws RocketMQ's refusal of anything but tags while `enablePropertyFilter` is off, as it is unless set. */
+export function checkExpressionType(
+  type: string | undefined,
+  options: { readonly enablePropertyFilter: boolean },
+): void {
+  if (options.enablePropertyFilter || isTagExpression(type)) return
+  throw refusal('BROKER_UNSUPPORTED', `The broker does not support consumer to filter message by ${type}`)
+}
+
+/** A subscription as it came in a heartbeat. */
+export function subscriptionOf(data: SubscriptionData): Subscription {
+  if (!isTagExpression(data.expressionType)) {
+    return { data, tagsCodes: undefined, filter: readable(data.expressionType, data.subString) }
+  }
+  if (data.classFilterMode || data.subString === ALL) return { data, tagsCodes: undefined, filter: undefined }
+  // Clients in other languages leave out the codes, or the tags.
+  const codes = new Set(data.codeSet)
+  for (const tag of data.tagsSet) codes.add(javaHashCode(tag))
+  if (codes.size > 0) return { data, tagsCodes: codes, filter: undefined }
+  const { topic, subString: expression, expressionType: type, subVersion: version } = data
+  return parseSubscription({ topic, expression, type, version }, compileFilter)
+}
+
+/** A subscription as a request carries it. */
+interface Expression {
+  readonly topic: string
+  readonly expression: string | undefined
+  readonly type: string | undefined
+  readonly version: number
+}
+
+/**
+ * The subscription of an expression `A || B`, `*` or nothing, or of an SQL92 expression. Throws
+ * BROKER_SUBSCRIPTION_UNREADABLE or FILTER_SYNTAX.
+ */
+export function parseSubscription(given: Expression, compile: typeof compileFilter): Subscription {
+  const { topic, type, version } = given
+  const expression = given.expression?.trim() ?? ''
+  const expressionType = type === undefined || type === '' ? 'TAG' : type
+  const dataOf = (subString: string, tagsSet: readonly string[] = []): SubscriptionData => {
+    const codeSet = tagsSet.map((tag) => javaHashCode(tag))
+    return { classFilterMode: false, topic, subVersion: version, expressionType, subString, tagsSet, codeSet }
+  }
+  if (!isTagExpression(type)) {
+    return { data: dataOf(expression), tagsCodes: undefined, filter: compile(expressionType, expression) }
+  }
+  if (expression === '' || expression === ALL) return { data: dataOf(ALL), tagsCodes: undefined, filter: undefined }
+  const tags = expression
+    .split('||')
+    .map((tag) => tag.trim())
+    .filter((tag) => tag !== '')
+  if (tags.length === 0) {
+    throw refusal('BROKER_SUBSCRIPTION_UNREADABLE', "parse the consumer's subscription failed: subString split error")
+  }
+  const data = dataOf(expression, tags)
+  return { data, tagsCodes: new Set(data.codeSet), filter: undefined }
+}
+
+/** A filter of a type other than tags. Throws BROKER_SUBSCRIPTION_UNREADABLE or FILTER_SYNTAX. */
+export function compileFilter(type: string, expression: string): SqlFilter {
+  if (type === 'SQL92') return SqlFilter.compile(expression)
+  throw refusal('BROKER_SUBSCRIPTION_UNREADABLE', `no filter of type ${type}`)
+}
+
+/** Heartbeats with an unreadable expression are taken, as in RocketMQ: a client's other subscriptions go on. */
+function readable(type: string, expression: string): SqlFilter | undefined {
+  try {
+    return compileFilter(type, expression)
+  } catch (error) {
+    if (errorCode(error) === undefined) throw error
+    return undefined
+  }
+}

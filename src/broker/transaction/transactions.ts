@@ -1,0 +1,184 @@
+/**
+ * Ends of transactions (RocketMQ EndTransactionProcessor). What ends a half, the record that tells stock tools so, and
+ * the message that a commit makes are one entry: it is applied once, however often the producer says so and whoever
+ * leads meanwhile. Ends of one turn of the event loop share entries.
+ */
+import { type Clock, sleep } from '../../lib/clock.ts'
+import { errorCode, toError } from '../../lib/errors.ts'
+import { findProperty, PropertyName } from '../../message/properties.ts'
+import { realPlace } from '../../message/real-destination.ts'
+import { decodeRecord, type Host, type RecordDraft, type StoredMessage } from '../../message/record.ts'
+import { recordLength } from '../../message/record-writer.ts'
+import { SystemTopic } from '../../message/topic-name.ts'
+import type { MessageStore } from '../../store/message-store.ts'
+import type { Claims } from '../replication/claims.ts'
+import { refusal } from '../common/errors.ts'
+import { committedDraft, immunityMs, opDraft, originOf } from './half-messages.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import type { Proposals } from '../common/ports.ts'
+import type { BrokerStats } from '../metrics/broker-stats.ts'
+import type { PendingHalfMessages } from './pending-half-messages.ts'
+import { type Topics, whereItIsRead } from '../metadata/topics.ts'
+
+export interface TransactionsDeps {
+  readonly halves: PendingHalfMessages
+  /** Halves that an entry in flight ends or moves, by queueOffset. */
+  readonly claims: Claims<number>
+  readonly store: Pick<MessageStore, 'recordAt' | 'byKey'>
+  readonly proposals: Pick<Proposals, 'commandWithRecords'>
+  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly topics: Pick<Topics, 'get'>
+  /** The message as it is stored: under its topic, or where it waits for its time. */
+  readonly placed: (draft: RecordDraft) => RecordDraft
+  readonly stats: Pick<BrokerStats, 'delivered'>
+  readonly clock: Clock
+  readonly storeHost: Host
+  readonly options: { readonly transactionTimeOut: number }
+}
+
+/** What a producer says about a half of its own. */
+export interface TransactionEnd {
+  readonly group: string
+  /** As the send of the half was answered, or as the check-back said. */
+  readonly queueOffset: number
+  readonly offset: number
+  readonly isCommit: boolean
+  readonly isFromCheck: boolean
+}
+
+interface Ending {
+  readonly queueOffset: number
+  readonly message: RecordDraft | undefined
+  readonly release: () => void
+  readonly done: (error: Error | undefined) => void
+}
+
+const ENDS_PER_ENTRY = 64
+const BYTES_PER_ENTRY = 256 * 1024
+/** A half that is just being ended or moved by somebody else is looked at again after so long, so often. */
+const CLAIMED_WAIT_MS = 20
+const CLAIMED_WAITS = 100
+
+export class Transactions {
+  readonly #deps: TransactionsDeps
+  #endings: Ending[] = []
+
+  constructor(deps: TransactionsDeps) {
+    this.#deps = deps
+  }
+
+  /**
+   * Ends the half. Returns whether this was what ended it: false, it had ended before. Rejects with BROKER_REFUSED for a
+   * half that is not there or not this group's, BROKER_ILLEGAL_OPERATION for an end that came after the half's own time
+   * limit, BROKER_TOPIC_NOT_EXIST, or as `Proposals` does.
+   */
+  async end(wanted: TransactionEnd): Promise<boolean> {
+    const { claims, clock, leadership, halves } = this.#deps
+    const half = await this.#checked(wanted)
+    for (let waits = 0; waits < CLAIMED_WAITS; waits++) {
+      const current = await this.#current(half)
+      // Until a leader is ready, entries of earlier terms may be on their way that end the half: it ends once.
+      if (!leadership.isReady) throw refusal('BROKER_NOT_LEADER', 'leadership moved before the transaction ended')
+      if (current === undefined) return false
+      if (!claims.has(current.queueOffset) && halves.isPending(current.queueOffset)) {
+        await this.#propose(current, wanted.isCommit)
+        return true
+      }
+      await sleep(clock, CLAIMED_WAIT_MS)
+    }
+    throw refusal('BROKER_BUSY', 'the transaction is being ended or checked')
+  }
+
+  async #checked({ group, queueOffset, offset, isFromCheck }: TransactionEnd): Promise<StoredMessage> {
+    const record = await this.#deps.store.recordAt(offset)
+    const half = record === undefined ? undefined : decodeRecord(record, 0)
+    if (half?.topic !== SystemTopic.transactionHalf) {
+      throw refusal('BROKER_REFUSED', 'Find prepared transaction message failed')
+    }
+    const { clock, options } = this.#deps
+    const ownMs = immunityMs(half)
+    const isLate =
+      ownMs !== undefined && clock.nowMs() - half.bornTimestampMs > Math.max(ownMs, options.transactionTimeOut)
+    if (isLate && !isFromCheck) {
+      throw refusal('BROKER_ILLEGAL_OPERATION', 'the half’s own time for its end is over: wait for the check')
+    }
+    if (findProperty(half.properties, PropertyName.PGROUP) !== group) {
+      throw refusal('BROKER_REFUSED', 'The producer group wrong')
+    }
+    if (half.queueOffset !== queueOffset) {
+      throw refusal('BROKER_REFUSED', 'The transaction state table offset wrong')
+    }
+    return half
+  }
+
+  /** The half, or what it is now if it was stored again since; undefined when the transaction ended. */
+  async #current(half: StoredMessage): Promise<StoredMessage | undefined> {
+    const { halves, store } = this.#deps
+    if (halves.isPending(half.queueOffset)) return half
+    const key = findProperty(half.properties, PropertyName.UNIQ_KEY)
+    if (key === undefined) return undefined
+    // What it became lies behind it: nothing older is looked through, which may be days of the index.
+    const range = { beginMs: 0, endMs: Number.MAX_SAFE_INTEGER, fromOffset: half.offset }
+    const { records } = await store.byKey({ topic: SystemTopic.transactionHalf, key, maxCount: 64, ...range })
+    return records
+      .map((record) => decodeRecord(record, 0))
+      .findLast((other) => originOf(other) === originOf(half) && halves.isPending(other.queueOffset))
+  }
+
+  #propose(half: StoredMessage, isCommit: boolean): Promise<void> {
+    const message = isCommit ? this.#messageOf(half) : undefined
+    const release = this.#deps.claims.take([half.queueOffset])
+    return new Promise((resolve, reject) => {
+      const done = (error: Error | undefined): void => {
+        if (error === undefined) resolve()
+        else reject(error)
+      }
+      if (this.#endings.length === 0) this.#deps.clock.endOfTurn(() => this.#flush())
+      this.#endings.push({ queueOffset: half.queueOffset, message, release, done })
+    })
+  }
+
+  #messageOf(half: StoredMessage): RecordDraft {
+    const place = realPlace(half)
+    const message = place === undefined ? undefined : whereItIsRead(this.#deps.topics, committedDraft(half, place))
+    if (message === undefined) {
+      throw refusal('BROKER_TOPIC_NOT_EXIST', `topic[${place?.topic ?? ''}] not exist, apply first please!`)
+    }
+    return this.#deps.placed(message)
+  }
+
+  #flush(): void {
+    const endings = this.#endings
+    this.#endings = []
+    let from = 0
+    while (from < endings.length) {
+      let bytes = 0
+      let until = from
+      for (; until < endings.length && until - from < ENDS_PER_ENTRY; until++) {
+        const message = endings[until]?.message
+        bytes += message === undefined ? 0 : recordLength(message)
+        if (until > from && bytes > BYTES_PER_ENTRY) break
+      }
+      void this.#store(endings.slice(from, until))
+      from = until
+    }
+  }
+
+  async #store(endings: readonly Ending[]): Promise<void> {
+    const { halves, proposals, stats, storeHost, clock } = this.#deps
+    const ended = endings.map(({ queueOffset }) => queueOffset)
+    const messages = endings.flatMap(({ message }) => message ?? [])
+    let failure: Error | undefined
+    try {
+      await proposals.commandWithRecords(halves.end(ended), [...messages, opDraft(ended, storeHost, clock.nowMs())])
+      stats.delivered(messages)
+    } catch (error) {
+      failure = toError(error)
+    }
+    for (const { release, done } of endings) {
+      // What may be in the log is not proposed again before its fate is known.
+      if (errorCode(failure) !== 'BROKER_UNDECIDED') release()
+      done(failure)
+    }
+  }
+}

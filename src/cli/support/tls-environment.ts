@@ -1,0 +1,36 @@
+/** How the commands speak TLS: by variables of the environment, so that it is said once for all of them. */
+import { readFileSync } from 'node:fs'
+import type { ClientTls } from '../../client/core/client-tls.ts'
+
+type Environment = Readonly<Record<string, string | undefined>>
+
+/** What each variable says; those that name a file stand for what is in it. */
+const variables: readonly {
+  readonly name: string
+  readonly option: keyof ClientTls
+  readonly read: (text: string) => string | Buffer | boolean
+}[] = [
+  { name: 'RAFTMQ_TLS_CA', option: 'ca', read: (path) => readFileSync(path) },
+  { name: 'RAFTMQ_TLS_CERT', option: 'cert', read: (path) => readFileSync(path) },
+  { name: 'RAFTMQ_TLS_KEY', option: 'key', read: (path) => readFileSync(path) },
+  { name: 'RAFTMQ_TLS_KEY_PASSWORD', option: 'passphrase', read: String },
+  { name: 'RAFTMQ_TLS_SERVERNAME', option: 'servername', read: String },
+  { name: 'RAFTMQ_TLS_VERIFY', option: 'rejectUnauthorized', read: (text) => isTrue('RAFTMQ_TLS_VERIFY', text) },
+]
+
+/**
+ * Undefined where nothing is said: commands connect in the clear. `RAFTMQ_TLS=true` alone is for certificates of authorities
+ * that Node.js knows, and `RAFTMQ_TLS=false` wins over all others.
+ * @throws what the system says of a file, with its path.
+ */
+export function tlsOfEnvironment(environment: Environment): ClientTls | undefined {
+  const said = variables.filter(({ name }) => (environment[name] ?? '') !== '')
+  const { RAFTMQ_TLS: isOn = '' } = environment
+  if (isOn === '' ? said.length === 0 : !isTrue('RAFTMQ_TLS', isOn)) return undefined
+  return Object.fromEntries(said.map(({ name, option, read }) => [option, read(environment[name] ?? '')]))
+}
+
+function isTrue(name: string, text: string): boolean {
+  if (text === 'true' || text === 'false') return text === 'true'
+  throw new Error(`${name} is ${JSON.stringify(text)}, it must be true or false`)
+}

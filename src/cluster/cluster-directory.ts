@@ -1,0 +1,73 @@
+/** The folder of a local cluster: `cluster.json` says what it holds; each node has `<broker>/<id>/`. */
+import { chmodSync, existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { errorCode } from '../lib/errors.ts'
+import { formatProperties, parseProperties } from '../lib/properties.ts'
+import { PRIVATE_FILE } from '../lib/private-files.ts'
+import { nodeTextFiles } from '../namesrv/text-files.ts'
+import { makeFolder } from '../host/make-directory.ts'
+import { planErrors, plannedKeys, type ClusterShape, type NodePlan } from './cluster-plan.ts'
+
+const SHAPE_FILE = 'cluster.json'
+
+/** Makes the folder, if it is not there. In a project `git add .` would take gigabytes of logs; what somebody else made stays as it is. */
+export function makeClusterFolder(dir: string): void {
+  const isNew = !existsSync(dir)
+  makeFolder(dir)
+  if (isNew) writeFileSync(join(dir, '.gitignore'), '*\n', { mode: PRIVATE_FILE })
+}
+
+/** The shape of the cluster in `dir`, or undefined where there is none. */
+export function readShape(dir: string): ClusterShape | undefined {
+  let text: string
+  try {
+    text = readFileSync(join(dir, SHAPE_FILE), 'utf8')
+  } catch (error) {
+    if (errorCode(error) === 'ENOENT') return undefined
+    throw error
+  }
+  const shape = parse(text, dir)
+  if (typeof shape !== 'object' || shape === null || !('nodes' in shape) || !('brokers' in shape)) return undefined
+  const { nodes, brokers } = shape
+  if (typeof nodes !== 'number' || typeof brokers !== 'number') return undefined
+  const removed: unknown = 'removed' in shape ? shape.removed : []
+  return { nodes, brokers, removed: Array.isArray(removed) ? removed.map(String) : [] }
+}
+
+function parse(text: string, dir: string): unknown {
+  try {
+    return JSON.parse(text)
+  } catch (error) {
+    const how = 'write {"nodes": 3, "brokers": 1} into it, with the numbers of this cluster'
+    throw planErrors.create('CLUSTER_INVALID', `${join(dir, SHAPE_FILE)} is damaged: ${how}`, error)
+  }
+}
+
+export function writeShape(dir: string, { nodes, brokers, removed }: ClusterShape): void {
+  makeFolder(dir)
+  const shape = removed.length === 0 ? { nodes, brokers } : { nodes, brokers, removed }
+  nodeTextFiles.write(join(dir, SHAPE_FILE), `${JSON.stringify(shape)}\n`)
+}
+
+/** Writes the node's `broker.properties` and gives its path. */
+export function writeNodeProperties(node: NodePlan, namesrv: string): string {
+  makeFolder(node.dir)
+  const file = fileOf(node)
+  const comment =
+    'Written by raftmq at every start. Settings of your own stay, but for addresses, folders, members and the mode.'
+  nodeTextFiles.write(file, formatProperties([...node.properties, ['namesrvAddr', namesrv]], comment))
+  // Earlier versions left it readable by everyone.
+  chmodSync(file, PRIVATE_FILE)
+  return file
+}
+
+/** `node` with what its file says besides the plan: changed by hand, or by `raftmq config set` while it ran. */
+export function withOwnSettings(node: NodePlan): NodePlan {
+  const file = fileOf(node)
+  if (!existsSync(file)) return node
+  const { entries } = parseProperties(readFileSync(file, 'utf8'), file)
+  const own = entries.filter(({ key }) => !plannedKeys.has(key)).map(({ key, value }) => [key, value] as const)
+  return { ...node, properties: new Map([...node.properties, ...own]) }
+}
+
+const fileOf = (node: NodePlan): string => join(node.dir, 'broker.properties')

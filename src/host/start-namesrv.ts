@@ -1,0 +1,39 @@
+/** Name servers on this machine's disk, clock and network. */
+import { join } from 'node:path'
+import { systemClock } from '../lib/clock.ts'
+import type { Log } from '../lib/log.ts'
+import { Namesrv } from '../namesrv/namesrv.ts'
+import { parseProperties, propertiesOf } from '../lib/properties.ts'
+import { readNamesrvOptions, type NamesrvOptions } from '../namesrv/options.ts'
+import { nodeTextFiles } from '../namesrv/text-files.ts'
+import { nodeSockets, type Sockets } from '../remoting/sockets.ts'
+import { HOST } from '../cluster/cluster-plan.ts'
+import { loadClusterSecret } from './cluster-secret-file.ts'
+import { openFilesMax } from './open-files.ts'
+
+/** @throws `OPTIONS_INVALID`, `REMOTING_LISTEN_FAILED`, `REMOTING_TLS_FILE`, `NAMESRV_KV_UNREADABLE`. */
+export async function startNamesrv(options: NamesrvOptions, log: Log): Promise<Namesrv> {
+  const sockets = options['tls.server.mode'] === 'disabled' ? nodeSockets : await speakingTls(options, log)
+  const parts = { files: nodeTextFiles, clock: systemClock, log, sockets, openFilesMax: openFilesMax() }
+  const namesrv = new Namesrv({ options, clusterSecret: loadClusterSecret(options), ...parts })
+  await namesrv.start()
+  return namesrv
+}
+
+async function speakingTls(options: NamesrvOptions, log: Log): Promise<Sockets> {
+  const { serverSockets } = await import('../remoting/tls/server-sockets.ts')
+  return serverSockets({ options, isDialling: false, sockets: nodeSockets, clock: systemClock, log }).clientsAndNodes
+}
+
+/** The name server of a local cluster, whose files lie beside the nodes in `dir`. Port 0: any free one. */
+export function localNamesrvOptions(dir: string, port: number, clusterSecretFile = ''): NamesrvOptions {
+  const folder = join(dir, 'namesrv')
+  const values = { listenPort: port, bindAddress: HOST, kvConfigPath: join(folder, 'kvConfig.json'), clusterSecretFile }
+  // What was changed while it ran (318) stays, as with the nodes.
+  const configFile = join(folder, 'namesrv.properties')
+  const { entries } = parseProperties(nodeTextFiles.read(configFile) ?? '', configFile)
+  const own = entries.filter(({ key }) => !Object.hasOwn(values, key))
+  const planned = propertiesOf(values, configFile)
+  const properties = { source: configFile, entries: [...own, ...planned.entries] }
+  return readNamesrvOptions(properties, { homeFolder: folder, configFile }).options
+}

@@ -1,0 +1,209 @@
+/**
+ * What a leader's driver sends to each peer beside the core's own messages: entries, read from the store as each
+ * window takes them, and resets.
+ *
+ * An append costs both ends, and the follower's disk, as much as dozens of messages in it do. So each begins a *pause*, unless
+ * there is one, and what no commit waits for leaves at its end: entries for spare voters (docs/internals/decisions/0025), and a commit that
+ * no entries carried. Every `commitDelayMs` it is looked whether the pause can go on.
+ *
+ *   entries      1   2   3   4   5   6   7   8   9
+ *   follower b   1   2   3   4   5   6   7   8   9   (hesitates with 8)
+ *   follower c   1                   2-6                 7-9
+ *   looks        |---------|---------|---------|---------|
+ *               spareDelayMs is over ^                   ^ nothing was committed since the last look
+ */
+import { Loan } from '../../lib/buffer-pool.ts'
+import type { Clock, Timer } from '../../lib/clock.ts'
+import type { Log } from '../../lib/log.ts'
+import { errorMessage } from '../../lib/errors.ts'
+import type { RaftConfig } from '../protocol/config.ts'
+import type { RaftCore } from '../core/core.ts'
+import type { Leader } from '../core/leader.ts'
+import type { Progress } from '../replication/progress.ts'
+import type { Wanted } from '../replication/replication.ts'
+import type { Message, ResetReply } from '../protocol/message.ts'
+import type { EntryBytes, LogStore } from '../protocol/ports.ts'
+import { SnapshotSender } from '../snapshot/snapshot-sender.ts'
+import { isSpare } from './spare-voters.ts'
+import type { Index, NodeId } from '../protocol/types.ts'
+
+export interface EntrySenderDeps {
+  readonly core: RaftCore
+  readonly store: Pick<LogStore<unknown>, 'read' | 'byteLength' | 'openReset' | 'state'>
+  readonly config: RaftConfig
+  readonly clock: Clock
+  readonly log: Log
+  readonly send: (message: Message, payload: readonly Uint8Array[], loan?: Loan) => void
+  /** Does `work` in a turn of its own. */
+  readonly later: (work: () => void) => void
+}
+
+export class EntrySender {
+  readonly #deps: EntrySenderDeps
+  readonly #senders = new Map<NodeId, SnapshotSender>()
+  readonly #reading = new Set<NodeId>()
+  #unreadable: NodeId[] = []
+  /** Why something could not be read for a peer last: it is tried again and again, for days perhaps, and said once. */
+  readonly #told = new Map<NodeId, string>()
+  #pause: Timer | undefined
+  /** The log's last entry when the pause began: who has not been sent that is catching up, and does not wait. */
+  #pausedAt: Index = 0
+  #resets = 0
+  #stopped = false
+
+  constructor(deps: EntrySenderDeps) {
+    this.#deps = deps
+  }
+
+  /** Sends every peer of `leader` what it may be sent now. */
+  ship(leader: Leader): void {
+    const isPausing = this.#pause !== undefined
+    for (const [peer, progress] of leader.progress) {
+      if (progress.state === 'reset') this.#reset(leader, peer, progress.session)
+      else if (!isPausing || !this.#canWait(leader, progress)) this.#pump(leader, peer)
+    }
+    if (leader.hasUntoldCommit) this.#beginPause()
+  }
+
+  replied(message: ResetReply): void {
+    this.#senders.get(message.from)?.replied(message)
+  }
+
+  tick(nowMs: number): void {
+    for (const sender of this.#senders.values()) sender.tick(nowMs)
+    for (const peer of this.#unreadable) this.#reading.delete(peer)
+    this.#unreadable = []
+  }
+
+  /** Ends resets that nobody waits for any more. */
+  tidy(): void {
+    for (const [peer, sender] of this.#senders) {
+      const progress = this.#deps.core.leading?.progress.get(peer)
+      if (progress?.state === 'reset' && progress.session === sender.session) continue
+      sender.close()
+      this.#senders.delete(peer)
+    }
+  }
+
+  stop(): void {
+    this.#stopped = true
+    this.#pause?.cancel()
+    for (const sender of this.#senders.values()) sender.close()
+  }
+
+  /** Whether there are entries for the follower, and they can wait until the pause ends. */
+  #canWait(leader: Leader, progress: Progress): boolean {
+    const { core, store, config } = this.#deps
+    const { id, log, membership } = core.node
+    // What is committed without a flush is the safer for each copy that there is soon.
+    if (config.spareDelayMs === 0 || !leader.isFlushing) return false
+    if (progress.id === id || progress.id === leader.transferTarget) return false
+    if (progress.state !== 'replicate' || progress.next <= this.#pausedAt || progress.next > log.lastIndex) return false
+    const isFew = store.byteLength(progress.next, log.lastIndex) < config.maxSpareBytes
+    return isFew && isSpare(progress, leader.progress, membership)
+  }
+
+  #beginPause(): void {
+    if (this.#pause !== undefined) return
+    const { core, clock, config } = this.#deps
+    this.#pausedAt = core.node.log.lastIndex
+    this.#lookLater(clock.monotonicMs() + config.spareDelayMs)
+  }
+
+  #lookLater(endMs: number): void {
+    const { core, clock, config, later } = this.#deps
+    const { commit } = core.node
+    this.#pause = clock.after(config.commitDelayMs, () => later(() => this.#look(commit, endMs)))
+  }
+
+  /** A pause goes on, until `endMs`, while entries wait and the others have committed more than `commit` without them. */
+  #look(commit: Index, endMs: number): void {
+    this.#pause = undefined
+    const { core, clock } = this.#deps
+    const leader = core.leading
+    if (leader === undefined) return
+    const goesOn = core.node.commit > commit && clock.monotonicMs() < endMs
+    const waits = (progress: Progress): boolean => this.#canWait(leader, progress)
+    if (goesOn && [...leader.progress.values()].some(waits)) return this.#lookLater(endMs)
+    // Entries first: they carry the commit.
+    for (const peer of leader.progress.keys()) this.#pump(leader, peer)
+    leader.tellCommit()
+  }
+
+  /** One read a peer at a time, so that appends leave in order. */
+  #pump(leader: Leader, peer: NodeId): void {
+    if (this.#reading.has(peer)) return
+    const { store, config, later } = this.#deps
+    for (let want = leader.wants(peer); want !== undefined; want = leader.wants(peer)) {
+      const wanted = want
+      const loan = new Loan()
+      const read = store.read(want.first, want.last, config.maxAppendBytes, loan)
+      if (!(read instanceof Promise)) {
+        if (!this.#append(leader, peer, wanted, read, loan)) return
+        continue
+      }
+      this.#reading.add(peer)
+      read.then(
+        (entries) => {
+          this.#reading.delete(peer)
+          this.#told.delete(peer)
+          later(() => this.#append(leader, peer, wanted, entries, loan))
+        },
+        (error: unknown) => {
+          // Tried again with the next tick, not in every turn.
+          this.#unreadable.push(peer)
+          this.#tell(peer, error, 'entries could not be read for a peer')
+        },
+      )
+      return
+    }
+  }
+
+  /** A range is void once its term is over: bytes read for a leadership that ended are not sent. */
+  #append(leader: Leader, peer: NodeId, want: Wanted, entries: EntryBytes | undefined, loan: Loan): boolean {
+    const { core, store, send } = this.#deps
+    if (this.#stopped || core.leading !== leader) return false
+    if (entries === undefined) {
+      core.logStartMoved(store.state().start)
+      return false
+    }
+    let bytes = 0
+    for (const part of entries.bytes) bytes += part.byteLength
+    const message = leader.append(peer, want, entries.last, bytes)
+    if (message === undefined) return false
+    send(message, entries.bytes, loan)
+    this.#beginPause()
+    return true
+  }
+
+  #reset(leader: Leader, peer: NodeId, session: number): void {
+    const running = this.#senders.get(peer)
+    if (running !== undefined && !running.isClosed && running.session === session) return
+    running?.close()
+    const { core, store, config, log, send } = this.#deps
+    const reset = ++this.#resets
+    log.info({ peer }, 'a follower needs what was before the start of the log, and is reset')
+    const sender = new SnapshotSender({
+      session,
+      reset,
+      chunkBytes: config.resetChunkBytes,
+      repeatMs: config.electionTimeoutMinMs,
+      open: () => store.openReset(),
+      send: (meta, position, payload) => {
+        if (core.leading !== leader) return false
+        const message = leader.resetChunk(peer, { session, reset, meta, position })
+        if (message !== undefined) send(message, payload)
+        return message !== undefined
+      },
+      failed: (error) => this.#tell(peer, error, 'a reset could not be read'),
+    })
+    this.#senders.set(peer, sender)
+  }
+
+  #tell(peer: NodeId, error: unknown, text: string): void {
+    const reason = errorMessage(error)
+    if (this.#told.get(peer) === reason) return
+    this.#told.set(peer, reason)
+    this.#deps.log.warn({ peer, reason }, text)
+  }
+}

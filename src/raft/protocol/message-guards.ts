@@ -1,0 +1,107 @@
+/** The types and ranges of Raft messages, for what a transport has decoded. `message-rules.ts` checks what they say. */
+import {
+  arrayOf,
+  between,
+  either,
+  type Guard,
+  isBoolean,
+  isCount,
+  isObject,
+  isString,
+  literal,
+  maybe,
+  recordOf,
+  struct,
+  tupleOf,
+} from '../../lib/guards.ts'
+import type { Message } from './message.ts'
+import type { ResetMeta } from './ports.ts'
+import type { EntryId, Membership, MembershipEntry, NodeId, TermRun } from './types.ts'
+
+/** Ids are used as object keys (`Membership.places`). */
+export const isNodeId: Guard<NodeId> = (value): value is NodeId =>
+  isString(value) && value.length > 0 && value.length <= 255 && !(value in Object.prototype)
+
+/** Half of the safe integers: a log that starts at this index still cannot overflow. */
+const isIndex = between(0, 2 ** 52)
+const isIds = arrayOf(isNodeId, 64)
+const isTrue = maybe(literal(true))
+
+export const isMembership = struct<Membership>({
+  voters: isIds,
+  outgoing: isIds,
+  learners: isIds,
+  learnersNext: maybe(isIds),
+  removed: maybe(arrayOf(either(isNodeId, tupleOf(isCount, isCount)), 4096)),
+  places: maybe(recordOf(isString)),
+  clusterId: maybe(isString),
+})
+
+const isMembershipEntry = struct<MembershipEntry>({ index: isIndex, membership: isMembership })
+const isResetMeta = struct<ResetMeta>({
+  start: struct<EntryId>({ index: isIndex, term: isCount }),
+  membership: isMembershipEntry,
+  byteLength: isCount,
+})
+
+type Body<Type> = Omit<Extract<Message, { type: Type }>, 'type' | 'from' | 'to' | 'term'>
+
+const bodies: { readonly [Type in Message['type']]: Guard<Body<Type>> } = {
+  preVote: struct({ lastIndex: isIndex, lastTerm: isCount }),
+  preVoteReply: struct<Body<'preVoteReply'>>({ granted: isBoolean, doubt: maybe(isCount), hasMore: isTrue }),
+  vote: struct({ lastIndex: isIndex, lastTerm: isCount, transfer: isBoolean }),
+  voteReply: struct<Body<'voteReply'>>({ granted: isBoolean, doubt: maybe(isCount) }),
+  append: struct({
+    session: isCount,
+    prevIndex: isIndex,
+    prevTerm: isCount,
+    runs: arrayOf(struct<TermRun>({ term: isCount, first: isIndex, last: isIndex }), 65_536),
+    memberships: arrayOf(isMembershipEntry, 1024),
+    commit: isIndex,
+    durable: isBoolean,
+  }),
+  appendReply: struct({ session: isCount, match: isIndex, end: isIndex, durable: isIndex, filling: isCount }),
+  appendReject: struct({
+    session: isCount,
+    prevIndex: isIndex,
+    hintIndex: isIndex,
+    hintTerm: isCount,
+    filling: isCount,
+  }),
+  heartbeat: struct({ session: isCount, round: isCount, sent: isIndex, commit: isIndex, durable: isBoolean }),
+  heartbeatReply: struct<Body<'heartbeatReply'>>({
+    session: isCount,
+    round: isCount,
+    sent: isIndex,
+    received: isIndex,
+    match: isIndex,
+    durable: isIndex,
+    filling: isCount,
+    diskBad: isTrue,
+    diskFull: isTrue,
+    stuckAt: maybe(isIndex),
+  }),
+  commit: struct({ session: isCount, commit: isIndex }),
+  stale: isObject,
+  timeoutNow: isObject,
+  resetChunk: struct({ session: isCount, reset: isCount, meta: isResetMeta, position: isCount }),
+  resetReply: struct({
+    session: isCount,
+    reset: isCount,
+    position: isCount,
+    done: isBoolean,
+    match: isIndex,
+    filling: isCount,
+  }),
+  filled: struct({ filling: isCount }),
+  formAsk: struct({ round: isCount, members: isIds }),
+  formAnswer: struct({ round: isCount, empty: isBoolean, filled: isBoolean, start: isCount }),
+  form: struct({ round: isCount, start: isCount }),
+}
+
+const byType: ReadonlyMap<unknown, Guard<unknown>> = new Map(Object.entries(bodies))
+
+export function isMessage(value: unknown): value is Message {
+  if (!isObject(value) || !isString(value['from']) || !isString(value['to']) || !isCount(value['term'])) return false
+  return byType.get(value['type'])?.(value) === true
+}

@@ -1,0 +1,349 @@
+/**
+ * One broker node: builds its parts, starts and stops them in order. No logic of its own.
+ *
+ *   start   folder taken → ports open (requests are forwarded) → log, tables and queues open → Raft → name servers
+ *   stop    leadership handed over → routes withdrawn → requests in flight answered → everything flushed → folder left
+ */
+import { deferred } from '../lib/deferred.ts'
+import { refusal } from '../broker/common/errors.ts'
+import { errorMessage, faultText, toError } from '../lib/errors.ts'
+import type { Command, Proposals } from '../broker/common/ports.ts'
+import { ProvingClient } from '../remoting/node-proof.ts'
+import { AccessCheck } from '../broker/auth/access-check.ts'
+import { AutoCreate } from '../broker/metadata/auto-create.ts'
+import { isModeCommand } from '../broker/metadata/group-mode.ts'
+import { Leadership } from '../broker/replication/leadership.ts'
+import { announced } from './advertised-role.ts'
+import { MetadataInit } from './metadata-init.ts'
+import { NamesrvRegistration } from './namesrv-registration.ts'
+import { NodeCore } from './node-core.ts'
+import { NodeNetwork } from './node-network.ts'
+import { NodeServices } from './node-services.ts'
+import { openFolder, openNodeState, type NodeState } from './node-state.ts'
+import { NodeTables } from '../broker/replication/node-tables.ts'
+import { selfOf } from './register-request.ts'
+import type { LiveConfiguration } from '../broker/config/live-configuration.ts'
+import { MASTER_NODE_ID, type BrokerOptions } from '../broker/config/options.ts'
+import { controlsAccess } from '../broker/config/options-access.ts'
+import { formatAddress, type Address } from '../broker/config/options-values.ts'
+import { QueueLocks } from '../broker/metadata/queue-locks.ts'
+import type { BrokerParts, BrokerStatus, RunningBroker } from './running-broker.ts'
+import { TimerRemovals } from '../broker/schedule/timer-removals.ts'
+import type { AppliedEntry } from '../broker/replication/state-machine.ts'
+import type { DataFolder } from '../store/directory/data-directory.ts'
+import { AuthThrottle } from '../remoting/auth-throttle.ts'
+
+const LOCK_LEASE_MS = 60_000
+const DRAIN_MS = 1_000
+const RETRY_REGISTRATION_MS = 500
+
+export class BrokerNode implements RunningBroker {
+  readonly #configuration: LiveConfiguration
+  /** Of the live configuration: some change while the node runs. */
+  readonly #options: BrokerOptions
+  readonly #parts: BrokerParts
+  readonly #leadership: Leadership
+  readonly #network: NodeNetwork
+  readonly #ended = deferred<Error | undefined>()
+  #folder: DataFolder | undefined
+  #state: NodeState | undefined
+  #tables: NodeTables | undefined
+  #core: NodeCore | undefined
+  #services: NodeServices | undefined
+  #founding: MetadataInit | undefined
+  #registration: NamesrvRegistration | undefined
+  #accessCheck: AccessCheck | undefined
+  #closing: Promise<void> | undefined
+  /** Behind this entry the group has gone on without what is committed here. */
+  #outvotedAfter: number | undefined
+  #loggedRole = ''
+  #toldStatus = ''
+
+  constructor(configuration: LiveConfiguration, parts: BrokerParts) {
+    this.#configuration = configuration
+    const { options } = configuration
+    this.#options = options
+    this.#parts = parts
+    const incarnation = `${parts.clock.nowMs().toString(36)}-${parts.random.integer(0, 2 ** 31).toString(36)}`
+    this.#leadership = new Leadership({
+      readIndex: () => this.#openCore().replica.readIndex(),
+      whenApplied: (index) => this.#openCore().machine.whenApplied(index),
+      isSlave: options.role === 'slave',
+    })
+    this.#network = new NodeNetwork({
+      options,
+      parts,
+      identity: () => ({
+        group: options.dLegerGroup,
+        id: options.nodeId,
+        clusterId: this.#folder?.clusterId ?? undefined,
+        incarnation,
+      }),
+      leadership: this.#leadership,
+      isDiskFull: () => this.status.isDiskFull,
+      accessCheck: () => this.#accessCheck,
+    })
+  }
+
+  get listens(): RunningBroker['listens'] {
+    return { host: this.#options.bindAddress, port: this.#network.server.port }
+  }
+
+  get status(): BrokerStatus {
+    const { role, term, leader } = this.#leadership.view
+    const isReady =
+      role === 'leader'
+        ? (this.#founding?.isDone === true || this.#leadership.isReadOnly) && this.#registration?.isConfirmed === true
+        : this.#core !== undefined && this.#network.locator.current() !== undefined
+    const mode = this.#tables?.mode.current ?? null
+    return { role, term, leader, isReady, mode, isDiskFull: this.#state?.log.isDiskFull ?? false }
+  }
+
+  get ended(): Promise<Error | undefined> {
+    return this.#ended.promise
+  }
+
+  /** Of a slave: where its master is dialled from now on. */
+  dialMaster(address: Address): void {
+    this.#network.dial(MASTER_NODE_ID, address)
+  }
+
+  /** Of a slave: it hears its master, and can answer. */
+  get hasMaster(): boolean {
+    return this.#leadership.view.leader !== null && this.#network.peers.isReachable(MASTER_NODE_ID)
+  }
+
+  get id(): string {
+    return this.#options.nodeId
+  }
+
+  get clusterId(): string | null {
+    return this.#folder?.clusterId ?? null
+  }
+
+  async start(): Promise<void> {
+    this.#folder = await openFolder(this.#options, this.#parts)
+    try {
+      await this.#network.start()
+      const tables = this.#newTables()
+      this.#state = await openNodeState(this.#folder, {
+        options: this.#options,
+        parts: this.#parts,
+        tables,
+        onDiskFull: (full) => this.#diskFull(full),
+        onRot: ({ first, last }) => this.#parts.log.error({ first, last }, 'damaged entries: a peer is asked for them'),
+        fatal: (error) => this.#fatal(error),
+      })
+      this.#build(this.#folder, this.#state, tables)
+    } catch (error) {
+      await this.#network.close(0)
+      await this.#state?.abandon()
+      await this.#folder.close()
+      throw error
+    }
+  }
+
+  close(): Promise<void> {
+    return (this.#closing ??= this.#close(undefined))
+  }
+
+  kill(): void {
+    if (this.#closing !== undefined) return
+    this.#closing = this.#abandon(undefined)
+  }
+
+  #newTables(): NodeTables {
+    const { clock } = this.#parts
+    const proposals: Pick<Proposals, 'commandWithRecords'> = {
+      commandWithRecords: (...entry) => this.#openCore().proposals.commandWithRecords(...entry),
+    }
+    const locks = new QueueLocks({ proposals, clock, leaseMs: LOCK_LEASE_MS })
+    // Entries are applied only once the state is open.
+    const timers = new TimerRemovals(() => this.#state?.timers)
+    return new NodeTables({
+      locks,
+      timers,
+      topicGoes: (topic) => this.#services?.topicGoes(topic),
+      topicDeleted: (topic, index) => this.#state?.store.deleteTopic(topic, index),
+    })
+  }
+
+  #build(folder: DataFolder, state: NodeState, tables: NodeTables): void {
+    this.#tables = tables
+    const { clock, log } = this.#parts
+    const leadership = this.#leadership
+    const options = this.#options
+    const network = this.#network
+    const core = new NodeCore({
+      options,
+      parts: this.#parts,
+      state,
+      tables,
+      network,
+      leadership,
+      applied: (entry, command) => this.#applied(entry, command),
+      removed: () => this.#removed(),
+      outvoted: (index) => (this.#outvotedAfter = index),
+      settled: () => this.#services?.arrived(state.store.takeTouched()),
+      fatal: (error) => this.#fatal(error),
+    })
+    this.#core = core
+    const autoCreate = new AutoCreate({
+      topics: tables.topics,
+      groups: tables.groups,
+      proposals: core.proposals,
+      options,
+    })
+    const authThrottle = new AuthThrottle({ clock, log })
+    this.#services = new NodeServices({
+      authThrottle,
+      options,
+      parts: this.#parts,
+      state,
+      tables,
+      core,
+      network,
+      leadership,
+      autoCreate,
+      configuration: this.#configuration,
+      namesrvRejections: () => this.#registration?.rejections ?? [],
+      fatal: (error) => this.#fatal(error),
+    })
+    const founding = new MetadataInit({
+      tables,
+      proposals: core.proposals,
+      leadership,
+      clock,
+      log,
+      options,
+      done: () => {
+        this.#registration?.roleChanged()
+        this.#tell()
+      },
+    })
+    this.#founding = founding
+    this.#configuration.onChange(() => founding.settingsChanged())
+    const access = { ...tables.access, options, authThrottle, plainAcl: this.#parts.plainAcl }
+    this.#accessCheck = controlsAccess(options) ? new AccessCheck(access) : undefined
+    this.#registration = new NamesrvRegistration({
+      client: new ProvingClient(network.client, this.#parts.clusterSecret),
+      clock,
+      log,
+      self: selfOf(options),
+      controlsAccess: this.#accessCheck !== undefined,
+      namesrvs: () => options.namesrvAddr.map(formatAddress),
+      leadership: announced(leadership, { isFormed: () => founding.isDone, isSlave: options.role === 'slave' }),
+      isWhole: () => core.replica.status().filled,
+      logId: () => core.replica.clusterId,
+      topics: tables.topics,
+      changed: () => this.#tell(),
+      leads: () => this.#services?.leads(),
+      options: {
+        periodMs: options.registerNameServerPeriod,
+        timeoutMs: options.registerBrokerTimeoutMills,
+        retryMs: RETRY_REGISTRATION_MS,
+      },
+    })
+    network.onNamesrvLost((address) => this.#registration?.connectionLost(address))
+    leadership.onChange(() => this.#roleChanged(folder))
+    network.locator.onChange(() => this.#tell())
+    network.door.open(this.#services.routes(), this.#accessCheck)
+    core.replica.setFitness({ diskFull: state.log.isDiskFull })
+    core.start()
+    this.#services.start()
+    // It may have been told while it recovered: then it ends, in order.
+    network.peers.onRemoved(() => this.#removed())
+  }
+
+  #roleChanged(folder: DataFolder): void {
+    this.#logRole()
+    const { clusterId } = this.#openCore().replica
+    if (clusterId !== null && folder.clusterId === null) {
+      folder.join(clusterId).catch((error: unknown) => this.#fatal(toError(error)))
+    }
+    this.#founding?.roleChanged()
+    this.#services?.roleChanged()
+    this.#registration?.roleChanged()
+    this.#tell()
+  }
+
+  #logRole(): void {
+    const { role, term, leader } = this.#leadership.view
+    const text = `${role} ${term} ${leader ?? ''}`
+    if (text === this.#loggedRole) return
+    this.#loggedRole = text
+    this.#parts.log.info({ role, term, leader }, 'the role changed')
+  }
+
+  #applied({ id }: AppliedEntry, command: Command | undefined): void {
+    this.#services?.applied(id.term, command)
+    if (command === undefined) return
+    if (isModeCommand(command)) this.#tell()
+    if (command.table === 'topics') this.#registration?.topicChanged(this.#tables?.topics.namesIn(command) ?? [])
+  }
+
+  #diskFull(full: boolean): void {
+    const text = full ? 'the disk is full: this node takes no writes until there is room' : 'the disk has room again'
+    this.#parts.log.warn({}, text)
+    this.#core?.replica.setFitness({ diskFull: full })
+    this.#tell()
+  }
+
+  /** Tells what changed, at the end of the turn and only if it did. */
+  #tell(): void {
+    this.#parts.clock.endOfTurn(() => {
+      const { status } = this
+      const text = JSON.stringify(status)
+      if (text === this.#toldStatus) return
+      this.#toldStatus = text
+      this.#parts.onStatus?.(status)
+    })
+  }
+
+  /** The group goes on without this node: what its clients wait for is answered, then it ends. */
+  #removed(): void {
+    if (this.#closing !== undefined) return
+    const { nodeId, dLegerGroup } = this.#options
+    const reason = refusal('BROKER_REMOVED', `${nodeId} was removed from ${dLegerGroup}, for good; this node stops`)
+    this.#parts.log.warn({}, reason.message)
+    // Nobody waits for this: what its end meets is the reason of its end.
+    this.#closing = this.#close(reason).catch((error: unknown) => {
+      this.#parts.log.error({ reason: errorMessage(error) }, 'this node cannot end in order')
+      return this.#abandon(toError(error))
+    })
+  }
+
+  async #close(reason: Error | undefined): Promise<void> {
+    await this.#services?.leave()
+    await this.#core?.stop()
+    await this.#registration?.close()
+    await this.#services?.close()
+    await this.#network.close(DRAIN_MS)
+    await this.#state?.close()
+    await this.#folder?.close()
+    this.#ended.resolve(reason)
+  }
+
+  /** The disk or an invariant failed: nothing is answered any more, nothing more is written. */
+  #fatal(error: Error): void {
+    if (this.#closing !== undefined) return
+    this.#parts.log.error({ reason: faultText(error) }, 'this node cannot go on and stops')
+    this.#closing = this.#abandon(error)
+  }
+
+  async #abandon(error: Error | undefined): Promise<void> {
+    this.#registration?.abandon()
+    const [services, network] = [this.#services?.close(), this.#network.close(0)]
+    await this.#core?.stop().catch(() => undefined)
+    await Promise.allSettled([services, network])
+    const failure = await this.#state?.leaveForNew(this.#outvotedAfter).catch(toError)
+    await this.#state?.abandon().catch(() => undefined)
+    await this.#folder?.close().catch(() => undefined)
+    this.#ended.resolve(failure ?? error)
+  }
+
+  #openCore(): NodeCore {
+    if (this.#core === undefined) throw new Error('the node is not open yet')
+    return this.#core
+  }
+}

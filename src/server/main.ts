@@ -1,0 +1,86 @@
+import { ResyncingNode } from './resyncing-node.ts'
+import { SlaveNode } from './slave-node.ts'
+import { nodeSockets } from '../remoting/sockets.ts'
+import type { NodeNames } from '../remoting/tls/checks.ts'
+import { logAbout } from '../lib/log.ts'
+import { invalidOptions } from '../lib/options.ts'
+import { controlsAccess } from '../broker/config/options-access.ts'
+import { dialsByTls, type BrokerConfiguration, type BrokerOptions } from '../broker/config/options.ts'
+import type { BrokerParts, RunningBroker } from './running-broker.ts'
+import { nodeFileSystem } from '../store/fs/node-file-system.ts'
+
+/**
+ * Starts one broker node. Resolves once its log is open and it takes part in its group; whether it leads, and is ready
+ * for traffic, is told by `parts.onStatus`. A slave that has no id yet resolves while it looks for its master. Rejects when
+ * the folder, a port or the log cannot be had, or access control lacks peer authentication (`OPTIONS_INVALID`, `STORE_*`, `REMOTING_LISTEN_FAILED`, `REMOTING_TLS_FILE`, …).
+ */
+export async function startBroker(configuration: BrokerConfiguration, parts: BrokerParts): Promise<RunningBroker> {
+  const { options } = configuration
+  checkPeerAuthentication(options, parts)
+  const secured = options['tls.server.mode'] === 'disabled' ? parts : await speakingTls(options, parts)
+  const plainAcl = options.aclEnable ? await openPlainAcl(options, parts) : undefined
+  const equipped = { ...secured, plainAcl }
+  const node =
+    options.role === 'slave' ? new SlaveNode(configuration, equipped) : new ResyncingNode(configuration, equipped)
+  try {
+    await node.start()
+  } catch (error) {
+    plainAcl?.close()
+    throw error
+  }
+  if (plainAcl !== undefined) void node.ended.then(() => plainAcl.close())
+  return node
+}
+
+async function openPlainAcl(options: BrokerOptions, { fileSystem = nodeFileSystem, clock, log }: BrokerParts) {
+  const { PlainAclFiles } = await import('../broker/auth/plain-acl-files.ts')
+  const innerCredentials = options.innerClientAuthenticationCredentials
+  return PlainAclFiles.open({ paths: options.aclPaths, innerCredentials, fileSystem, clock, log })
+}
+
+const requiresSecret = (options: BrokerOptions, { clusterSecret }: BrokerParts): boolean =>
+  clusterSecret !== undefined && options.raftPeerSecretRequired
+
+/** Every node has a peer port, a single master too, and a peer may do everything. */
+function checkPeerAuthentication(options: BrokerOptions, parts: BrokerParts): void {
+  if (requiresSecret(options, parts) || options['tls.server.mode'] === 'enforcing') return
+  if (controlsAccess(options)) {
+    const fix =
+      parts.clusterSecret === undefined
+        ? 'set clusterSecretFile (or RAFTMQ_CLUSTER_SECRET) to the same secret on all nodes, for example from "openssl rand -hex 32"'
+        : 'remove raftPeerSecretRequired=false'
+    throw invalidOptions([
+      `access control is on, but anybody could bypass it at the peer port ${options.peerListen.port}: ${fix}, ` +
+        'or use mutual TLS with tls.server.mode=enforcing (docs/operations/security.md)',
+    ])
+  }
+  if (parts.clusterSecret === undefined) return
+  parts.log.warn(
+    {},
+    'peers without the cluster secret are accepted: remove raftPeerSecretRequired=false once all have it',
+  )
+}
+
+/** Undefined where the cluster secret tells nodes from clients, and no names are configured. */
+function nodeNamesOf(options: BrokerOptions, parts: BrokerParts): NodeNames | undefined {
+  const names = options['tls.node.names'].split(',').flatMap((name) => (name.trim() === '' ? [] : [name.trim()]))
+  if (names.length > 0) return { names }
+  return requiresSecret(options, parts) ? undefined : { hosts: options.peers.map(({ host }) => host) }
+}
+
+async function speakingTls(options: BrokerOptions, parts: BrokerParts): Promise<BrokerParts> {
+  const { clock, log, sockets = nodeSockets } = parts
+  // Loaded only where it is asked for: a node starts sooner without it.
+  const { serverSockets } = await import('../remoting/tls/server-sockets.ts')
+  const { clients, nodes, inMode } = serverSockets({
+    options,
+    isDialling: dialsByTls(options),
+    nodeNames: nodeNamesOf(options, parts),
+    sockets,
+    clock,
+    log,
+  })
+  const metricsMode = options.metricsPromExporterTls ?? options['tls.server.mode']
+  const metricsSockets = inMode(metricsMode, logAbout({ port: 'of metrics' }, log))
+  return { ...parts, sockets: clients, peerSockets: nodes, metricsSockets }
+}

@@ -1,0 +1,96 @@
+/**
+ * How a slave comes to its master: a name server that is told of the slave answers with the master of its group (103,
+ * `masterAddr` and `haServerAddr`; RocketMQ BrokerController.handleRegisterBrokerResult), and the master is asked to take
+ * it (`cluster/slave-joins.ts`).
+ */
+import { RaftmqCode, ResponseCode } from '../remoting/codes.ts'
+import type { RemotingCommand } from '../remoting/command.ts'
+import type { Request } from '../remoting/connection.ts'
+import { JoinMasterResponseHeader } from '../remoting/headers/members.ts'
+import { RegisterBrokerResponseHeader } from '../remoting/headers/namesrv.ts'
+import { refusal } from '../broker/common/errors.ts'
+import { parseAddress, type Address } from '../broker/config/options-values.ts'
+import { registerRequest, type RegisteredSelf } from './register-request.ts'
+
+export interface MasterFinderDeps {
+  readonly client: { invoke(address: string, request: Request, timeoutMs: number): Promise<RemotingCommand> }
+  /** For name servers: it proves the node identity, where `client` signs as a user. */
+  readonly namesrvClient: MasterFinderDeps['client']
+  readonly self: RegisteredSelf
+  readonly namesrvs: readonly string[]
+  /** For each question. */
+  readonly timeoutMs: number
+}
+
+export interface Master {
+  /** Where its clients connect, `host:port`. */
+  readonly address: string
+  /** Where its slaves connect. */
+  readonly haAddress: Address
+}
+
+/** What a slave knows of itself; without `id` it asks for one. */
+export interface Comer {
+  readonly id: string | undefined
+  readonly clusterId: string | undefined
+}
+
+const nothing = {
+  standsIn: false,
+  topics: {},
+  isComplete: false,
+  logId: null,
+  controlsAccess: undefined,
+  version: { stateVersion: 0, timestamp: 0, counter: 0 },
+}
+
+export class MasterFinder {
+  readonly #deps: MasterFinderDeps
+
+  constructor(deps: MasterFinderDeps) {
+    this.#deps = deps
+  }
+
+  /** Rejects with `BROKER_REFUSED` when no name server knows a master now. */
+  async find(): Promise<Master> {
+    const { namesrvClient, self, namesrvs, timeoutMs } = this.#deps
+    const request = registerRequest(self, { brokerId: self.followerId, ...nothing })
+    const answers = await Promise.allSettled(
+      namesrvs.map((namesrv) => namesrvClient.invoke(namesrv, request, timeoutMs)),
+    )
+    for (const answer of answers) {
+      const master = answer.status === 'fulfilled' ? masterOf(answer.value) : undefined
+      if (master !== undefined) return master
+    }
+    const remark = answers.flatMap((answer) => (answer.status === 'fulfilled' ? (answer.value.remark ?? []) : [])).at(0)
+    throw refusal(
+      'BROKER_REFUSED',
+      `no name server knows a master of ${self.brokerName}${remark === undefined ? '' : `: ${remark}`}`,
+    )
+  }
+
+  /** Resolves with the id that the master knows the slave by. Rejects with `BROKER_REFUSED` and what the master said. */
+  async join({ address }: Master, { id, clusterId }: Comer): Promise<string> {
+    const { client, self, timeoutMs } = this.#deps
+    const header = {
+      place: self.haAddress,
+      ...(id !== undefined && { id }),
+      ...(clusterId !== undefined && { clusterId }),
+    }
+    const answer = await client.invoke(address, { code: RaftmqCode.JOIN_MASTER, header }, timeoutMs)
+    if (answer.code !== ResponseCode.SUCCESS) {
+      throw refusal(
+        'BROKER_REFUSED',
+        `the master at ${address} did not take it: ${answer.remark ?? `code ${answer.code}`}`,
+      )
+    }
+    return JoinMasterResponseHeader.decode(answer.fields).id
+  }
+}
+
+function masterOf(answer: RemotingCommand): Master | undefined {
+  if (answer.code !== ResponseCode.SUCCESS) return undefined
+  const { masterAddr = '', haServerAddr = '' } = RegisterBrokerResponseHeader.decode(answer.fields)
+  const haAddress = parseAddress(haServerAddr)
+  return masterAddr === '' || haAddress === undefined ? undefined : { address: masterAddr, haAddress }
+}

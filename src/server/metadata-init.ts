@@ -1,0 +1,129 @@
+/**
+ * What every group begins with, and has again after an upgrade or where a file says more, or something else. A ready leader adds
+ * what is not there yet.
+ */
+import type { Clock } from '../lib/clock.ts'
+import { errorMessage } from '../lib/errors.ts'
+import type { Log } from '../lib/log.ts'
+import { SystemTopic } from '../message/topic-name.ts'
+import type { Leadership } from '../broker/replication/leadership.ts'
+import type { Command, Proposals } from '../broker/common/ports.ts'
+import type { BrokerOptions } from '../broker/config/options.ts'
+import { systemTopics, type TopicConfig } from '../broker/metadata/topics.ts'
+import { type User, userCommands } from '../broker/metadata/users.ts'
+import type { NodeTables } from '../broker/replication/node-tables.ts'
+
+export interface MetadataInitDeps {
+  readonly tables: Pick<NodeTables, 'topics' | 'access'>
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
+  readonly clock: Pick<Clock, 'after'>
+  readonly log: Log
+  readonly options: BrokerOptions
+  /** All of it is there. */
+  readonly done: () => void
+}
+
+const AGAIN_MS = 500
+
+export class MetadataInit {
+  readonly #deps: MetadataInitDeps
+  #isDone = false
+
+  constructor(deps: MetadataInitDeps) {
+    this.#deps = deps
+  }
+
+  /** Of a ready leader: whether all of it is there. */
+  get isDone(): boolean {
+    return this.#isDone
+  }
+
+  roleChanged(): void {
+    if (this.#deps.leadership.isReady) this.#add()
+    else this.#isDone = false
+  }
+
+  /** Topics may be made by sends now: clients look for the one that those are made like before they send. */
+  settingsChanged(): void {
+    const { tables, proposals, log, options } = this.#deps
+    if (!this.#isDone || !options.autoCreateTopicEnable) return
+    const missing = missingTopics(tables, options).filter(({ topicName }) => topicName === SystemTopic.autoCreate)
+    if (missing.length === 0) return
+    proposals.command(tables.topics.commands.form(missing)).catch((error: unknown) => {
+      log.warn({ reason: errorMessage(error) }, 'sends make topics from the next leader on, or where it is said again')
+    })
+  }
+
+  #add(): void {
+    if (this.#isDone) return
+    const { tables, proposals, leadership, clock, log, options } = this.#deps
+    const missing = missingIn(tables, options)
+    if (missing.length === 0) return this.#end()
+    const { term } = leadership
+    const leadsStill = (): boolean => leadership.isReady && leadership.term === term
+    Promise.all(missing.map((command) => proposals.command(command))).then(
+      () => {
+        if (leadsStill()) this.#end()
+      },
+      (error: unknown) => {
+        log.warn({ reason: errorMessage(error) }, 'what a group begins with is not made yet')
+        clock.after(AGAIN_MS, () => {
+          if (leadsStill()) this.#add()
+        })
+      },
+    )
+  }
+
+  #end(): void {
+    this.#isDone = true
+    this.#deps.done()
+  }
+}
+
+const topicsOf = (options: BrokerOptions): TopicConfig[] =>
+  systemTopics({ ...options, clusterName: options.brokerClusterName })
+
+function missingTopics({ topics }: Pick<MetadataInitDeps['tables'], 'topics'>, options: BrokerOptions): TopicConfig[] {
+  return topicsOf(options).filter(({ topicName }) => !topics.has(topicName))
+}
+
+/** Topics of which the file says how they are, and nobody else may: it may say something else than when they were made. */
+function changedTopics({ topics }: Pick<MetadataInitDeps['tables'], 'topics'>, options: BrokerOptions): TopicConfig[] {
+  const all = topicsOf(options)
+  const ofFile = new Set([SystemTopic.autoCreate, options.brokerClusterName, options.brokerName])
+  return Array.from(ofFile).flatMap((name) => {
+    const known = topics.get(name)
+    const wanted = all.findLast(({ topicName }) => topicName === name)
+    if (known === undefined || wanted === undefined) return []
+    const isAlike = known.perm === wanted.perm && known.writeQueueNums === wanted.writeQueueNums
+    return isAlike ? [] : [wanted]
+  })
+}
+
+function missingIn(tables: MetadataInitDeps['tables'], options: BrokerOptions): Command[] {
+  const { topics, access } = tables
+  const missing = missingTopics(tables, options)
+  const changed = changedTopics(tables, options)
+  const users = firstUsers(options).filter(({ username }) => !access.users.has(username))
+  return [
+    ...(missing.length === 0 ? [] : [topics.commands.form(missing)]),
+    ...(changed.length === 0
+      ? []
+      : [
+          topics.commands.update(
+            changed,
+            changed.map(() => ({})),
+          ),
+        ]),
+    ...users.map((user) => userCommands.create(user, true)),
+  ]
+}
+
+function firstUsers({ initAuthenticationUser: first, innerClientAuthenticationCredentials: inner }: BrokerOptions) {
+  const named = [
+    ...(first === undefined ? [] : [first]),
+    ...(inner === undefined ? [] : [{ username: inner.accessKey, password: inner.secretKey }]),
+  ]
+  return named.map((user): User => ({ ...user, userType: 'Super', userStatus: 'enable' }))
+}

@@ -1,0 +1,18 @@
+import { ipBytes } from '../broker/sessions/born-host.ts'
+import type { BrokerIdentity } from '../broker/common/identity.ts'
+import type { BrokerOptions } from '../broker/config/options.ts'
+import { formatAddress } from '../broker/config/options-values.ts'
+
+/** As its options say. Message ids need an address, also where clients are told a name. */
+export function identityOf(options: BrokerOptions): BrokerIdentity {
+  const ip = ipBytes(options.storeHostAddress)
+  return {
+    clusterName: options.brokerClusterName,
+    brokerName: options.brokerName,
+    address: formatAddress(options.advertised),
+    ip: options.brokerIP1,
+    storeHost: { ip, port: options.advertised.port },
+    regionId: 'DefaultRegion',
+    traceOn: true,
+  }
+}

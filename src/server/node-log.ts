@@ -1,0 +1,89 @@
+/** The log of a node as its last stop left it: opened, and what that stop may have cost noted. */
+import type { CommitLog } from '../store/commitlog/commit-log.ts'
+import { storeErrors } from '../store/common/errors.ts'
+import type { DataFolder } from '../store/directory/data-directory.ts'
+import { DEFAULT_COMMIT_LOG_OPTIONS, openCommitLog } from '../store/recovery/open-log.ts'
+import type { SlowDisk } from '../broker/cluster/slow-disk.ts'
+import { LogTrust } from './log-trust.ts'
+import type { NodeStateDeps, StateFiles } from './node-state.ts'
+
+export interface NodeLogDeps extends Pick<NodeStateDeps, 'options' | 'parts' | 'onDiskFull' | 'onRot' | 'fatal'> {
+  readonly folder: DataFolder
+  readonly files: StateFiles
+  readonly slowDisk: SlowDisk
+  /** As `CommitLogHooks.installReset`. */
+  readonly installReset: () => Promise<void>
+}
+
+/** Rejects as `openCommitLog` does, and with `STORE_FILE_MISSING` where tables lack what was before the log. */
+export async function openNodeLog(deps: NodeLogDeps): Promise<CommitLog> {
+  const { trust, hardState } = deps.files
+  const logTrust = new LogTrust({ trust, hardState, log: deps.parts.log })
+  const log = await openLog(deps, logTrust)
+  refuseLackOfTables(deps, log)
+  await noteLastStop(deps, log, logTrust)
+  return log
+}
+
+function openLog(deps: NodeLogDeps, logTrust: LogTrust): Promise<CommitLog> {
+  const { options, parts, folder, files, slowDisk } = deps
+  const { clock } = parts
+  const { early, lost } = files
+  return openCommitLog({
+    folder,
+    segmentFolder: options.storePathCommitLog,
+    clock,
+    options: {
+      ...DEFAULT_COMMIT_LOG_OPTIONS,
+      // Raft's leader says what stable means; before one is heard it is the stricter.
+      mode: 'sync',
+      segmentBytes: options.mappedFileSizeCommitLog,
+      tailCacheBytes: options.tailCacheBytes,
+      maxUnflushedBytes: options.maxUnflushedBytes,
+      maxUnflushedMs: options.maxUnflushedMs,
+    },
+    hooks: {
+      onDiskFull: deps.onDiskFull,
+      onFailed: deps.fatal,
+      onRot: deps.onRot,
+      syncWatch: {
+        began: () => slowDisk.began(clock.monotonicMs()),
+        ended: () => slowDisk.ended(clock.monotonicMs()),
+      },
+      beforeCut: async (to, { frames, damaged }) => {
+        const { term } = early.value
+        if (term === 0) return
+        for (const { offset, end } of damaged) {
+          parts.log.warn({ term, offset, end }, 'bytes of the log that is cut have rotted and cannot be set aside')
+          await early.rotted(offset, end)
+        }
+        await lost.setAside(to.offset, frames, early.value)
+      },
+      onDamagedTail: (damage) => logTrust.tailIsDamaged(damage),
+      installReset: deps.installReset,
+    },
+  })
+}
+
+function refuseLackOfTables({ folder, files }: NodeLogDeps, log: CommitLog): void {
+  const { appliedIndex } = files.tableStore
+  if (appliedIndex >= log.start.index) return
+  throw storeErrors.create(
+    'STORE_FILE_MISSING',
+    `${folder.path}/tables ends with entry ${appliedIndex}, and the log begins behind ${log.start.index}: ` +
+      'topics, groups and offsets cannot be made again from it',
+  )
+}
+
+async function noteLastStop(deps: NodeLogDeps, log: CommitLog, logTrust: LogTrust): Promise<void> {
+  const { folder, options } = deps
+  const { early, lost, trust } = deps.files
+  const lastStop = folder.isNew || folder.wasLeftInOrder ? 'clean' : 'unclean'
+  // What it acknowledged early, and had neither sent nor flushed, is in no log: nobody can count it, and its bound is told.
+  if (early.value.term > 0 && trust.isInDoubt(lastStop)) {
+    const { offset } = log.end
+    await early.rotted(offset, offset + Math.min(options.maxUnflushedBytes, options.maxUnreplicatedBytes))
+  }
+  await logTrust.opened(lastStop)
+  await lost.settle((index, term) => log.termAt(index) !== term)
+}

@@ -1,0 +1,219 @@
+/**
+ * Everything of a node that speaks: the client port, the connections to peers, and who leads as far as anybody told.
+ * It works before the log is open: a node that recovers forwards.
+ */
+import type { BrokerOptions } from '../broker/config/options.ts'
+import type { BrokerParts } from './running-broker.ts'
+import { either, isCount, isString, literal, struct } from '../lib/guards.ts'
+import { RemotingClient } from '../remoting/client.ts'
+import { clientsTaken } from '../remoting/max-connections.ts'
+import { CONNECTIONS_MAX, RemotingServer } from '../remoting/server.ts'
+import { nodeSockets } from '../remoting/sockets.ts'
+import { Router } from '../remoting/route.ts'
+import type { AccessCheck } from '../broker/auth/access-check.ts'
+import { adminVerification } from '../broker/auth/admin-verification.ts'
+import { ClientRelay } from '../broker/sessions/client-relay.ts'
+import { Clients } from '../broker/sessions/clients.ts'
+import { RequestDispatcher } from '../gateway/remoting/request-dispatcher.ts'
+import { MetricsServer } from '../broker/metrics/metrics-server.ts'
+import { LeaderLocator } from '../broker/cluster/leader-locator.ts'
+import type { Leadership, LeaderView } from '../broker/replication/leadership.ts'
+import type { Identity } from '../broker/peers/peer-handshake.ts'
+import type { PeerAddress } from '../broker/peers/peer-link.ts'
+import { type PeerMembers, Peers } from '../broker/peers/peers.ts'
+import { peerRequestsMax, peerSocketLimits } from '../broker/peers/peer-limits.ts'
+import { PeerAddresses } from '../broker/peers/peer-addresses.ts'
+import { streamPeerNetwork } from '../broker/peers/peer-socket.ts'
+import type { MembershipEntry } from '../raft/protocol/types.ts'
+import { fromPeer } from '../broker/peers/peer-wire.ts'
+
+export interface NodeNetworkDeps {
+  readonly options: BrokerOptions
+  readonly parts: BrokerParts
+  readonly identity: () => Omit<Identity, 'place' | 'maxUnflushedBytes' | 'nowMs'>
+  readonly leadership: Leadership
+  readonly isDiskFull: () => boolean
+  /** Undefined until the node is open, and where access is not controlled. */
+  readonly accessCheck: () => Pick<AccessCheck, 'refusal'> | undefined
+}
+
+/** Clients with a VIP channel connect so far below the port that they are told (RocketMQ MixAll.brokerVIPChannel). */
+const VIP_BELOW = 2
+/** Who waits for a leader beside what is forwarded. */
+const OTHER_WAITERS_MAX = 10_000
+const VIEW_METHOD = 'view'
+const isLeaderView = struct<LeaderView>({
+  role: literal('follower', 'candidate', 'leader'),
+  term: isCount,
+  leader: either(isString, literal(null)),
+})
+const LINK_OPTIONS = { dialTimeoutMs: 1000, redialMinMs: 20, redialMaxMs: 500 }
+const MAX_MEMBERS = 200_000
+const OTHER_REQUESTS_BYTES = 8 * 1024 * 1024
+/** Of a pull that waits for messages. They may be many, and wait nearly all the time. */
+const PARKED_PULL_BYTES = 512
+
+export class NodeNetwork {
+  readonly peers: Peers
+  readonly locator: LeaderLocator
+  readonly clients: Clients
+  readonly relay: ClientRelay
+  readonly door: RequestDispatcher
+  readonly server: RemotingServer
+  /** Where figures are asked for. */
+  readonly metrics: MetricsServer | undefined
+  /** For name servers. */
+  readonly client: RemotingClient
+  readonly #deps: NodeNetworkDeps
+  readonly #places: PeerAddresses
+  #namesrvLost: (address: string) => void = () => {}
+
+  constructor(deps: NodeNetworkDeps) {
+    this.#deps = deps
+    const { options, leadership } = deps
+    const { clock, log, sockets = nodeSockets, peerSockets = sockets, metricsSockets = sockets } = deps.parts
+    const { clusterSecret: secret } = deps.parts
+    const ownId = options.nodeId
+    this.#places = new PeerAddresses(options)
+    this.locator = new LeaderLocator({ ownId, clock, maxWaiting: options.forwardMaxInFlight + OTHER_WAITERS_MAX })
+    this.peers = new Peers({
+      identity: () => ({
+        ...deps.identity(),
+        place: this.#places.own,
+        maxUnflushedBytes: options.maxUnflushedBytes,
+        nowMs: clock.nowMs(),
+      }),
+      addresses: this.#places.ofFile,
+      listen: options.peerListen,
+      auth: secret === undefined ? undefined : { secret, isRequired: options.raftPeerSecretRequired },
+      network: streamPeerNetwork({ sockets: peerSockets, clock, limits: peerSocketLimits(options) }),
+      clock,
+      log,
+      link: { ...LINK_OPTIONS, maxInFlight: peerRequestsMax(options) },
+    })
+    this.clients = new Clients({ clock, options: { expireMs: options.channelExpiredTimeout, maxMembers: MAX_MEMBERS } })
+    const { peers, locator, clients } = this
+    this.relay = new ClientRelay({ ownId, clients, locator, leadership, peers })
+    this.door = new RequestDispatcher({
+      ownId,
+      leadership,
+      locator,
+      peers,
+      isDiskFull: deps.isDiskFull,
+      clock,
+      log,
+      forwarding: {
+        withinMs: options.forwardWithinMs,
+        maxInFlight: options.forwardMaxInFlight,
+        maxInFlightBytes: options.forwardMaxInFlightBytes,
+      },
+    })
+    const { openFilesMax } = deps.parts
+    const connectionsMax = clientsTaken(openFilesMax)
+    if (connectionsMax < CONNECTIONS_MAX)
+      log.warn({ openFilesMax, clients: connectionsMax }, 'few files may be open (ulimit -n): few clients are taken')
+    this.server = new RemotingServer({
+      host: options.bindAddress,
+      port: options.listenPort,
+      sidePort: options.vipChannel && options.listenPort > VIP_BELOW ? options.listenPort - VIP_BELOW : undefined,
+      router: this.door.router,
+      clock,
+      log,
+      sockets,
+      limits: { idleMs: options.serverChannelMaxIdleTimeSeconds * 1000 },
+      connectionsMax,
+      bufferBytesMax: options.maxConnectionBufferBytes,
+      unauthenticatedBufferBytesMax:
+        options.authenticationEnabled || options.aclEnable ? options.maxUnauthenticatedBufferBytes : undefined,
+      // What waits for the log is these same bytes; a little more for everything else.
+      requestBytesInFlightMax:
+        options.maxInFlightBytes + OTHER_REQUESTS_BYTES + options.maxParkedPulls * PARKED_PULL_BYTES,
+    })
+    const { metricsExporterType, metricsPromExporterHost: said, metricsPromExporterPort: port } = options
+    const at = said === undefined ? { host: options.brokerIP1, otherwise: options.bindAddress } : { host: said }
+    this.metrics =
+      metricsExporterType === 'PROM'
+        ? new MetricsServer({
+            ...at,
+            port,
+            sockets: metricsSockets,
+            clock,
+            log,
+          })
+        : undefined
+    this.client = new RemotingClient({
+      clock,
+      log,
+      sockets,
+      router: new Router({ routes: [adminVerification(deps.accessCheck)], log }),
+      onConnection: (connection, address) => connection.onClose(() => this.#namesrvLost(address)),
+    })
+    this.#shareViews()
+  }
+
+  /** Called with its address when a connection to a name server ended, whoever ended it. */
+  onNamesrvLost(listener: (address: string) => void): void {
+    this.#namesrvLost = listener
+  }
+
+  /** Opens both ports. Rejects when one cannot be had. */
+  async start(): Promise<void> {
+    await this.peers.start()
+    await this.server.listen()
+    await this.metrics?.listen()
+  }
+
+  /** The log says who takes part: links follow. */
+  membersChanged(current: MembershipEntry, committed: MembershipEntry): void {
+    this.#link(this.#places.membersChanged(current, committed))
+  }
+
+  /** From now on `peer` is dialled there: a slave is told where its master is. */
+  dial(peer: string, address: PeerAddress): void {
+    this.#link(this.#places.dial(peer, address))
+  }
+
+  #link(members: PeerMembers | undefined): void {
+    if (members !== undefined) this.peers.setMembers(members)
+  }
+
+  async close(graceMs: number): Promise<void> {
+    this.door.close()
+    this.clients.close()
+    await this.server.close(graceMs)
+    await this.metrics?.close()
+    this.client.close()
+    await this.peers.close()
+  }
+
+  /** Nodes tell each other who leads: one that recovers forwards by it, and a change is known at once everywhere. */
+  #shareViews(): void {
+    const { peers, locator, relay, clients } = this
+    const { leadership, options } = this.#deps
+    peers.handle(VIEW_METHOD, (from, meta) => {
+      const view = fromPeer(isLeaderView, meta, 'leader view')
+      locator.learn(from, view)
+      relay.leaderChanged()
+      if (view.leader === from) relay.tellAll(from)
+      return Promise.resolve({ meta: null })
+    })
+    const own = (): LeaderView => {
+      const { view } = leadership
+      // A leader that is not ready is none yet for those who forward.
+      return view.leader === options.nodeId && !leadership.isServing ? { ...view, leader: null } : view
+    }
+    leadership.onChange(() => {
+      locator.learn(options.nodeId, own())
+      relay.leaderChanged()
+      for (const peer of peers.ids) peers.tell(peer, VIEW_METHOD, own())
+    })
+    peers.onOpened((peer) => {
+      peers.tell(peer, VIEW_METHOD, own())
+      relay.tellAll(peer)
+    })
+    peers.onLost((peer) => {
+      locator.forget(peer)
+      clients.nodeLost(peer)
+    })
+  }
+}

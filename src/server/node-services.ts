@@ -1,0 +1,249 @@
+/** What stands between the processors and the heart of a node: the services of its rooms, put together. */
+import { Admission } from '../broker/replication/admission.ts'
+import type { AutoCreate } from '../broker/metadata/auto-create.ts'
+import { BrokerStats } from '../broker/metrics/broker-stats.ts'
+import { ClientServices } from '../broker/consume/client-services.ts'
+import { GroupServices } from '../broker/cluster/group-services.ts'
+import { identityOf } from './node-identity.ts'
+import type { Leadership } from '../broker/replication/leadership.ts'
+import type { Command } from '../broker/common/ports.ts'
+import type { NodeCore } from './node-core.ts'
+import type { NodeNetwork } from './node-network.ts'
+import type { NodeState } from './node-state.ts'
+import type { NodeTables } from '../broker/replication/node-tables.ts'
+import type { LiveConfiguration } from '../broker/config/live-configuration.ts'
+import { nodeRuntime } from '../broker/metrics/node-runtime.ts'
+import type { BrokerOptions } from '../broker/config/options.ts'
+import { PopServices } from '../broker/pop/pop-services.ts'
+import { TopicQueues } from '../broker/consume/topic-queues.ts'
+import { formatAddress } from '../broker/config/options-values.ts'
+import { metricsText } from '../broker/metrics/broker-metrics.ts'
+import { brokerRoutes, needsFrom, type ProcessorDeps } from '../gateway/remoting/processors/index.ts'
+import { deletedTopic } from '../broker/replication/deleted-topic.ts'
+import { isOnlyCopy } from '../broker/maintenance/sole-replica.ts'
+import { LostEntries } from '../broker/maintenance/lost-entries.ts'
+import { RetentionService } from '../broker/maintenance/retention-service.ts'
+import { CorruptionRepair } from '../broker/maintenance/corruption-repair.ts'
+import { CorruptMessages } from '../broker/maintenance/corrupt-messages.ts'
+import { ScheduleServices } from '../broker/schedule/schedule-services.ts'
+import type { BrokerParts } from './running-broker.ts'
+import { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
+import { uniqueIds } from '../message/message-id.ts'
+import type { AuthThrottle } from '../remoting/auth-throttle.ts'
+import type { Route } from '../remoting/route.ts'
+import type { Touched } from '../store/consumequeue/dispatcher.ts'
+import { DEFAULT_RETENTION_OPTIONS } from '../store/commitlog/retention.ts'
+import type { NamesrvRejections } from '../remoting/bodies/namesrv.ts'
+import type { TopicConfig } from '../broker/metadata/topics.ts'
+
+export interface NodeServicesDeps {
+  readonly options: BrokerOptions
+  readonly parts: BrokerParts
+  readonly state: NodeState
+  readonly tables: NodeTables
+  readonly core: NodeCore
+  readonly network: NodeNetwork
+  readonly leadership: Leadership
+  readonly autoCreate: AutoCreate
+  readonly authThrottle: AuthThrottle
+  readonly configuration: LiveConfiguration
+  readonly namesrvRejections: () => NamesrvRejections
+  readonly fatal: (error: Error) => void
+}
+
+const MAX_STAT_ITEMS = 50_000
+
+export class NodeServices {
+  readonly #deps: NodeServicesDeps
+  readonly #stats: BrokerStats
+  readonly #rotten: CorruptMessages
+  readonly #clients: ClientServices
+  readonly #timed: ScheduleServices
+  readonly #pop: PopServices
+  readonly #group: GroupServices
+  readonly #retention: RetentionService
+  readonly #repair: CorruptionRepair
+  readonly #bootMs: number
+
+  constructor(deps: NodeServicesDeps) {
+    this.#deps = deps
+    this.#bootMs = deps.parts.clock.nowMs()
+    const { options, parts, state, tables, core, network, leadership, autoCreate } = deps
+    const { clock, log: logger } = parts
+    const { proposals, replica } = core
+    const { peers, clients, relay } = network
+    this.#stats = new BrokerStats({ clock, clusterName: options.brokerClusterName, maxItems: MAX_STAT_ITEMS })
+    const { store } = state
+    const isAlone = (): boolean => isOnlyCopy(replica.status(), peers.ids, state.log.badRanges())
+    this.#rotten = new CorruptMessages({ isAlone, store, stats: this.#stats, clock, log: logger })
+    const common = {
+      ...parts,
+      options,
+      tables,
+      proposals,
+      leadership,
+      autoCreate,
+      store,
+      stats: this.#stats,
+      rotten: this.#rotten,
+      answers: network.server,
+    }
+    const isElectedInDoubt = (): boolean => replica.status().electedInDoubt
+    const identity = identityOf(options)
+    this.#clients = new ClientServices({ ...common, clients, relay, identity, isElectedInDoubt })
+    this.#timed = new ScheduleServices({ ...common, timers: state.timers, network, identity })
+    this.#pop = new PopServices(common)
+    this.#group = new GroupServices({ ...deps, commits: this.#clients.commits })
+    this.#retention = new RetentionService({
+      state,
+      table: tables.logStart,
+      proposals,
+      leadership,
+      peers,
+      isReplacing: () => core.isReplacing,
+      timed: this.#timed,
+      status: () => replica.status(),
+      startMoved: () => replica.logStartMoved(),
+      clock,
+      logger,
+      fatal: deps.fatal,
+      options: () => ({
+        ...DEFAULT_RETENTION_OPTIONS,
+        reservedMs: options.fileReservedTime * 3_600_000,
+        deleteHours: options.deleteWhen,
+        maxUsedRatio: options.diskMaxUsedSpaceRatio / 100,
+        forceUsedRatio: options.cleanFileForciblyEnable ? options.diskSpaceCleanForciblyRatio / 100 : 1,
+      }),
+    })
+    const lost = new LostEntries({ log: state.log, store, replica, clock, logger })
+    this.#repair = new CorruptionRepair({ log: state.log, lost, peers, replica, clock, logger })
+  }
+
+  routes(): Route<unknown>[] {
+    const { options, parts, state, tables, core, network, leadership, autoCreate, configuration } = this.#deps
+    const { clock, random } = parts
+    const identity = identityOf(options)
+    const deps: ProcessorDeps = {
+      ...needsFrom({ tables, clients: this.#clients, timed: this.#timed, pop: this.#pop }),
+      autoCreate,
+      proposals: core.proposals,
+      admission: new Admission({
+        max: options.maxWaitingSends,
+        what: 'sends',
+        isClosed: () => this.#retention.refusesSends,
+      }),
+      authThrottle: this.#deps.authThrottle,
+      plainAcl: parts.plainAcl,
+      slaveAcks: core.slaveAcks,
+      stats: this.#stats,
+      rotten: this.#rotten,
+      warnings: new RateLimitedLogger(parts),
+      identity,
+      random,
+      uniqueId: uniqueIds({ clock, random, ip: identity.storeHost.ip, pid: parts.pid }),
+      clients: network.clients,
+      relay: network.relay,
+      answers: network.server,
+      store: state.store,
+      topicQueues: new TopicQueues({
+        client: network.client,
+        namesrvs: () => options.namesrvAddr.map(formatAddress),
+        topics: tables.topics,
+        brokerName: options.brokerName,
+        clock,
+      }),
+      dropExpired: () => this.#retention.decide(true),
+      leadership,
+      recover: network.door.recover,
+      clock,
+      log: parts.log,
+      options,
+      configuration,
+      members: core.members,
+      slaves: this.#group.slaves,
+      changeMode: (to) => this.#group.changeMode(to),
+      transferLeadership: (to) => this.#group.transferLeadership(to),
+      acceptDoubt: (voters) => core.replica.acceptDoubt(voters),
+      nodeRuntime: () =>
+        nodeRuntime({
+          ...this.#deps,
+          bootTimestampMs: this.#bootMs,
+          cutQueues: this.#clients.cutQueues,
+          stats: this.#stats,
+        }),
+    }
+    network.metrics?.serve({
+      figures: () => metricsText({ ...deps, authRefusals: this.#deps.authThrottle.counts, options }),
+      lack: async () => this.#rejection() ?? (await this.#group.readiness.lack()),
+    })
+    return brokerRoutes(deps)
+  }
+
+  /** An unreachable name server does not count: its outage must not take every broker out of service. */
+  #rejection(): string | undefined {
+    const [first] = this.#deps.namesrvRejections()
+    return first && `name server ${first.namesrv} rejects this node: ${first.reason}`
+  }
+
+  /** Messages were applied: pulls that wait for them are answered. */
+  arrived(touched: readonly Touched[]): void {
+    for (const { topic, queueId, next } of touched) {
+      this.#clients.hold.arrived(topic, queueId, next)
+      this.#pop.popHold.arrived(topic, queueId)
+    }
+  }
+
+  /** An entry of `term` was applied, with its command if it has one. */
+  applied(term: number, command: Command | undefined): void {
+    this.#group.applied(term, command)
+    if (command === undefined) return
+    this.#stats.applied(command)
+    if (command.table === 'logStart') this.#retention.apply()
+    const topic = deletedTopic(command)
+    if (topic === undefined) return
+    this.#deps.core.counters.forgetTopic(topic)
+    this.#clients.hold.wakeAll(topic)
+    this.#pop.popHold.wakeAll(topic)
+  }
+
+  /** The entry that is being applied deletes the topic. */
+  topicGoes(topic: TopicConfig): void {
+    this.#clients.topicGoes(topic)
+  }
+
+  /** Takes up what a crash may have interrupted. */
+  start(): void {
+    this.#retention.apply()
+    this.#timed.start()
+    this.#group.settleMode()
+  }
+
+  /** Role, term, leader or readiness. */
+  roleChanged(): void {
+    const { role, term } = this.#deps.leadership.view
+    if (role === 'leader') this.#deps.tables.locks.elected(term)
+    this.#clients.roleChanged()
+    this.#pop.popHold.wakeAll()
+    this.#group.roleChanged()
+  }
+
+  /** Name servers say that this node leads. */
+  leads(): void {
+    this.#clients.sessions.leads()
+  }
+
+  /** Before a clean stop. */
+  leave(): Promise<void> {
+    return this.#group.leave()
+  }
+
+  async close(): Promise<void> {
+    this.#group.close()
+    this.#repair.close()
+    this.#timed.close()
+    this.#pop.close()
+    this.#clients.close()
+    this.#stats.close()
+    await this.#retention.close()
+  }
+}

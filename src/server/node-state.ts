@@ -1,0 +1,263 @@
+/**
+ * What a node keeps: its folder, the log, term and vote, what is derived from the log, and the replicated tables. Opened
+ * in this order, closed in the other.
+ */
+import type { HardState } from '../raft/protocol/types.ts'
+import { emptyHardState } from '../raft/protocol/types.ts'
+import type { ResetMeta, ResetSource, StableStore } from '../raft/protocol/ports.ts'
+import { errorCode } from '../lib/errors.ts'
+import { restrictDirectory } from '../lib/private-files.ts'
+import { installReset } from '../store/snapshot/install-snapshot.ts'
+import { SpaceReserve } from '../store/fs/space-reserve.ts'
+import { renewedDatabase } from '../store/metadata/recoverable-database.ts'
+import { TableStore } from '../store/metadata/table-store.ts'
+import { TimerIndex } from '../store/indexes/timer-index.ts'
+import { openNodeLog } from './node-log.ts'
+import type { NodeTables } from '../broker/replication/node-tables.ts'
+import { StateSnapshots } from './state-snapshots.ts'
+import { setAsideCommitted } from './save-uncommitted.ts'
+import type { BadRange } from '../store/segment/corrupt-ranges.ts'
+import type { CommitLog } from '../store/commitlog/commit-log.ts'
+import type { FileSystem } from '../store/fs/file-system.ts'
+import { DataFolder } from '../store/directory/data-directory.ts'
+import { SlowDisk } from '../broker/cluster/slow-disk.ts'
+import { FlushSwitch } from '../broker/replication/flush-switch.ts'
+import { EarlyAckFile } from '../store/directory/early-ack-file.ts'
+import { UnrecoverableEntries } from '../store/recovery/unrecoverable-entries.ts'
+import { LostMessages } from '../store/recovery/lost-messages.ts'
+import { TrustFile } from '../store/directory/trust-file.ts'
+import { HardStateFile, type HardStateFields } from '../store/directory/hard-state.ts'
+import { openLevelDatabase } from '../store/metadata/level-database.ts'
+import type { LogSource } from '../store/consumequeue/log-source.ts'
+import { MessageStore } from '../store/message-store.ts'
+import { nodeFileSystem, nodeBootId } from '../store/fs/node-file-system.ts'
+import type { BrokerOptions } from '../broker/config/options.ts'
+import type { BrokerParts } from './running-broker.ts'
+
+export interface NodeStateDeps {
+  readonly options: BrokerOptions
+  readonly parts: BrokerParts
+  /** Filled from their snapshot, which is written with every checkpoint of queues and indexes. */
+  readonly tables: Pick<NodeTables, 'byName' | 'standsAt' | 'loaded'>
+  readonly onDiskFull: (full: boolean) => void
+  readonly onRot: (range: BadRange) => void
+  readonly fatal: (error: Error) => void
+}
+
+export interface NodeState {
+  readonly folder: DataFolder
+  readonly log: CommitLog
+  readonly reserve: SpaceReserve
+  /** What stable means from here on (`LogStore.setDurable`). */
+  setDurable(durable: boolean): void
+  readonly slowDisk: SlowDisk
+  readonly early: EarlyAckFile
+  readonly lost: LostMessages
+  readonly givenUp: UnrecoverableEntries
+  readonly stableStore: StableStore
+  readonly store: MessageStore
+  readonly timers: TimerIndex
+  /** For a follower that is behind the start of this node's log. */
+  openReset(): Promise<ResetSource>
+  /** Replaces everything by what a leader sent; nothing may be applied meanwhile. */
+  replace(meta: ResetMeta, chunks: AsyncIterable<Uint8Array>): Promise<void>
+  bytesOnDisk(): Promise<number>
+  close(): Promise<void>
+  /**
+   * The group has gone on without what is committed here behind `index`: keeps that, and begins anew at the next start.
+   * Undefined: it has not.
+   */
+  leaveForNew(index: number | undefined): Promise<void>
+  /** Lets go of files as they are, for a node that ends because its disk failed. */
+  abandon(): Promise<void>
+}
+
+/** Twice what may wait for the log by default (`maxInFlightBytes`): it is written before the word that segments may go. */
+const RESERVE_BYTES_MAX = 64 * 1024 * 1024
+
+/** Takes the folder, or says why not (`STORE_*`). */
+export async function openFolder(options: BrokerOptions, parts: BrokerParts): Promise<DataFolder> {
+  const fileSystem = parts.fileSystem ?? nodeFileSystem
+  const reserve = reserveOf(options, fileSystem)
+  const take = (): Promise<DataFolder> =>
+    DataFolder.open({
+      fileSystem,
+      path: options.storePathRootDir,
+      segmentFolder: options.storePathCommitLog,
+      owner: { nodeId: options.nodeId, group: options.dLegerGroup },
+    })
+  // The room that is kept back is another process's, where one works here: it is given away once that is known.
+  const folder = await take().catch(async (error: unknown) => {
+    if (!['ENOSPC', 'EDQUOT'].includes(errorCode(error) ?? '')) throw error
+    await reserve.give()
+    return take()
+  })
+  await reserve.open()
+  if (fileSystem === nodeFileSystem) {
+    for (const path of [options.storePathRootDir, options.storePathCommitLog]) {
+      if ((await fileSystem.stat(path)) !== undefined) await restrictDirectory(path, parts.log)
+    }
+  }
+  return folder
+}
+
+function reserveOf(options: BrokerOptions, fileSystem: FileSystem): SpaceReserve {
+  const bytes = Math.min(RESERVE_BYTES_MAX, options.mappedFileSizeCommitLog)
+  return new SpaceReserve({ fileSystem, folder: options.storePathCommitLog, bytes })
+}
+
+export async function openNodeState(folder: DataFolder, deps: NodeStateDeps): Promise<NodeState> {
+  const { options, parts, fatal, tables } = deps
+  const { fileSystem } = folder
+  const derived = `${folder.path}/derived`
+  const staged = `${folder.path}/reset-state`
+  const files = await openFiles(folder, parts)
+  const { tableStore, timers, early, lost, givenUp, hardState, trust } = files
+  const install = async (): Promise<void> => {
+    await installReset({ fileSystem, path: staged, folder: derived, tables: tableStore })
+  }
+  const loadTables = async (): Promise<void> => {
+    await tableStore.load(tables.byName.values(), log.start.index === 0)
+    tables.loaded(tableStore.appliedIndex)
+  }
+  const slowDisk = new SlowDisk({ limitMs: options.slowDiskLimitMs, forMs: options.slowDiskForMs })
+  const log = await openNodeLog({ ...deps, folder, files, slowDisk, installReset: install })
+  const flushSwitch = new FlushSwitch({ log, trust, fatal })
+  // First: a checkpoint that is cut while they load would say that the tables on disk stand at no entry at all.
+  await loadTables()
+  const store = await MessageStore.open({
+    fileSystem,
+    folder: derived,
+    log: logSource(log),
+    clock: parts.clock,
+    logger: parts.log,
+    timers,
+    givenUp: givenUp.ranges,
+    alongside: () => tableStore.cut(tables.standsAt, tables.byName.values()),
+    fatal,
+  })
+  const resets = new StateSnapshots({
+    fileSystem,
+    staged,
+    log,
+    store,
+    files,
+    tables,
+    loadTables,
+    install,
+    logger: parts.log,
+  })
+  if (folder.isNew) await folder.begun()
+  const reserve = reserveOf(options, fileSystem)
+  await reserve.open()
+  const abandon = async (): Promise<void> => {
+    await store.abandon()
+    await log.abandon()
+    await flushSwitch.settled()
+    await trust.close()
+    await early.close()
+    await hardState.close()
+    await tableStore.close()
+    await timers.close()
+  }
+  return {
+    folder,
+    log,
+    reserve,
+    setDurable: (durable) => flushSwitch.set(durable),
+    slowDisk,
+    early,
+    lost,
+    givenUp,
+    stableStore: stableStoreOf(hardState),
+    store,
+    timers,
+    openReset: () => resets.open(),
+    replace: (meta, chunks) => resets.replace(meta, chunks),
+    async leaveForNew(index) {
+      if (index === undefined) return
+      await setAsideCommitted({ log, early, lost, logger: parts.log }, index)
+      await folder.leaveForNew()
+    },
+    async bytesOnDisk() {
+      const { pageBytes, keyIndexBytes, checkpointBytes } = await store.stats()
+      return log.end.offset - log.start.offset + pageBytes + keyIndexBytes + checkpointBytes
+    },
+    async close() {
+      // Not all was written: the next start goes by what the disk took, as after the death of the process.
+      if (log.isDiskFull) return abandon()
+      await store.close()
+      await tableStore.close()
+      await timers.close()
+      await flushSwitch.settled()
+      await log.close()
+      await trust.close()
+      await early.close()
+      await hardState.close()
+    },
+    abandon,
+  }
+}
+
+/** What lies beside the log. */
+export interface StateFiles {
+  readonly tableStore: TableStore
+  readonly timers: TimerIndex
+  readonly early: EarlyAckFile
+  readonly lost: LostMessages
+  readonly givenUp: UnrecoverableEntries
+  readonly hardState: HardStateFile
+  readonly trust: TrustFile
+}
+
+async function openFiles(folder: DataFolder, parts: BrokerParts): Promise<StateFiles> {
+  const { fileSystem, path } = folder
+  const openDatabase = renewedDatabase({ open: parts.openDatabase ?? openLevelDatabase, fileSystem, log: parts.log })
+  return {
+    tableStore: await TableStore.open(`${path}/tables`, openDatabase),
+    timers: await TimerIndex.open(`${path}/timers`, openDatabase),
+    early: await EarlyAckFile.open(fileSystem, `${path}/early`),
+    lost: new LostMessages(fileSystem, `${path}/lost`),
+    givenUp: await UnrecoverableEntries.open(fileSystem, `${path}/given-up`),
+    hardState: await HardStateFile.open(folder, { ...emptyHardState }),
+    trust: await TrustFile.open(fileSystem, `${path}/trust`, (parts.bootId ?? nodeBootId)()),
+  }
+}
+
+function logSource(log: CommitLog): LogSource {
+  return {
+    frameInMemory: (offset, loan) => log.frameInMemory(offset, loan),
+    frameAt: (offset, loan) => log.frameAt(offset, loan),
+    get startOffset() {
+      return log.start.offset
+    },
+    get startIndex() {
+      return log.start.index
+    },
+    get endOffset() {
+      return log.end.offset
+    },
+    async flushedThrough(offset) {
+      if (log.flushed.offset < offset) await log.flush(offset)
+    },
+  }
+}
+
+function stableStoreOf(file: HardStateFile): StableStore {
+  return {
+    load: () => decode(file.value),
+    save: (state) => file.save({ ...state }),
+  }
+}
+
+function decode(fields: HardStateFields): HardState {
+  const { term, vote, filled, trusted, clusterId, survivor } = fields as Partial<HardState>
+  return {
+    term: term ?? 0,
+    vote: vote ?? null,
+    filled: filled ?? false,
+    trusted: trusted ?? true,
+    clusterId: clusterId ?? null,
+    ...(survivor === true && { survivor }),
+  }
+}

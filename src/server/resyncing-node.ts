@@ -1,0 +1,71 @@
+/**
+ * A node that begins anew by itself where its group has gone on without what it had committed (`BROKER_OUTVOTED`): to its
+ * process it is one node, which follows again after a moment.
+ */
+import { deferred } from '../lib/deferred.ts'
+import { errorCode, toError } from '../lib/errors.ts'
+import { LiveConfiguration } from '../broker/config/live-configuration.ts'
+import type { BrokerConfiguration } from '../broker/config/options.ts'
+import type { BrokerParts, BrokerStatus, RunningBroker } from './running-broker.ts'
+import { BrokerNode } from './broker-node.ts'
+
+export class ResyncingNode implements RunningBroker {
+  /** Outlives the nodes: what was changed while one ran counts for the next. */
+  readonly #configuration: LiveConfiguration
+  readonly #parts: BrokerParts
+  readonly #ended = deferred<Error | undefined>()
+  #node: BrokerNode
+  /** While it begins anew: resolves with whether there is a node to be ended. */
+  #beginning: Promise<boolean> | undefined
+  #isOver = false
+
+  constructor(configuration: BrokerConfiguration, parts: BrokerParts) {
+    this.#configuration = new LiveConfiguration(configuration, parts)
+    this.#parts = parts
+    this.#node = new BrokerNode(this.#configuration, parts)
+  }
+
+  get listens(): RunningBroker['listens'] {
+    return this.#node.listens
+  }
+
+  get status(): BrokerStatus {
+    return this.#node.status
+  }
+
+  get ended(): Promise<Error | undefined> {
+    return this.#ended.promise
+  }
+
+  /** Rejects as `BrokerNode.start`. */
+  async start(): Promise<void> {
+    await this.#node.start()
+    void this.#node.ended.then((reason) => this.#nodeEnded(reason))
+  }
+
+  async close(): Promise<void> {
+    this.#isOver = true
+    if ((await this.#beginning) !== false) await this.#node.close()
+  }
+
+  kill(): void {
+    this.#isOver = true
+    if (this.#beginning === undefined) this.#node.kill()
+    else void this.#beginning.then((hasBegun) => hasBegun && this.#node.kill())
+  }
+
+  #nodeEnded(reason: Error | undefined): void {
+    if (errorCode(reason) !== 'BROKER_OUTVOTED' || this.#isOver) return this.#ended.resolve(reason)
+    this.#node = new BrokerNode(this.#configuration, this.#parts)
+    this.#beginning = this.start().then(
+      () => {
+        this.#beginning = undefined
+        return true
+      },
+      (error: unknown) => {
+        this.#ended.resolve(toError(error))
+        return false
+      },
+    )
+  }
+}

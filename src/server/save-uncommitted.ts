@@ -1,0 +1,99 @@
+/**
+ * A reset drops the whole log: what this node may have acknowledged and does not know to be committed is kept first. What
+ * of it has rotted nobody can keep: that is said and counted, and does not hold up the reset, whose state is committed.
+ */
+import { errorCode } from '../lib/errors.ts'
+import type { Log } from '../lib/log.ts'
+import { frameOffset } from '../message/entry-frame.ts'
+import type { CommitLog } from '../store/commitlog/commit-log.ts'
+import type { EarlyAckFile } from '../store/directory/early-ack-file.ts'
+import { soundFrames } from '../store/segment/frame-parser.ts'
+import type { LostMessages } from '../store/recovery/lost-messages.ts'
+
+export interface SetAsideDeps {
+  readonly log: Pick<CommitLog, 'state' | 'read' | 'badRanges'>
+  readonly early: Pick<EarlyAckFile, 'value' | 'rotted'>
+  readonly lost: Pick<LostMessages, 'setAside'>
+  readonly logger: Log
+}
+
+interface SetAsideCommittedDeps extends Omit<SetAsideDeps, 'lost'> {
+  readonly early: Pick<EarlyAckFile, 'value' | 'rotted' | 'save'>
+  readonly lost: Pick<LostMessages, 'setAsideCommitted'>
+}
+
+const READ_BYTES = 1024 * 1024
+/** Of one file of what is set aside, about. */
+const FILE_BYTES = 16 * READ_BYTES
+
+/** Keeps the messages above entry `appliedIndex`, durably, that are of the term of early acknowledgements. */
+export async function setAsideUncommitted(deps: SetAsideDeps, appliedIndex: number): Promise<void> {
+  const { log, early, lost } = deps
+  const run = log.state().runs.find(({ term }) => term === early.value.term)
+  if (run === undefined) return
+  const frames: Buffer[] = []
+  for await (const read of framesBetween(deps, Math.max(run.first, appliedIndex + 1), run.last)) frames.push(...read)
+  const [first] = frames
+  if (first !== undefined) await lost.setAside(frameOffset(first, 0), frames, early.value)
+}
+
+/**
+ * Keeps all messages behind entry `index`, durably: they were committed, and the group has gone on without them. It is told
+ * of them as of what this node had acknowledged in the term that its log ends with.
+ */
+export async function setAsideCommitted(deps: SetAsideCommittedDeps, index: number): Promise<void> {
+  const { log, early, lost } = deps
+  const end = log.state().runs.at(-1)
+  if (end === undefined) return
+  const { last, term } = end
+  let frames: Buffer[] = []
+  const keep = async (): Promise<void> => {
+    const [first] = frames
+    if (first !== undefined) await lost.setAsideCommitted(frameOffset(first, 0), frames, term)
+    frames = []
+  }
+  for await (const read of framesBetween(deps, index + 1, last)) {
+    frames.push(...read)
+    if (frames.reduce((sum, frame) => sum + frame.length, 0) >= FILE_BYTES) await keep()
+  }
+  await keep()
+  await early.save({ ...early.value, term, all: true })
+}
+
+/** The sound frames of entries `first` to `last`, read by read, as far as the log holds them. */
+async function* framesBetween(deps: Omit<SetAsideDeps, 'lost'>, first: number, last: number): AsyncIterable<Buffer[]> {
+  for (let next = first; next <= last; ) {
+    const found = await readFrom(deps, next, last)
+    if (found === undefined) return
+    yield found.bytes.flatMap((bytes) => soundFrames(Buffer.from(bytes)))
+    next = found.last + 1
+  }
+}
+
+interface Found {
+  readonly last: number
+  readonly bytes: readonly Uint8Array[]
+}
+
+/** Entries from `first` on; without bytes where they have rotted. Undefined when the log does not hold them. */
+async function readFrom(
+  { log, early, logger }: Omit<SetAsideDeps, 'lost'>,
+  first: number,
+  last: number,
+): Promise<Found | undefined> {
+  try {
+    return await log.read(first, last, READ_BYTES)
+  } catch (error) {
+    if (errorCode(error) !== 'STORE_ROT') throw error
+    const range = log.badRanges().find((bad) => first >= bad.first && first <= bad.last)
+    // A peer's bytes took the place of the damaged ones meanwhile.
+    if (range === undefined) return { last: first - 1, bytes: [] }
+    const rottenLast = Math.min(range.last, last)
+    logger.warn(
+      { term: early.value.term, first, last: rottenLast, offset: range.offset, end: range.end },
+      `entries ${first} to ${rottenLast}, which this node may have acknowledged, have rotted: they cannot be set aside before the log is replaced`,
+    )
+    await early.rotted(range.offset, range.end)
+    return { last: rottenLast, bytes: [] }
+  }
+}

@@ -1,0 +1,221 @@
+/**
+ * One record of the checkpoint file. A *whole* one says everything, a *change* says what is different since the record
+ * before it. Payload, big-endian:
+ *
+ *     1   kind: 3 whole, 4 change; 1 and 2 are the same without the clock history, and are still read
+ *     8   index of the last entry that is derived        8  where its records end in the CommitLog
+ *     8   where the log starts (retention)                4  the next queue number
+ *     8   timestamp of that entry    4  clock steps, then for each: 8 offset, 8 + 8 timestamp before and after
+ *     4   queues removed, then their numbers (4 each)
+ *     4   queues, then for each:
+ *           4  number   1  new: 1 (then 2 + n topic, 4 queueId) or 0
+ *           8  min      8  next      8  CommitLog offset of the unit at min
+ *           4  index of its first page
+ *           4  index of the first page named here   4  pages named, then their numbers (4 each)
+ *           8  end of the units that pages hold     4  units named
+ *              then, if any: 8 store timestamp of the first in their page, 16 each (`consume-queue-unit.ts`)
+ *     rest  the key index's own part (`key-index-state.ts`)
+ *
+ * A change names only pages that were added; pages given back are those below "index of its first page". The units named end
+ * at `next`; a change names those that are new, behind what is known and no page holds.
+ */
+import { present } from '../../lib/assert.ts'
+import { type ClockHistory, type ClockStep, UNKNOWN_CLOCK_HISTORY } from '../indexes/clock-steps.ts'
+import type { ConsumeQueue, ConsumeQueueState, Tail } from '../consumequeue/consume-queue.ts'
+import { UNIT_BYTES } from '../pages/consume-queue-unit.ts'
+import { ByteReader, ByteWriter } from '../indexes/checkpoint-bytes.ts'
+import { PAGE_BYTES } from '../pages/page-layout.ts'
+
+export interface CheckpointMeta {
+  /** Raft index of the last entry whose records are in the queues and indexes. */
+  readonly index: number
+  /** Where the records of that entry end. */
+  readonly endOffset: number
+  /** Retention's start of the log: queues begin at or after it. */
+  readonly logStart: number
+  readonly nextQueueNumber: number
+  readonly clockHistory: ClockHistory
+}
+
+export interface CheckpointImage extends CheckpointMeta {
+  readonly queues: ReadonlyMap<number, ConsumeQueueState>
+  /** The key index's part of the last whole record and of the changes after it. */
+  readonly keyParts: readonly Buffer[]
+}
+
+export interface CheckpointDraft {
+  readonly isWhole: boolean
+  readonly meta: CheckpointMeta
+  readonly removed: readonly number[]
+  readonly queues: Iterable<ConsumeQueue>
+  readonly keyPart: Buffer
+  /** How many `queues` are, and what their units that no page holds take, at most: the record is made as large at once. */
+  readonly queueCount: number
+  readonly unitBytes: number
+}
+
+/** What a queue's row takes without its units, about. */
+const ROW_BYTES = 96
+
+/** Encodes what is true at this moment. */
+export function encodeCheckpoint(draft: CheckpointDraft): Buffer {
+  const { isWhole, meta } = draft
+  const tailBytes = Math.min(draft.unitBytes, draft.queueCount * PAGE_BYTES)
+  const writer = new ByteWriter(draft.queueCount * ROW_BYTES + tailBytes + draft.keyPart.length)
+  writer.u8(isWhole ? 3 : 4)
+  writer.i64(meta.index)
+  writer.i64(meta.endOffset)
+  writer.i64(meta.logStart)
+  writer.u32(meta.nextQueueNumber)
+  writeClockHistory(writer, meta.clockHistory)
+  writer.u32(draft.removed.length)
+  for (const number of draft.removed) writer.u32(number)
+  const countAt = writer.length
+  writer.u32(0)
+  let count = 0
+  for (const queue of draft.queues) {
+    if (queue.isRemoved) continue
+    writeQueue(writer, queue, isWhole)
+    count++
+  }
+  writer.setU32(countAt, count)
+  writer.bytes(draft.keyPart)
+  return writer.take()
+}
+
+function writeClockHistory(writer: ByteWriter, { lastTimestampMs, steps }: ClockHistory): void {
+  writer.i64(lastTimestampMs)
+  writer.u32(steps.length)
+  for (const { offset, fromMs, toMs } of steps) for (const value of [offset, fromMs, toMs]) writer.i64(value)
+}
+
+function readClockHistory(reader: ByteReader): ClockHistory {
+  const lastTimestampMs = reader.i64()
+  const steps: ClockStep[] = []
+  for (let left = reader.u32(); left > 0; left--) {
+    steps.push({ offset: reader.i64(), fromMs: reader.i64(), toMs: reader.i64() })
+  }
+  return { lastTimestampMs, steps }
+}
+
+function writeQueue(writer: ByteWriter, queue: ConsumeQueue, isWhole: boolean): void {
+  const isNew = isWhole || !queue.isSaved
+  writer.u32(queue.number)
+  writer.u8(isNew ? 1 : 0)
+  if (isNew) {
+    writer.text(queue.topic)
+    writer.u32(queue.queueId)
+  }
+  writer.i64(queue.min)
+  writer.i64(queue.next)
+  writer.i64(queue.minUnitOffset)
+  writer.u32(queue.firstPageIndex)
+  const namedFrom = isNew ? queue.firstPageIndex : Math.min(queue.savedPages, queue.pageEnd)
+  writer.u32(namedFrom)
+  writer.u32(queue.pageEnd - namedFrom)
+  if (queue.pageEnd > namedFrom) {
+    for (const page of queue.pageNumbers(namedFrom - queue.firstPageIndex)) writer.u32(page)
+  }
+  writer.i64(queue.pagedTo)
+  writeTail(writer, queue, isNew ? queue.pagedTo : Math.max(queue.pagedTo, queue.savedNext))
+}
+
+/** The units from `from` on, all in the newest chunk. */
+function writeTail(writer: ByteWriter, { lastChunk, next }: ConsumeQueue, from: number): void {
+  writer.u32(next - from)
+  if (from === next) return
+  const { first, firstTimestampMs, bytes } = present(lastChunk, 'what no page holds is in memory')
+  writer.i64(firstTimestampMs)
+  writer.bytes(bytes.subarray((from - first) * UNIT_BYTES, (next - first) * UNIT_BYTES))
+}
+
+interface Row {
+  number: number
+  topic: string
+  queueId: number
+  min: number
+  next: number
+  minUnitOffset: number
+  firstPageIndex: number
+  pages: number[]
+  pagedTo: number
+  tail: Tail | undefined
+}
+
+const NOTHING = { min: 0, next: 0, minUnitOffset: 0, firstPageIndex: 0, pages: [], pagedTo: 0, tail: undefined }
+
+/** Puts records together to what they say in the end. Throws a `RangeError` for a payload that ends too early. */
+export class CheckpointReader {
+  readonly #rows = new Map<number, Row>()
+  #meta: CheckpointMeta | undefined
+  #keyParts: Buffer[] = []
+
+  /** False when the record cannot stand here: the first one must be whole, a change must fit to what is known. */
+  add(payload: Buffer): boolean {
+    const reader = new ByteReader(payload)
+    const kind = reader.u8()
+    const isWhole = kind === 1 || kind === 3
+    if (!isWhole && ((kind !== 2 && kind !== 4) || this.#meta === undefined)) return false
+    const meta = { index: reader.i64(), endOffset: reader.i64(), logStart: reader.i64(), nextQueueNumber: reader.u32() }
+    const clockHistory = kind > 2 ? readClockHistory(reader) : UNKNOWN_CLOCK_HISTORY
+    if (isWhole) {
+      this.#rows.clear()
+      this.#keyParts = []
+    }
+    for (let left = reader.u32(); left > 0; left--) this.#rows.delete(reader.u32())
+    for (let left = reader.u32(); left > 0; left--) if (!this.#readQueue(reader)) return false
+    this.#keyParts.push(reader.rest())
+    this.#meta = { ...meta, clockHistory }
+    return true
+  }
+
+  image(): CheckpointImage | undefined {
+    return this.#meta === undefined ? undefined : { ...this.#meta, queues: this.#rows, keyParts: this.#keyParts }
+  }
+
+  #readQueue(reader: ByteReader): boolean {
+    const number = reader.u32()
+    let row = this.#rows.get(number)
+    if (reader.u8() === 1) {
+      const topic = reader.text()
+      row = { number, topic, queueId: reader.i32(), ...NOTHING }
+      this.#rows.set(number, row)
+    }
+    if (row === undefined) return false
+    const before = row.next
+    row.min = reader.i64()
+    row.next = reader.i64()
+    row.minUnitOffset = reader.i64()
+    const firstPageIndex = reader.u32()
+    const namedFrom = reader.u32()
+    const count = reader.u32()
+    const kept = row.pages.slice(Math.max(0, firstPageIndex - row.firstPageIndex))
+    if (count > 0 && firstPageIndex + kept.length !== namedFrom) {
+      if (kept.length > 0) return false
+      if (namedFrom !== firstPageIndex) return false
+    }
+    row.firstPageIndex = firstPageIndex
+    row.pages = kept
+    for (let left = count; left > 0; left--) kept.push(reader.u32())
+    return readTail(reader, row, before)
+  }
+}
+
+/** Units behind those of pages; `before`: where the queue ended in the record before. False when some are missing. */
+function readTail(reader: ByteReader, row: Row, before: number): boolean {
+  const pagedTo = reader.i64()
+  const count = reader.u32()
+  const from = row.next - count
+  if (from !== Math.max(pagedTo, before)) return false
+  // What is kept lives as long as the queue, and would hold all of the file.
+  const kept = row.tail?.bytes.subarray(Math.max(0, pagedTo - row.pagedTo) * UNIT_BYTES) ?? EMPTY
+  row.pagedTo = pagedTo
+  if (count > 0) {
+    const firstTimestampMs = reader.i64()
+    row.tail = { bytes: Buffer.concat([kept, reader.bytes(count * UNIT_BYTES)]), firstTimestampMs }
+  } else if (kept.length === 0) row.tail = undefined
+  else if (row.tail !== undefined) row.tail = { ...row.tail, bytes: kept }
+  return true
+}
+
+const EMPTY = Buffer.alloc(0)

@@ -1,0 +1,355 @@
+/**
+ * Writes down what is derived from the log: queues, key index, and how far both go. One checkpoint at a time:
+ *
+ *   1  in one turn: where everything stands now (the cut); queues and index go on growing behind it
+ *   2  pages and key blocks of the cut are written and synced
+ *   3  the log is on disk as far as the cut goes: nothing derived may outlive its source; then the timers of the cut
+ *   4  the checkpoint record is written and synced: from now on a start begins here
+ *   5  memory and pages that only older checkpoints needed are free
+ *
+ * A crash before 4 leaves the checkpoint before. What 2 wrote then is not known to it, or lies behind the end of a queue,
+ * and is written again with the same units when the log is applied again.
+ */
+import { BufferPool } from '../../lib/buffer-pool.ts'
+import type { Clock } from '../../lib/clock.ts'
+import { errorCode, errorMessage, toError } from '../../lib/errors.ts'
+import type { Log } from '../../lib/log.ts'
+import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
+import { CheckpointHooks } from './checkpoint-hooks.ts'
+import { Checkpoint } from './checkpoint.ts'
+import { encodeCheckpoint, type CheckpointImage, type CheckpointMeta } from './checkpoint-codec.ts'
+import { EMPTY_CLOCK_HISTORY, withEntry } from '../indexes/clock-steps.ts'
+import type { ConsumeQueue } from '../consumequeue/consume-queue.ts'
+import { UNIT_BYTES } from '../pages/consume-queue-unit.ts'
+import { ConsumeQueues } from '../consumequeue/consume-queues.ts'
+import { DERIVED_DEFAULTS, type DerivedOptions } from './derived-options.ts'
+import type { FileSystem } from '../fs/file-system.ts'
+import { KeyIndex } from '../indexes/key-index.ts'
+import { decodeKeyParts } from '../indexes/key-index-state.ts'
+import { LACK_OF_ROOM } from '../fs/resource-retry.ts'
+import type { LogSource } from '../consumequeue/log-source.ts'
+import { PageFiles } from '../pages/page-files.ts'
+import { PAGE_BYTES } from '../pages/page-layout.ts'
+import { PageStore } from '../pages/page-store.ts'
+import { queueStartsOf } from '../snapshot/queue-starts.ts'
+import type { QueueStart } from '../snapshot/snapshot-format.ts'
+import { cutPages, writePages } from '../consumequeue/page-writer.ts'
+import { UnitMemory } from '../consumequeue/unit-memory.ts'
+
+export interface CheckpointWriterDeps {
+  readonly fileSystem: FileSystem
+  readonly folder: string
+  readonly log: LogSource
+  readonly clock: Clock
+  readonly logger: Log
+  readonly options?: Partial<DerivedOptions>
+  /** See `Alongside`. */
+  readonly alongside?: () => () => Promise<void>
+  /**
+   * Derived like the queues, and written down by itself: before the checkpoint, so that it is never behind one. When it is
+   * behind what a checkpoint says, everything is derived again.
+   */
+  readonly timers?: {
+    readonly standsAt: number
+    readonly waitingBytes: number
+    cut(index: number): () => Promise<void>
+    clear(): Promise<void>
+  }
+  readonly fatal: (error: Error) => void
+}
+
+type Position = Omit<CheckpointMeta, 'nextQueueNumber'>
+
+interface Parts {
+  readonly options: DerivedOptions
+  readonly blocks: BufferPool
+  readonly queues: ConsumeQueues
+  readonly pages: PageStore
+  readonly keys: KeyIndex
+  readonly file: Checkpoint
+  readonly position: Position
+}
+
+export class CheckpointWriter {
+  readonly options: DerivedOptions
+  readonly queues: ConsumeQueues
+  readonly pages: PageStore
+  readonly keys: KeyIndex
+  readonly file: Checkpoint
+  readonly #deps: CheckpointWriterDeps
+  #position: Position
+  /** Where the last durable checkpoint stands. */
+  #saved: Position
+  #savedAtMs: number
+  readonly #alongside: CheckpointHooks
+  /** A full disk is tried every second, for days perhaps. */
+  readonly #warnings: RateLimitedLogger
+  /** Queues whose row in the checkpoint is old. */
+  #changed = new Set<ConsumeQueue>()
+  /** Queues that ended and may still be in the checkpoint. */
+  #removed: number[] = []
+  /** What units and keys wait in for a checkpoint, and those of the next one after it (decision 21). */
+  readonly #blocks: BufferPool
+  readonly #units: UnitMemory
+  #unwrittenBytes = 0
+  #running: Promise<void> | undefined
+  /** The last one found no room: what comes meanwhile makes no other one due, or there would be one after each entry. */
+  #isCramped = false
+  /** The checkpoint after the running one; its cut is not made yet. */
+  #next: Promise<void> | undefined
+  #isClosed = false
+
+  private constructor(deps: CheckpointWriterDeps, parts: Parts) {
+    this.#deps = deps
+    this.options = parts.options
+    this.queues = parts.queues
+    this.pages = parts.pages
+    this.keys = parts.keys
+    this.file = parts.file
+    this.#position = parts.position
+    this.#saved = parts.position
+    this.#savedAtMs = deps.clock.monotonicMs()
+    this.#blocks = parts.blocks
+    this.#units = new UnitMemory(parts.pages, parts.queues.all())
+    this.#alongside = new CheckpointHooks(deps.alongside)
+    this.#warnings = new RateLimitedLogger({ clock: deps.clock, log: deps.logger })
+  }
+
+  /** Takes up the last checkpoint, or begins at the start of the log when there is none that can be used. */
+  static async open(deps: CheckpointWriterDeps): Promise<CheckpointWriter> {
+    const { fileSystem, folder, log, logger } = deps
+    const options = { ...DERIVED_DEFAULTS, ...deps.options }
+    const { checkpoint: file, image: found } = await Checkpoint.open(fileSystem, folder)
+    const keyState = found === undefined ? undefined : decodeKeyParts(found.keyParts, found.endOffset)
+    const hasTimers = deps.timers === undefined || (found !== undefined && deps.timers.standsAt >= found.index)
+    const isUsable = keyState !== undefined && found !== undefined && hasTimers && fits(found, log)
+    const image = isUsable ? found : undefined
+    if (image === undefined) await deps.timers?.clear()
+    const starts = image === undefined ? await queueStartsOf(deps) : undefined
+    if (image === undefined && log.endOffset > log.startOffset) {
+      logger.info({ startOffset: log.startOffset }, 'queues and indexes are built from the log')
+    }
+    const files = { fileSystem, maxOpenFiles: options.maxOpenFiles, isAnew: image === undefined }
+    const pageFiles = await PageFiles.open({ ...files, folder: `${folder}/pages`, suffix: '.pages' })
+    const keyFiles = await PageFiles.open({ ...files, folder: `${folder}/keys`, suffix: '.keys' })
+    const pages = new PageStore({
+      files: pageFiles,
+      pagesPerFile: Math.floor(options.pageFileBytes / PAGE_BYTES),
+      cachePages: Math.floor(options.cacheBytes / PAGE_BYTES),
+    })
+    const blocks = new BufferPool(options.dirtyBytes)
+    const queues = new ConsumeQueues(blocks)
+    const used: (readonly number[] | Uint32Array)[] = []
+    for (const state of image?.queues.values() ?? []) {
+      queues.add(state, true)
+      used.push(state.pages)
+    }
+    queues.reserveNumbers(image?.nextQueueNumber ?? 1)
+    pages.restore(used)
+    for (const [topic, queueId, queueOffset] of starts?.queues ?? []) queues.create(topic, queueId, queueOffset)
+    const position =
+      image === undefined
+        ? { index: log.startIndex, endOffset: log.startOffset, logStart: starts?.logStart ?? log.startOffset }
+        : { index: image.index, endOffset: image.endOffset, logStart: image.logStart }
+    const clockHistory = image?.clockHistory ?? EMPTY_CLOCK_HISTORY
+    const keys = new KeyIndex(keyFiles, blocks, image === undefined ? undefined : keyState)
+    return new CheckpointWriter(deps, {
+      options,
+      blocks,
+      queues,
+      pages,
+      keys,
+      file,
+      position: { ...position, clockHistory },
+    })
+  }
+
+  get position(): Position {
+    return this.#position
+  }
+
+  get memoryBytes(): number {
+    return this.#units.bytes + this.keys.waitingBytes
+  }
+
+  get isSaturated(): boolean {
+    return this.#waitingBytes > 4 * this.options.dirtyBytes
+  }
+
+  /** Entry `index` was applied: it lies in `[offset, endOffset)` of the log. */
+  moveTo(index: number, offset: number, endOffset: number, timestampMs: number): void {
+    const { logStart, clockHistory } = this.#position
+    this.#position = { index, endOffset, logStart, clockHistory: withEntry(clockHistory, offset, timestampMs) }
+  }
+
+  moveLogStart(logStart: number): void {
+    const { lastTimestampMs, steps } = this.#position.clockHistory
+    const clockHistory = { lastTimestampMs, steps: steps.filter(({ offset }) => offset >= logStart) }
+    this.#position = { ...this.#position, logStart, clockHistory }
+    this.keys.moveLogStart(logStart)
+  }
+
+  dirtied(queue: ConsumeQueue, grownBytes: number): void {
+    if (!queue.isChanged) this.#change(queue)
+    this.#units.grew(grownBytes)
+    this.#unwrittenBytes += UNIT_BYTES
+  }
+
+  removed(queue: ConsumeQueue): void {
+    this.#units.forget(queue)
+    this.pages.release(queue.remove())
+    this.#changed.delete(queue)
+    this.#removed.push(queue.number)
+  }
+
+  raiseMin(queue: ConsumeQueue, min: number, minUnitOffset: number): void {
+    this.pages.release(queue.raiseMin(min, minUnitOffset))
+    this.#change(queue)
+  }
+
+  #change(queue: ConsumeQueue): void {
+    queue.isChanged = true
+    this.#changed.add(queue)
+  }
+
+  /** No checkpoint begins any more, and one that fails tells nobody: the node ends. */
+  async abandon(): Promise<void> {
+    this.#isClosed = true
+    await this.#closeFiles()
+  }
+
+  /** Begins a checkpoint when one is due; `byTime` from the periodic timer. */
+  checkpointIfDue(byTime: boolean): void {
+    if (this.#running !== undefined || this.#next !== undefined || (this.#isCramped && !byTime)) return
+    if (byTime && !this.#isBehind) this.#blocks.dropSpare()
+    const { checkpointBytes, checkpointPeriodMs, dirtyBytes } = this.options
+    const isDue = byTime
+      ? this.#isBehind && this.#deps.clock.monotonicMs() - this.#savedAtMs >= checkpointPeriodMs
+      : this.#position.endOffset - this.#saved.endOffset >= checkpointBytes || this.#waitingBytes >= dirtyBytes
+    // Its failure was told already, to `fatal` or to the log.
+    if (isDue) this.checkpoint().catch(() => undefined)
+  }
+
+  /** Resolves when everything derived at this moment is durable. Calls before a cut share it. */
+  checkpoint(): Promise<void> {
+    this.#next ??= (this.#running ?? Promise.resolve())
+      .catch(() => undefined)
+      .then(() => {
+        this.#next = undefined
+        this.#running = this.#run().finally(() => (this.#running = undefined))
+        return this.#running
+      })
+    return this.#next
+  }
+
+  /** Where each queue begins that lost messages to retention. */
+  *starts(): Generator<QueueStart> {
+    for (const queue of this.queues.all()) if (queue.min > 0) yield [queue.topic, queue.queueId, queue.min]
+  }
+
+  /**
+   * Closes all files; without a last checkpoint when what is here is void. A disk without room does not keep a node from
+   * stopping: what was not written is applied again at the next start.
+   */
+  async close(withCheckpoint: boolean): Promise<void> {
+    const last = withCheckpoint ? this.checkpoint() : (this.#next ?? this.#running)
+    try {
+      await last
+    } catch (error) {
+      if (withCheckpoint && !LACK_OF_ROOM.has(errorCode(error) ?? '')) throw error
+    } finally {
+      this.#isClosed = true
+      await this.#closeFiles()
+    }
+  }
+
+  async #closeFiles(): Promise<void> {
+    await this.pages.close()
+    await this.keys.close()
+    await this.file.close()
+  }
+
+  /** What is in memory alone. */
+  get #waitingBytes(): number {
+    return this.#unwrittenBytes + this.keys.waitingBytes + (this.#deps.timers?.waitingBytes ?? 0)
+  }
+
+  get #isBehind(): boolean {
+    return (
+      this.#changed.size > 0 || this.#removed.length > 0 || this.#position !== this.#saved || !this.#alongside.isSaved
+    )
+  }
+
+  async #run(): Promise<void> {
+    if (!this.#isBehind || this.#isClosed) return
+    const position = this.#position
+    // The units that no page holds take too much memory: all go into pages, also of queues that did not grow.
+    const isSpilling = this.#units.bytes > this.options.tailBytes
+    if (isSpilling) for (const queue of this.queues.all()) if (queue.written < queue.next) this.#change(queue)
+    const changed = this.#changed
+    const removed = this.#removed
+    const released = this.pages.releasedCount
+    const unwritten = this.#unwrittenBytes
+    this.#changed = new Set()
+    for (const queue of changed) queue.isChanged = false
+    this.#removed = []
+    this.#unwrittenBytes = 0
+    const isWhole = this.file.needsWhole
+    const writeAlongside = this.#alongside.cut()
+    const writeTimers = this.#deps.timers?.cut(position.index)
+    const written = cutPages(changed, this.pages, isSpilling)
+    const keyCut = this.keys.cut(isWhole)
+    const payload = encodeCheckpoint({
+      isWhole,
+      meta: { ...position, nextQueueNumber: this.queues.nextNumber },
+      removed: isWhole ? [] : removed,
+      queues: isWhole ? this.queues.all() : changed,
+      keyPart: keyCut.part,
+      queueCount: isWhole ? this.queues.count : changed.size,
+      unitBytes: isWhole ? this.#units.bytes : unwritten,
+    })
+    try {
+      await writePages(written, this.pages)
+      await keyCut.write()
+      await this.#deps.log.flushedThrough(position.endOffset)
+      await writeTimers?.()
+      await this.file.save(payload, isWhole)
+    } catch (error) {
+      for (const queue of changed) if (!queue.isRemoved) this.#change(queue)
+      this.#removed.push(...removed)
+      this.#unwrittenBytes += unwritten
+      this.#failed(error)
+      throw error
+    }
+    this.#saved = position
+    this.#savedAtMs = this.#deps.clock.monotonicMs()
+    this.#isCramped = false
+    for (const queue of changed) queue.markSaved()
+    this.pages.free(released)
+    this.#units.dropFull(written)
+    const isTight = isSpilling && this.#units.bytes - this.#unwrittenBytes > this.options.tailBytes
+    if (isTight) this.#units.dropAll(this.queues.all())
+    try {
+      await keyCut.saved()
+      await writeAlongside()
+    } catch (error) {
+      this.#failed(error)
+      throw error
+    }
+  }
+
+  #failed(error: unknown): void {
+    if (this.#isClosed) return
+    if (LACK_OF_ROOM.has(errorCode(error) ?? '')) {
+      this.#isCramped = true
+      this.#warnings.warn({ error: errorMessage(error) }, 'no room for a checkpoint of queues and indexes')
+      return
+    }
+    this.#deps.fatal(toError(error))
+  }
+}
+
+/** Whether a checkpoint speaks of this log: it begins before where the checkpoint ends, and reaches at least there. */
+function fits(image: CheckpointImage, log: LogSource): boolean {
+  return image.endOffset >= log.startOffset && image.endOffset <= log.endOffset
+}

@@ -1,0 +1,260 @@
+/**
+ * Reading the log: from the tail cache at once, else from disk, and then only in whole frames whose checksum, offset and
+ * index are right. A record's own checksum covers its body alone, so records too are served out of verified frames; a
+ * verified chunk stays for the next reader, which makes it one checksum per frame, not per pull.
+ */
+import { assert, present } from '../../lib/assert.ts'
+import { Loan } from '../../lib/buffer-pool.ts'
+import { errorCode } from '../../lib/errors.ts'
+import { frameIndex } from '../../message/entry-frame.ts'
+import { joinAdjacent } from '../segment/arena.ts'
+import type { BadRange, CorruptRanges } from '../segment/corrupt-ranges.ts'
+import type { ChunkLoader } from '../segment/chunk-loader.ts'
+import type { EntryPoint, SparseIndex } from '../segment/sparse-index.ts'
+import { storeErrors } from '../common/errors.ts'
+import type { LogOutline } from '../segment/log-outline.ts'
+import type { Segment } from '../segment/segment.ts'
+import type { SegmentList } from '../segment/segment-list.ts'
+import type { TailCache } from '../segment/tail-cache.ts'
+import { type VerifiedChunk, type VerifiedChunks, frameHolding, lent } from '../segment/verified-chunks.ts'
+
+/** Consecutive entries: whole frames, back to back, over one or more buffers. */
+export interface EntryBytes {
+  readonly first: number
+  readonly last: number
+  readonly bytes: readonly Buffer[]
+}
+
+export interface LogReaderDeps {
+  readonly outline: LogOutline
+  readonly segments: SegmentList
+  readonly tail: TailCache
+  readonly chunks: VerifiedChunks
+  readonly bad: CorruptRanges
+  readonly loader: ChunkLoader
+  /** Brings a cold segment's points back into memory. */
+  readonly loadPoints: (segment: Segment) => Promise<SparseIndex>
+  /** Rot was found: it is remembered in `bad` already. */
+  readonly onRot: (range: BadRange) => void
+}
+
+/** What a reader looks for on disk. */
+interface Wanted {
+  /** What is found stays as it is until it ends; without one, for good. */
+  readonly loan: Loan | undefined
+  /** False once it was dropped or cut off. */
+  isKept(): boolean
+  segment(): Segment | undefined
+  /** The point to walk from. */
+  point(points: SparseIndex): EntryPoint | undefined
+  isIn(chunk: VerifiedChunk): boolean
+  isInRange(range: BadRange): boolean
+}
+
+export class LogReader {
+  readonly #deps: LogReaderDeps
+  /** Counts truncations: what was read from disk before one is not believed after it. */
+  #generation = 0
+
+  constructor(deps: LogReaderDeps) {
+    this.#deps = deps
+  }
+
+  /** The log was cut behind `offset`. */
+  truncateAfter(offset: number): void {
+    this.#generation++
+    this.#deps.loader.cut()
+    this.#deps.chunks.truncateAfter(offset)
+  }
+
+  /** The log was replaced. */
+  clear(): void {
+    this.#generation++
+    this.#deps.loader.cut()
+    this.#deps.chunks.clear()
+  }
+
+  /**
+   * Entries from `first`, at most up to `last` and about `maxBytes`, at least one. Undefined when any of `first..last`
+   * is not kept (any more, or yet). Rejects with `STORE_ROT` when the first one is damaged. The bytes stay as they
+   * are until `loan` ends; without one, for good.
+   */
+  read(
+    first: number,
+    last: number,
+    maxBytes: number,
+    loan?: Loan,
+  ): EntryBytes | undefined | Promise<EntryBytes | undefined> {
+    assert(first <= last, 'a range is not empty')
+    return this.#readInMemory(first, last, maxBytes, loan) ?? this.#readCold(first, last, maxBytes, loan)
+  }
+
+  /** The frame that holds byte `offset`, if the tail cache or a chunk read lately has it. */
+  frameInMemory(offset: number, loan?: Loan): Buffer | undefined {
+    if (!this.#isKept(offset)) return undefined
+    const { tail, chunks } = this.#deps
+    const frame = tail.frameAt(offset)
+    if (frame !== undefined) {
+      const index = frameIndex(frame, 0)
+      tail.lend(index, index, loan)
+      return frame
+    }
+    const chunk = chunks.holding(offset)
+    return chunk === undefined ? undefined : frameHolding(lent(chunk, loan), offset)
+  }
+
+  /** The whole frame that holds byte `offset`, verified; undefined when it is not kept. */
+  async frameAt(offset: number, loan?: Loan): Promise<Buffer | undefined> {
+    const frame = this.frameInMemory(offset, loan)
+    if (frame !== undefined || !this.#isKept(offset)) return frame
+    const chunk = await this.#seek({
+      loan,
+      isKept: () => this.#isKept(offset),
+      segment: () => this.#deps.segments.atOffset(offset),
+      point: (points) => points.atOffset(offset),
+      isIn: (found) => offset >= found.start && offset < found.end,
+      isInRange: (range) => offset >= range.offset && offset < range.end,
+    })
+    // Undefined: it moved into memory, or out of the log, while the disk was read.
+    return chunk === undefined ? this.frameInMemory(offset, loan) : frameHolding(chunk, offset)
+  }
+
+  /**
+   * Verifies frames on disk from `from` on, about a chunk of them, and returns where they end: the scrub's step. Damage is
+   * remembered and stepped over. Undefined when the log changed meanwhile, and where the tail cache begins.
+   */
+  async verify(segment: Segment, from: EntryPoint): Promise<EntryPoint | undefined> {
+    const { bad, loader } = this.#deps
+    const generation = this.#generation
+    if (from.offset >= loader.diskEnd(segment)) return undefined
+    const known = bad.atOffset(from.offset)
+    if (known !== undefined) return { offset: known.end, index: known.last + 1 }
+    const loan = new Loan()
+    const found = await loader.load(segment, from, { loan })
+    loan.end()
+    if (generation !== this.#generation) return undefined
+    if (!('frames' in found)) {
+      bad.add(found)
+      this.#deps.onRot(found)
+    }
+    return { offset: found.end, index: found.last + 1 }
+  }
+
+  #readInMemory(first: number, last: number, maxBytes: number, loan?: Loan): EntryBytes | undefined {
+    const { outline, tail, chunks } = this.#deps
+    if (first <= outline.start.index || last > outline.end.index) return undefined
+    if (tail.firstIndex <= first) {
+      const entries = gather((index) => tail.frame(index), first, last, maxBytes)
+      tail.lend(first, entries.last, loan)
+      return entries
+    }
+    const chunk = chunks.holdingIndex(first)
+    return chunk === undefined ? undefined : gatherFrom(lent(chunk, loan), first, last, maxBytes)
+  }
+
+  #readCold(first: number, last: number, maxBytes: number, loan?: Loan): undefined | Promise<EntryBytes | undefined> {
+    const { outline } = this.#deps
+    const isKept = (): boolean => first > outline.start.index && last <= outline.end.index
+    if (!isKept()) return undefined
+    const wanted: Wanted = {
+      loan,
+      isKept,
+      segment: () => this.#deps.segments.atIndex(first),
+      point: (points) => points.atIndex(first),
+      isIn: (chunk) => first >= chunk.first && first <= chunk.last,
+      isInRange: (range) => first >= range.first && first <= range.last,
+    }
+    return this.#seek(wanted).then((chunk) =>
+      chunk === undefined ? this.#readInMemory(first, last, maxBytes, loan) : gatherFrom(chunk, first, last, maxBytes),
+    )
+  }
+
+  #isKept(offset: number): boolean {
+    const { outline } = this.#deps
+    return offset >= outline.start.offset && offset < outline.end.offset
+  }
+
+  /**
+   * Finds on disk what is wanted. A cut elsewhere in the log takes nothing from who reads what is kept: it is looked for
+   * again. Undefined when it is not kept, or in memory by now. Throws `STORE_ROT` when it is damaged.
+   */
+  async #seek(wanted: Wanted): Promise<VerifiedChunk | undefined> {
+    for (;;) {
+      const generation = this.#generation
+      const found = await this.#walk(wanted)
+      if (found !== undefined || generation === this.#generation || !wanted.isKept()) return found
+    }
+  }
+
+  /**
+   * Walks frames on disk, verifying each, from the point before what is wanted to it. Undefined when the log changed
+   * meanwhile so that the disk no longer answers.
+   */
+  async #walk(wanted: Wanted): Promise<VerifiedChunk | undefined> {
+    const { bad, chunks, loader } = this.#deps
+    const generation = this.#generation
+    const isCurrent = (): boolean => generation === this.#generation && wanted.isKept()
+    const segment = wanted.segment()
+    if (segment === undefined) return undefined
+    try {
+      const points = segment.points ?? (await this.#deps.loadPoints(segment))
+      const point = wanted.point(points) ?? { offset: segment.start.offset, index: segment.start.index + 1 }
+      let at = loader.cellStart(points, point)
+      while (isCurrent() && at.offset < loader.diskEnd(segment)) {
+        const rot = bad.atOffset(at.offset)
+        if (rot !== undefined && wanted.isInRange(rot)) throw rotError(rot)
+        if (rot !== undefined) {
+          at = { offset: rot.end, index: rot.last + 1 }
+          continue
+        }
+        const { loan } = wanted
+        const cached = chunks.holding(at.offset)
+        const found = cached === undefined ? await loader.load(segment, at, { points, loan }) : lent(cached, loan)
+        if (!isCurrent()) return undefined
+        if ('frames' in found) {
+          chunks.add(found)
+          if (wanted.isIn(found)) return found
+          at = { offset: found.end, index: found.last + 1 }
+        } else if (bad.atOffset(found.offset) === undefined) {
+          bad.add(found)
+          this.#deps.onRot(found)
+        }
+      }
+      return undefined
+    } catch (error) {
+      // Retention or a truncation took the file away.
+      if (errorCode(error) === 'ENOENT' && !isCurrent()) return undefined
+      throw error
+    }
+  }
+}
+
+function rotError(range: BadRange): Error {
+  return storeErrors.create(
+    'STORE_ROT',
+    `entries ${range.first} to ${range.last} (bytes ${range.offset} to ${range.end} of the CommitLog) are damaged on disk`,
+  )
+}
+
+function gatherFrom(chunk: VerifiedChunk, first: number, last: number, maxBytes: number): EntryBytes {
+  return gather((index) => chunk.frames[index - chunk.first], first, Math.min(last, chunk.last), maxBytes)
+}
+
+function gather(
+  frameOf: (index: number) => Buffer | undefined,
+  first: number,
+  last: number,
+  maxBytes: number,
+): EntryBytes {
+  const frames: Buffer[] = []
+  let bytes = 0
+  let index = first
+  for (; index <= last; index++) {
+    const frame = present(frameOf(index), 'frame in memory')
+    if (index > first && bytes + frame.length > maxBytes) break
+    assert(index > first || frameIndex(frame, 0) === first, 'the frame found is the one asked for')
+    frames.push(frame)
+    bytes += frame.length
+  }
+  return { first, last: index - 1, bytes: joinAdjacent(frames) }
+}

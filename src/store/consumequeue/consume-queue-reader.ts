@@ -1,0 +1,230 @@
+/** Units of queues that are not in memory: from pages, and, where a page is damaged, from the log that it was made of. */
+import { frameLength, frameOffset, frameRecordsStart, frameTimestampMs } from '../../message/entry-frame.ts'
+import { isLost, lostMessages } from '../../message/lost-entry.ts'
+import {
+  recordFault,
+  recordOffset,
+  recordQueueId,
+  recordQueueOffset,
+  recordSize,
+  recordStoreTimestampMs,
+  recordTopic,
+} from '../../message/record.ts'
+import type { ConsumeQueue, UnitRun } from './consume-queue.ts'
+import type { UnitReader } from './consume-queue-pull.ts'
+import {
+  UNIT_BYTES,
+  isUnitSound,
+  unitOffset,
+  unitSalt,
+  unitSize,
+  unitTagsCode,
+  writeUnit,
+} from '../pages/consume-queue-unit.ts'
+import { recordTagsCode } from './dispatcher.ts'
+import { scanFramesFrom, type LogSource } from './log-source.ts'
+import {
+  PAGE_BYTES,
+  PAGE_HEADER_BYTES,
+  UNITS_PER_PAGE,
+  pageIndexOf,
+  readPageHeader,
+  unitAt,
+} from '../pages/page-layout.ts'
+import type { PageStore } from '../pages/page-store.ts'
+import { newPage } from './page-writer.ts'
+
+/** Where a unit says that its record is. */
+export interface UnitPlace {
+  readonly offset: number
+  readonly size: number
+  /** Hash of the tags. */
+  readonly tagsCode: number
+}
+
+export interface UnitRange {
+  readonly from: number
+  readonly count: number
+}
+
+/** Pages read with one that a reader has reached. A read for each page, 254 messages, took a consumer a twentieth of its rate. */
+const PAGES_AHEAD = 15
+
+export class ConsumeQueueReader implements UnitReader {
+  readonly #pages: PageStore
+  readonly #log: LogSource
+  /** Records from this offset on are not derived: they may never be committed. */
+  readonly #derivedEnd: () => number
+  readonly #repairing = new Map<number, Promise<void>>()
+  /** Pages found damaged and made again. */
+  repairedPages = 0
+
+  constructor(deps: { pages: PageStore; log: LogSource; derivedEnd: () => number }) {
+    this.#pages = deps.pages
+    this.#log = deps.log
+    this.#derivedEnd = deps.derivedEnd
+  }
+
+  find(queue: ConsumeQueue, queueOffset: number, run: UnitRun): boolean | Promise<boolean> {
+    const pageIndex = pageIndexOf(queueOffset)
+    const pageNumber = queue.pageNumber(pageIndex)
+    if (pageNumber === undefined || queue.isRemoved || queueOffset >= queue.written) return false
+    const pageStart = pageIndex * UNITS_PER_PAGE
+    const page = this.#pages.cached(pageNumber, queueOffset)
+    if (page === undefined) {
+      const behind = this.#pagesAhead(queue, pageIndex, pageNumber)
+      return this.#pages.read(pageNumber, writtenOf(queue, pageIndex), behind).then(() => true)
+    }
+    run.bytes = page.bytes
+    run.at = unitAt(queueOffset)
+    run.end = PAGE_HEADER_BYTES + (page.through - pageStart) * UNIT_BYTES
+    return true
+  }
+
+  /**
+   * `writtenOf` each page of the queue that lies behind this one on disk, for a reader that comes from the page before. Not for who
+   * searches; and not where so many read that the cache has lost that page: it would lose these, too.
+   */
+  #pagesAhead(queue: ConsumeQueue, pageIndex: number, pageNumber: number): number[] {
+    const before = queue.pageNumber(pageIndex - 1)
+    if (before === undefined || !this.#pages.cache.has(before)) return []
+    const ahead: number[] = []
+    for (let at = 1; at <= PAGES_AHEAD && queue.pageNumber(pageIndex + at) === pageNumber + at; at++) {
+      if ((pageIndex + at) * UNITS_PER_PAGE < queue.written) ahead.push(writtenOf(queue, pageIndex + at))
+    }
+    return ahead
+  }
+
+  /** What the unit at `queueOffset` says; undefined when the queue has none there, or none that can be made again. */
+  async unit(queue: ConsumeQueue, queueOffset: number): Promise<UnitPlace | undefined> {
+    const run: UnitRun = { bytes: Buffer.alloc(0), at: 0, end: 0 }
+    for (let repairs = 0; repairs < 2; ) {
+      if (queue.isRemoved || queueOffset < queue.min || queueOffset >= queue.next) return undefined
+      if (!queue.findInMemory(queueOffset, run)) {
+        const found = this.find(queue, queueOffset, run)
+        if (found instanceof Promise) {
+          await found
+          continue
+        }
+        if (!found) return undefined
+      }
+      if (isUnitSound(run.bytes, run.at, unitSalt(queue.number, queueOffset))) {
+        const { bytes, at } = run
+        const offset = unitOffset(bytes, at, queue.minUnitOffset)
+        return { offset, size: unitSize(bytes, at), tagsCode: unitTagsCode(bytes, at) }
+      }
+      await this.repair(queue, queueOffset)
+      repairs++
+    }
+    return undefined
+  }
+
+  /** The units in `range`; less where the queue ends, and none outside of it. */
+  async unitsOf(queue: ConsumeQueue, { from, count }: UnitRange): Promise<UnitPlace[]> {
+    const places: UnitPlace[] = []
+    for (let queueOffset = from; places.length < count; queueOffset++) {
+      const place = await this.unit(queue, queueOffset)
+      if (place === undefined) break
+      places.push(place)
+    }
+    return places
+  }
+
+  /** Store time of the first unit of a page; undefined when only the record can say it. */
+  async timeOfPage(queue: ConsumeQueue, pageIndex: number): Promise<number | undefined> {
+    const chunk = queue.chunks.find((chunk) => pageIndexOf(chunk.first) === pageIndex)
+    if (chunk !== undefined && chunk.first % UNITS_PER_PAGE === 0) return chunk.firstTimestampMs
+    const pageNumber = queue.pageNumber(pageIndex)
+    if (pageNumber === undefined || queue.isRemoved) return undefined
+    const pageStart = pageIndex * UNITS_PER_PAGE
+    const through = writtenOf(queue, pageIndex)
+    const page = this.#pages.cached(pageNumber, pageStart) ?? (await this.#pages.read(pageNumber, through))
+    return readPageHeader(page.bytes, queue.number, pageIndex)?.firstTimestampMs
+  }
+
+  /**
+   * Makes the page that holds `queueOffset` again: reads the log between the units that are known before and behind it.
+   * Of two records for one place the later one counts: the earlier is of a topic that was deleted and made again.
+   */
+  repair(queue: ConsumeQueue, queueOffset: number): Promise<void> {
+    const pageIndex = pageIndexOf(queueOffset)
+    const pageNumber = queue.pageNumber(pageIndex)
+    if (pageNumber === undefined) return Promise.resolve()
+    const running = this.#repairing.get(pageNumber)
+    if (running !== undefined) return running
+    const repair = this.#repair(queue, pageIndex, pageNumber).finally(() => this.#repairing.delete(pageNumber))
+    this.#repairing.set(pageNumber, repair)
+    return repair
+  }
+
+  async #repair(queue: ConsumeQueue, pageIndex: number, pageNumber: number): Promise<void> {
+    const first = Math.max(queue.min, pageIndex * UNITS_PER_PAGE)
+    const end = writtenOf(queue, pageIndex)
+    const from = (await this.#offsetBefore(queue, pageIndex)) ?? this.#log.startOffset
+    const until = Math.min(await this.#offsetFrom(queue, end), this.#derivedEnd())
+    const units = Buffer.alloc(Math.max(0, end - first) * UNIT_BYTES)
+    let firstTimestampMs = 0
+    await scanFramesFrom(this.#log, from, (frame) => {
+      if (frameOffset(frame, 0) >= until) return false
+      for (const { topic, queueId, queueOffset: place, offset, size, tagsCode } of lostMessages(frame)) {
+        if (place < first || place >= end || queueId !== queue.queueId || topic !== queue.topic) continue
+        if (place === first) firstTimestampMs = frameTimestampMs(frame, 0)
+        writeUnit(units, (place - first) * UNIT_BYTES, offset, size, tagsCode, unitSalt(queue.number, place))
+      }
+      if (isLost(frame)) return true
+      const frameEnd = frameLength(frame, 0)
+      for (let at = frameRecordsStart(frame, 0); at < frameEnd; at += recordSize(frame, at)) {
+        if (recordFault(frame, at, frameEnd) !== undefined) break
+        const place = recordQueueOffset(frame, at)
+        if (place < first || place >= end || recordOffset(frame, at) >= until) continue
+        if (recordQueueId(frame, at) !== queue.queueId || recordTopic(frame, at) !== queue.topic) continue
+        if (place === first) firstTimestampMs = recordStoreTimestampMs(frame, at)
+        const salt = unitSalt(queue.number, place)
+        writeUnit(
+          units,
+          (place - first) * UNIT_BYTES,
+          recordOffset(frame, at),
+          recordSize(frame, at),
+          recordTagsCode(frame, at),
+          salt,
+        )
+      }
+      return true
+    })
+    if (queue.isRemoved || queue.pageNumber(pageIndex) !== pageNumber) return
+    const page = Buffer.alloc(PAGE_BYTES)
+    const written = newPage(queue.number, { first, firstTimestampMs, bytes: units }, (length) =>
+      page.subarray(0, length),
+    )
+    this.#pages.cache.put(pageNumber, { bytes: page, through: end })
+    this.repairedPages++
+    await this.#pages.write([{ pageNumber, at: 0, bytes: written }])
+  }
+
+  /** Where to begin reading: the record of the last sound unit before the page. */
+  async #offsetBefore(queue: ConsumeQueue, pageIndex: number): Promise<number | undefined> {
+    const last = pageIndex * UNITS_PER_PAGE - 1
+    return last < queue.min ? undefined : this.#soundOffset(queue, last)
+  }
+
+  /** Where to stop reading: the record of the first sound unit behind the page; Infinity when there is none. */
+  async #offsetFrom(queue: ConsumeQueue, queueOffset: number): Promise<number> {
+    return queueOffset >= queue.next ? Infinity : ((await this.#soundOffset(queue, queueOffset)) ?? Infinity)
+  }
+
+  /** Of the record at `queueOffset`, if its unit is sound as it is. */
+  async #soundOffset(queue: ConsumeQueue, queueOffset: number): Promise<number | undefined> {
+    const run: UnitRun = { bytes: Buffer.alloc(0), at: 0, end: 0 }
+    for (;;) {
+      const found = queue.findInMemory(queueOffset, run) || this.find(queue, queueOffset, run)
+      if (found instanceof Promise) await found
+      else if (!found || !isUnitSound(run.bytes, run.at, unitSalt(queue.number, queueOffset))) return undefined
+      else return unitOffset(run.bytes, run.at, queue.minUnitOffset)
+    }
+  }
+}
+
+/** The units of the page below this queueOffset are on disk. */
+function writtenOf(queue: ConsumeQueue, pageIndex: number): number {
+  return Math.min(queue.written, (pageIndex + 1) * UNITS_PER_PAGE)
+}

@@ -1,0 +1,111 @@
+/**
+ * Topics by their bytes: a record carries its topic in UTF-8, and with many topics making a string for each record to look
+ * it up costs more than all else that finds its queue. Open addressing, linear probing, at most half full.
+ *
+ * Of thousands of rows none is in the processor's cache. So what is compared lies close together, names too, in a copy.
+ */
+import { javaHashCodeOfBytes } from '../../message/tags-code.ts'
+
+export interface TopicRow {
+  /** The topic in UTF-8, as records carry it. */
+  readonly bytes: Buffer
+  /** Java's hash code of the topic. */
+  readonly hash: number
+}
+
+const SLOTS_MIN = 64
+/** Of each slot: the hash, where the name begins in `#names`, its length. */
+const KEY_NUMBERS = 3
+
+export class TopicTable<Row extends TopicRow> {
+  #keys = new Int32Array(SLOTS_MIN * KEY_NUMBERS)
+  #rows: (Row | undefined)[] = emptySlots(SLOTS_MIN)
+  #names = new Uint8Array(0)
+  #namesEnd = 0
+  #count = 0
+
+  /** The topic `bytes[start, start + length)`; `hash` is `topicHash` of it. */
+  find(bytes: Buffer, start: number, length: number, hash: number): Row | undefined {
+    const mask = this.#rows.length - 1
+    for (let slot = spread(hash) & mask; ; slot = (slot + 1) & mask) {
+      const row = this.#rows[slot]
+      if (row === undefined) return undefined
+      const key = slot * KEY_NUMBERS
+      if (this.#keys[key] !== hash || this.#keys[key + 2] !== length) continue
+      if (isSame(this.#names, this.#keys[key + 1] ?? 0, bytes, start, length)) return row
+    }
+  }
+
+  /** Adds a topic that is not there. */
+  add(row: Row): void {
+    if (this.#count * 2 >= this.#rows.length) this.#rebuild(this.#rows.length * 2)
+    this.#place(row)
+  }
+
+  /** Takes a topic out. */
+  remove(row: Row): void {
+    this.#rebuild(this.#rows.length, row)
+  }
+
+  clear(): void {
+    this.#empty(SLOTS_MIN)
+    this.#names = new Uint8Array(0)
+  }
+
+  #place(row: Row): void {
+    const mask = this.#rows.length - 1
+    let slot = spread(row.hash) & mask
+    while (this.#rows[slot] !== undefined) slot = (slot + 1) & mask
+    this.#rows[slot] = row
+    const key = slot * KEY_NUMBERS
+    this.#keys[key] = row.hash
+    this.#keys[key + 1] = this.#keepName(row.bytes)
+    this.#keys[key + 2] = row.bytes.length
+    this.#count++
+  }
+
+  /** Returns where it begins. */
+  #keepName(name: Buffer): number {
+    const at = this.#namesEnd
+    this.#namesEnd += name.length
+    if (this.#namesEnd > this.#names.length) {
+      const names = new Uint8Array(this.#namesEnd * 2)
+      names.set(this.#names)
+      this.#names = names
+    }
+    this.#names.set(name, at)
+    return at
+  }
+
+  #rebuild(slots: number, without?: Row): void {
+    const rows = this.#rows
+    this.#empty(slots)
+    for (const row of rows) if (row !== undefined && row !== without) this.#place(row)
+  }
+
+  #empty(slots: number): void {
+    this.#keys = new Int32Array(slots * KEY_NUMBERS)
+    this.#rows = emptySlots(slots)
+    this.#namesEnd = 0
+    this.#count = 0
+  }
+}
+
+export function topicHash(bytes: Buffer, start: number, length: number): number {
+  return javaHashCodeOfBytes(bytes, start, start + length)
+}
+
+/** Whether `length` bytes of `one` and of `other` are equal. From the end: that is where the names of many topics differ. */
+export function isSame(one: Uint8Array, oneAt: number, other: Uint8Array, otherAt: number, length: number): boolean {
+  for (let i = length - 1; i >= 0; i--) if (one[oneAt + i] !== other[otherAt + i]) return false
+  return true
+}
+
+/** Names that differ in their last digits lie side by side otherwise. */
+function spread(hash: number): number {
+  return Math.imul(hash ^ (hash >>> 15), 0x2c1b3c6d) >>> 12
+}
+
+function emptySlots<Row>(slots: number): (Row | undefined)[] {
+  return Array.from({ length: slots }, () => undefined)
+}

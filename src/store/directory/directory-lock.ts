@@ -1,0 +1,69 @@
+/**
+ * An exclusive operating-system lock on a directory. Node.js has no flock, so this opens an empty LevelDB database in
+ * `<folder>/lock`, which takes one (fcntl; a share mode on Windows). The kernel releases it when the process ends, and it
+ * holds across PID namespaces, so there are no stale locks to detect.
+ */
+import { readdir, readFile, rm, stat, unlink, writeFile } from 'node:fs/promises'
+import { pid } from 'node:process'
+import { Level } from 'level'
+import { errorCode } from '../../lib/errors.ts'
+import { PRIVATE_FILE, restrictFilesIn } from '../../lib/private-files.ts'
+import { withLackCode } from '../metadata/database.ts'
+import { storeErrors } from '../common/errors.ts'
+import type { FileSystem, FolderLock } from '../fs/file-system.ts'
+
+/**
+ * Directories locked by this process, by device and inode. An fcntl lock does not exclude its own process, and LevelDB
+ * drops it when it closes the descriptor of a second attempt, so that attempt must never reach LevelDB.
+ */
+const held = new Set<string>()
+
+/** Implements `FileSystem.lock` on the real disk. */
+export async function lockFolder(fileSystem: Pick<FileSystem, 'mkdir' | 'stat'>, folder: string): Promise<FolderLock> {
+  const path = `${folder}/lock`
+  // Earlier versions kept a PID file under this name. A concurrent start may have replaced it already.
+  if ((await fileSystem.stat(path))?.isFolder === false) await unlink(path).catch(() => undefined)
+  await fileSystem.mkdir(path)
+  const { dev, ino } = await stat(path, { bigint: true })
+  const id = `${dev}:${ino}`
+  if (held.has(id)) throw inUse(folder, String(pid))
+  held.add(id)
+  // Only for error messages. LevelDB ignores files that are not its own.
+  const holder = `${path}/holder`
+  try {
+    const database = await openEmpty(path)
+    await writeFile(holder, String(pid), { mode: PRIVATE_FILE }).catch(() => undefined)
+    await restrictFilesIn(path)
+    let released: Promise<void> | undefined
+    const release = async (): Promise<void> => {
+      await unlink(holder).catch(() => undefined)
+      await database.close().finally(() => held.delete(id))
+    }
+    return { release: () => (released ??= release()) }
+  } catch (error) {
+    held.delete(id)
+    if (!isLocked(error)) throw withLackCode(causeOf(error))
+    throw inUse(folder, await readFile(holder, 'utf8').catch(() => ''))
+  }
+}
+
+async function openEmpty(path: string): Promise<Level> {
+  const database = new Level(path)
+  try {
+    await database.open()
+  } catch (error) {
+    if (isLocked(error)) throw error
+    // A power failure may have torn the database's files. They hold no data; only the inode of LOCK matters.
+    for (const name of await readdir(path)) if (name !== 'LOCK') await rm(`${path}/${name}`, { force: true })
+    await database.open()
+  }
+  return database
+}
+
+const causeOf = (error: unknown): unknown => (error instanceof Error ? error.cause : undefined) ?? error
+const isLocked = (error: unknown): boolean => errorCode(causeOf(error)) === 'LEVEL_LOCKED'
+
+function inUse(folder: string, holderPid: string): Error {
+  const holder = holderPid === '' ? 'another process' : `process ${holderPid}`
+  return storeErrors.create('STORE_LOCKED', `${folder} is in use by ${holder}: end that, or choose another folder`)
+}

@@ -1,0 +1,100 @@
+/** Messages by key (RocketMQ DefaultMessageStore.queryMessage): candidates of the key index, each looked at itself. */
+import { findProperty, KEY_SEPARATOR, PropertyName } from '../../message/properties.ts'
+import { decodeRecord, recordProperties, recordStoreTimestampMs, recordTopic } from '../../message/record.ts'
+import { javaHashCode } from '../../message/tags-code.ts'
+import type { Timeline } from './clock-steps.ts'
+import { TAG_PREFIX } from '../consumequeue/dispatcher.ts'
+import { isRot } from '../common/errors.ts'
+import type { BlockMeta } from './key-index-block.ts'
+import type { KeyIndex } from './key-index.ts'
+
+export interface KeyQuery {
+  readonly topic: string
+  /** One of a message's KEYS, or its unique id; with `isTag` its tag. */
+  readonly key: string
+  readonly isTag?: boolean
+  readonly maxCount: number
+  /** Store times, both included. */
+  readonly beginMs: number
+  readonly endMs: number
+  /** Only records from this CommitLog offset on. Default: all. */
+  readonly fromOffset?: number
+}
+
+export interface KeyResult {
+  /** In the order of the log. */
+  readonly records: readonly Buffer[]
+  readonly bytes: number
+  /** How far the index reaches: the newest entry of all. */
+  readonly lastUpdateTimestampMs: number
+  readonly lastUpdateOffset: number
+}
+
+/** Candidates looked at for one query: a key that millions share must not read the whole log. */
+const CANDIDATES_MAX = 16_384
+/** As RocketMQ's maxMsgsNumBatch. */
+const RECORDS_MAX = 64
+/** Clients take frames of 16 MiB, with all that stands before the messages. */
+const BYTES_MAX = 15 * 1024 * 1024
+
+export async function findByKey(
+  query: KeyQuery,
+  index: KeyIndex,
+  timeline: Timeline,
+  recordAt: (offset: number) => Promise<Buffer | undefined>,
+): Promise<KeyResult> {
+  const { topic, key, isTag = false, beginMs, endMs, fromOffset = 0 } = query
+  const maxCount = Math.min(query.maxCount, RECORDS_MAX)
+  const last = index.last
+  const records: Buffer[] = []
+  let bytes = 0
+  let candidates = 0
+  let previous = -1
+  let damage: unknown
+  const mayMatch = ({ minTimestampMs, maxTimestampMs, maxOffset }: BlockMeta): boolean =>
+    maxOffset >= fromOffset &&
+    maxTimestampMs >= beginMs &&
+    (minTimestampMs <= endMs || maxTimestampMs > timeline.horizonMs)
+  for await (const offset of index.find(javaHashCode(`${topic}#${isTag ? TAG_PREFIX : ''}${key}`), mayMatch)) {
+    if (offset < fromOffset || records.length >= maxCount || ++candidates > CANDIDATES_MAX) break
+    // A message whose key is its unique id too has two entries, one behind the other.
+    if (offset === previous) continue
+    previous = offset
+    const record = await recordAt(offset).catch((error: unknown) => {
+      if (!isRot(error)) throw error
+      damage = error
+      return undefined
+    })
+    if (record === undefined || !(isTag ? hasTag : hasKey)(record, topic, key)) continue
+    if (!isInRange(record, query, timeline)) continue
+    if (bytes + record.length > BYTES_MAX && records.length > 0) break
+    records.push(record)
+    bytes += record.length
+  }
+  // What was asked for may be what has rotted. Of others with its key it takes nothing.
+  if (records.length === 0 && damage !== undefined) throw damage
+  records.reverse()
+  const lastUpdateTimestampMs = timeline.latestMs(Infinity, last.timestampMs)
+  return { records, bytes, lastUpdateTimestampMs, lastUpdateOffset: last.offset }
+}
+
+/** A record stamped in the future also matches by when it was really stored: after its creation, before the clock was corrected. */
+function isInRange(record: Buffer, { beginMs, endMs }: KeyQuery, timeline: Timeline): boolean {
+  const stampedMs = recordStoreTimestampMs(record, 0)
+  if (stampedMs >= beginMs && stampedMs <= endMs) return true
+  if (stampedMs <= timeline.horizonMs) return false
+  const { offset, size, bornTimestampMs } = decodeRecord(record, 0)
+  const latestMs = timeline.latestMs(offset + size, stampedMs)
+  return latestMs >= beginMs && Math.min(bornTimestampMs, latestMs) <= endMs
+}
+
+function hasTag(record: Buffer, topic: string, tag: string): boolean {
+  return recordTopic(record, 0) === topic && findProperty(recordProperties(record, 0), PropertyName.TAGS) === tag
+}
+
+function hasKey(record: Buffer, topic: string, key: string): boolean {
+  if (recordTopic(record, 0) !== topic) return false
+  const properties = recordProperties(record, 0)
+  if (findProperty(properties, PropertyName.UNIQ_KEY) === key) return true
+  return findProperty(properties, PropertyName.KEYS)?.split(KEY_SEPARATOR).includes(key) === true
+}

@@ -1,0 +1,72 @@
+/**
+ * Time → queueOffset (RocketMQ ConsumeQueue.getOffsetInQueueByTime). A queue is sorted by time between clock steps
+ * (`clock-steps.ts`), so each such run is searched in turn: first over the first timestamps of its pages, then within one page.
+ */
+import type { Timeline } from './clock-steps.ts'
+import { pageIndexOf } from '../pages/page-layout.ts'
+import { searchQueue } from '../consumequeue/queue-search.ts'
+
+/**
+ * Which end of a time is meant: `lower` is the first message stored at that time or later, `upper` the message before the first one
+ * stored later. Between two timestamps, therefore, `lower` lies above `upper`.
+ */
+export type TimeBoundary = 'lower' | 'upper'
+
+export interface QueueTimes {
+  readonly min: number
+  /** One above the highest queueOffset. */
+  readonly next: number
+  /** Store time of the first unit of a page; `first` is its queueOffset. Undefined as for `timeOf`. */
+  timeOfPage(pageIndex: number, first: number): Promise<number | undefined>
+  /** Store time of a message of the queue; undefined when it left the log. */
+  timeOf(queueOffset: number): Promise<number | undefined>
+  /** CommitLog offset of a message of the queue; undefined when it left the log. */
+  offsetOf(queueOffset: number): Promise<number | undefined>
+}
+
+export interface TimeQuery {
+  readonly timestampMs: number
+  readonly boundary: TimeBoundary
+  readonly timeline: Timeline
+}
+
+/**
+ * The queueOffset for `timestampMs`, in [min, next]: `next` when all messages are older than a `lower` time, the last one
+ * for an `upper` time; `min` when all are newer.
+ */
+export async function searchQueueByTime(queue: QueueTimes, query: TimeQuery): Promise<number> {
+  const { timestampMs, boundary, timeline } = query
+  if (boundary === 'lower') return firstNotBefore(queue, timestampMs, timeline)
+  return Math.max(queue.min, (await firstNotBefore(queue, timestampMs + 1, timeline)) - 1)
+}
+
+/** The first queueOffset in [min, next) whose message was stored at `timestampMs` or later; `next` when there is none. */
+async function firstNotBefore(queue: QueueTimes, timestampMs: number, timeline: Timeline): Promise<number> {
+  const { steps } = timeline
+  for (const [at, step] of steps.entries()) {
+    if (step.fromMs < timestampMs) continue
+    const min = await firstFromOffset(queue, steps[at - 1]?.offset ?? 0)
+    const next = await firstFromOffset(queue, step.offset)
+    if (min >= next) continue
+    const first = await searchQueue({ min, next }, async (queueOffset, isPageStart) => {
+      const time = await (isPageStart
+        ? queue.timeOfPage(pageIndexOf(queueOffset), queueOffset)
+        : queue.timeOf(queueOffset))
+      // What left the log is older than everything in it.
+      return (time ?? -Infinity) < timestampMs
+    })
+    if (first === next) continue
+    if (step.fromMs <= timeline.horizonMs) return first
+    // If this message is stamped in the future, so is the rest of the run.
+    const stampedMs = (await queue.timeOf(first)) ?? timestampMs
+    if (timeline.latestMs(step.offset, stampedMs) >= timestampMs) return first
+  }
+  return queue.next
+}
+
+/** The first queueOffset whose record lies at CommitLog `offset` or later. */
+async function firstFromOffset(queue: QueueTimes, offset: number): Promise<number> {
+  if (offset === 0 || queue.min === queue.next) return queue.min
+  if (offset === Infinity) return queue.next
+  return searchQueue(queue, async (queueOffset) => ((await queue.offsetOf(queueOffset)) ?? -1) < offset)
+}

@@ -1,0 +1,209 @@
+/**
+ * Snapshots of the replicated tables, in a database of keys (LevelDB): rows under `table/key` in msgpack, and the index of the entry up to
+ * which the tables were applied, all in one atomic, synced batch. Values are encoded when they are taken: what the table
+ * changes later does not reach into a snapshot.
+ *
+ * A snapshot is written after the checkpoint of queues and indexes that was cut in the same turn, so it is never ahead of
+ * them: an entry applied again to the tables (a deleted topic) is at most passed over by the queues, never missed.
+ */
+import { pack, unpack } from 'msgpackr'
+import { errorMessage, toError } from '../../lib/errors.ts'
+import { databaseFailure, type Database, type DatabaseChange, type OpenDatabase } from './database.ts'
+import { storeErrors } from '../common/errors.ts'
+
+/** What the store needs of a replicated table. */
+export interface SnapshotTable {
+  readonly name: string
+  /** Rows whose value changed since the last call; `undefined` marks a deleted row. */
+  takeChanges(): ReadonlyMap<string, unknown>
+  /** All rows, in key order. */
+  rows(): Iterable<readonly [key: string, value: unknown]>
+  /** Replaces everything by `rows`. */
+  load(rows: Iterable<readonly [key: string, value: unknown]>): void
+}
+
+export type TableRow = readonly [table: string, key: string, value: unknown]
+
+type TablesRows = ReadonlyMap<SnapshotTable, readonly (readonly [key: string, value: unknown])[]>
+
+/** All tables as they stood at entry `index`. */
+export interface TablesSnapshot {
+  readonly index: number
+  readonly rows: AsyncIterable<TableRow> | readonly TableRow[]
+}
+
+/** A key of its own: those of rows have a slash. */
+const INDEX_KEY = 'index'
+/** Names of tables are letters. */
+const FIRST_KEY = 'A'
+const LAST_KEY = '~'
+const ROWS_PER_BATCH = 4096
+
+export class TableStore {
+  readonly #folder: string
+  readonly #openDatabase: OpenDatabase
+  #database: Database
+  #appliedIndex: number
+  /** Changes taken and not yet in the snapshot; the newest of a row counts. */
+  readonly #pending = new Map<string, Buffer | undefined>()
+  #writing: Promise<unknown> = Promise.resolve()
+
+  private constructor(deps: { folder: string; openDatabase: OpenDatabase; database: Database; appliedIndex: number }) {
+    this.#folder = deps.folder
+    this.#openDatabase = deps.openDatabase
+    this.#database = deps.database
+    this.#appliedIndex = deps.appliedIndex
+  }
+
+  static async open(folder: string, openDatabase: OpenDatabase): Promise<TableStore> {
+    try {
+      const database = await openDatabase(folder)
+      const index: unknown = decode(await database.get(INDEX_KEY))
+      return new TableStore({ folder, openDatabase, database, appliedIndex: typeof index === 'number' ? index : 0 })
+    } catch (cause) {
+      throw unreadable(folder, cause)
+    }
+  }
+
+  /** Index of the last entry that the snapshot holds; 0 for an empty one. */
+  get appliedIndex(): number {
+    return this.#appliedIndex
+  }
+
+  /**
+   * Fills the tables with the snapshot. One that is damaged is begun anew where it `canBeMadeAgain` by applying the log from its
+   * beginning; else this throws `STORE_UNREADABLE`, and it stays as it is.
+   */
+  async load(tables: Iterable<SnapshotTable>, canBeMadeAgain = false): Promise<void> {
+    const all = [...tables]
+    let rows: TablesRows
+    try {
+      rows = await this.#rowsOf(all).catch(async (found: unknown) => {
+        if (!canBeMadeAgain) throw found
+        await this.#database.close()
+        this.#database = await this.#openDatabase(this.#folder, toError(found))
+        this.#appliedIndex = 0
+        return this.#rowsOf(all)
+      })
+    } catch (cause) {
+      throw unreadable(this.#folder, cause)
+    }
+    for (const [table, its] of rows) table.load(its)
+  }
+
+  async #rowsOf(tables: readonly SnapshotTable[]): Promise<TablesRows> {
+    const all = new Map<SnapshotTable, (readonly [string, unknown])[]>()
+    for (const table of tables) {
+      const rows: (readonly [string, unknown])[] = []
+      const prefix = `${table.name}/`
+      // '0' follows '/'.
+      for await (const [key, value] of this.#database.rows(prefix, `${table.name}0`)) {
+        rows.push([key.slice(prefix.length), decode(value)])
+      }
+      all.set(table, rows)
+    }
+    return all
+  }
+
+  /**
+   * Hands the snapshot to `use`, as it is now, whatever is written meanwhile. It is behind what the tables hold, and read row
+   * by row: to take half a million offsets out of memory, as of one entry, would keep a leader from everything else for seconds.
+   */
+  async read<T>(use: (snapshot: TablesSnapshot) => Promise<T>): Promise<T> {
+    const { index, first, rows } = await this.#inOrder(async () => {
+      const all = this.#database.rows(FIRST_KEY, LAST_KEY)[Symbol.asyncIterator]()
+      return { index: this.#appliedIndex, first: await all.next(), rows: all }
+    })
+    try {
+      return await use({ index, rows: rowsOf(first, rows) })
+    } finally {
+      await rows.return?.()
+    }
+  }
+
+  /**
+   * Takes what changed in the tables, which stand at entry `index`. The function given writes it down. If it is not called,
+   * or rejects, the changes are kept for the next time.
+   */
+  cut(index: number, tables: Iterable<SnapshotTable>): () => Promise<void> {
+    for (const table of tables) {
+      for (const [key, value] of table.takeChanges()) {
+        this.#pending.set(`${table.name}/${key}`, value === undefined ? undefined : pack(value))
+      }
+    }
+    const changes = new Map(this.#pending)
+    return () => this.#write(index, changes)
+  }
+
+  /** Replaces everything by other rows, as of entry `index`. Done again after a crash, it gives the same. */
+  async replace(index: number, rows: AsyncIterable<TableRow>): Promise<void> {
+    await this.#writing.catch(() => undefined)
+    this.#pending.clear()
+    await this.#database.clear()
+    let batch: DatabaseChange[] = []
+    for await (const [table, key, value] of rows) {
+      batch.push({ type: 'put', key: `${table}/${key}`, value: pack(value) })
+      if (batch.length < ROWS_PER_BATCH) continue
+      await this.#database.write(batch)
+      batch = []
+    }
+    batch.push({ type: 'put', key: INDEX_KEY, value: pack(index) })
+    await this.#database.write(batch)
+    this.#appliedIndex = index
+  }
+
+  async close(): Promise<void> {
+    await this.#writing.catch(() => undefined)
+    await this.#database.close()
+  }
+
+  async #commit(batch: DatabaseChange[]): Promise<void> {
+    try {
+      await this.#database.write(batch)
+    } catch (cause) {
+      throw databaseFailure('the tables', cause)
+    }
+  }
+
+  #write(index: number, changes: Map<string, Buffer | undefined>): Promise<void> {
+    return this.#inOrder(async () => {
+      if (changes.size === 0 && index === this.#appliedIndex) return
+      const batch: DatabaseChange[] = [{ type: 'put', key: INDEX_KEY, value: pack(index) }]
+      for (const [key, value] of changes) {
+        batch.push(value === undefined ? { type: 'del', key } : { type: 'put', key, value })
+      }
+      await this.#commit(batch)
+      this.#appliedIndex = index
+      // A row that changed again since has another value here.
+      for (const [key, value] of changes) {
+        if (this.#pending.get(key) === value) this.#pending.delete(key)
+      }
+    })
+  }
+
+  /** Does `step` once those before it are done, or failed. */
+  #inOrder<T>(step: () => Promise<T>): Promise<T> {
+    const done = this.#writing.catch(() => undefined).then(step)
+    this.#writing = done
+    return done
+  }
+}
+
+async function* rowsOf(
+  first: IteratorResult<readonly [key: string, value: Buffer]>,
+  rest: AsyncIterator<readonly [key: string, value: Buffer]>,
+): AsyncGenerator<TableRow> {
+  for (let row = first; row.done !== true; row = await rest.next()) {
+    const [key, value] = row.value
+    const slash = key.indexOf('/')
+    if (key !== INDEX_KEY) yield [key.slice(0, slash), key.slice(slash + 1), decode(value)]
+  }
+}
+
+function unreadable(folder: string, cause: unknown): Error {
+  return storeErrors.create('STORE_UNREADABLE', `the tables in ${folder} cannot be read: ${errorMessage(cause)}`, cause)
+}
+
+function decode(value: Buffer | undefined): unknown {
+  return value === undefined ? undefined : unpack(value)
+}

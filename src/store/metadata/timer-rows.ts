@@ -1,0 +1,76 @@
+/**
+ * A message that waits for a time of its own as rows of keys, one for each order that it is looked for in. Keys are ASCII,
+ * numbers in them 14 hex digits, which hold every safe integer.
+ *
+ *     t<due><offset>              →  hash of its key, in decimal
+ *     o<offset>                   →  due and hash, in decimal
+ *     k<due><hash><offset>        →  nothing
+ */
+import { javaHashCode, javaHashCodeOfBytes } from '../../message/tags-code.ts'
+import type { DatabaseChange } from './database.ts'
+
+export interface PendingTimer {
+  /** Wall time. */
+  readonly dueMs: number
+  /** Of the record in the CommitLog. */
+  readonly offset: number
+  /** Of its UNIQ_KEY: who takes it back knows that and the time. Two keys may share one: the record tells them apart. */
+  readonly keyHash: number
+}
+
+export function timerKeyHash(uniqueKey: string): number {
+  return javaHashCode(uniqueKey) >>> 0
+}
+
+/** As `timerKeyHash`, of the text in `bytes[start, end)`. */
+export function timerKeyHashOfBytes(bytes: Buffer, start: number, end: number): number {
+  return javaHashCodeOfBytes(bytes, start, end) >>> 0
+}
+
+export function timeKey(dueMs: number, offset = 0): string {
+  return `t${hex(dueMs)}${hex(offset)}`
+}
+
+export function offsetKey(offset: number): string {
+  return `o${hex(offset)}`
+}
+
+export function hashKey({ dueMs, keyHash, offset }: PendingTimer): string {
+  return `k${hex(dueMs)}${hex(keyHash)}${hex(offset)}`
+}
+
+export function rowsAdded(timer: PendingTimer): DatabaseChange[] {
+  const { dueMs, offset, keyHash } = timer
+  return [
+    { type: 'put', key: timeKey(dueMs, offset), value: Buffer.from(String(keyHash)) },
+    { type: 'put', key: offsetKey(offset), value: Buffer.from(`${dueMs} ${keyHash}`) },
+    { type: 'put', key: hashKey(timer), value: EMPTY },
+  ]
+}
+
+export function rowsRemoved(timer: PendingTimer): DatabaseChange[] {
+  const keys = [timeKey(timer.dueMs, timer.offset), offsetKey(timer.offset), hashKey(timer)]
+  return keys.map((key) => ({ type: 'del', key }))
+}
+
+/** The timer of any of its rows. */
+export function timerOf(key: string, value: Buffer): PendingTimer {
+  if (key.startsWith('k')) return { dueMs: numberIn(key, 0), keyHash: numberIn(key, 1), offset: numberIn(key, 2) }
+  const text = value.toString()
+  if (key.startsWith('t')) return { dueMs: numberIn(key, 0), offset: numberIn(key, 1), keyHash: Number(text) }
+  const [dueMs = 0, keyHash = 0] = text.split(' ').map(Number)
+  return { dueMs, offset: numberIn(key, 0), keyHash }
+}
+
+const EMPTY = Buffer.alloc(0)
+const DIGITS = 14
+
+function hex(value: number): string {
+  return Math.max(0, value).toString(16).padStart(DIGITS, '0')
+}
+
+/** The number at this place of a key, from 0 on. */
+function numberIn(key: string, place: number): number {
+  const start = 1 + place * DIGITS
+  return Number.parseInt(key.slice(start, start + DIGITS), 16)
+}

@@ -1,0 +1,44 @@
+/** What the control of access remembers of requests, to be quick with the next ones. */
+import { expect, test } from 'vitest'
+import { AclPolicy } from '../../../src/broker/auth/acl-policy.ts'
+import { Signatures, SigningKey } from '../../../src/remoting/signature.ts'
+import { collectGarbage } from '../../support/collect-garbage.ts'
+
+const MiB = 1024 * 1024
+
+/** What `work` leaves in memory while what it returns is still used. */
+async function leftBy(work: () => { readonly isThere: () => boolean }): Promise<number> {
+  await collectGarbage()
+  const before = process.memoryUsage().heapUsed
+  const kept = work()
+  await collectGarbage()
+  const after = process.memoryUsage().heapUsed
+  expect(kept.isThere()).toBe(true)
+  return after - before
+}
+
+const longName = (at: number): string => Buffer.alloc(2 * MiB, `${at} `).toString()
+
+test('is nothing of the names in a header that is as long as it may be, whoever sent it', async () => {
+  const left = await leftBy(() => {
+    const signatures = new Signatures()
+    const key = new SigningKey('secret')
+    const sign = (fields: number): string => {
+      const short = Array.from({ length: fields }, (_, at) => [`f${at}`, 'x'] as const)
+      return signatures.sign(key, Object.fromEntries([...short, [longName(fields), 'x']]))
+    }
+    for (let fields = 0; fields < 10; fields++) sign(fields)
+    return { isThere: () => sign(0) !== '' }
+  })
+  expect(left).toBeLessThan(10 * MiB)
+})
+
+test('is no decision about a topic that no topic can be called', async () => {
+  const left = await leftBy(() => {
+    const rights = new AclPolicy([])
+    const decide = (at: number): string => rights.decide({ type: 'Topic', name: longName(at), actions: [] }, '::1', 10)
+    for (let at = 0; at < 10; at++) decide(at)
+    return { isThere: () => decide(0) === 'undecided' }
+  })
+  expect(left).toBeLessThan(10 * MiB)
+})

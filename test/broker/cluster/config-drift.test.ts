@@ -1,0 +1,46 @@
+import { expect, test } from 'vitest'
+import { ConfigDrift } from '../../../src/broker/cluster/config-drift.ts'
+import { LiveConfiguration } from '../../../src/broker/config/live-configuration.ts'
+import { readBrokerOptions } from '../../../src/broker/config/options.ts'
+import type { ServiceHandler } from '../../../src/broker/peers/service-handlers.ts'
+import { silentLog } from '../../../src/lib/log.ts'
+import { parseProperties } from '../../../src/lib/properties.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
+import { RecordedLog } from '../../support/recorded-log.ts'
+import { machine } from '../../support/machine.ts'
+
+/** Node n0, which leads or not, and n1, with these lines in their files. */
+function group(isReady: boolean, own: string, other: string) {
+  const [clock, log] = [new ManualClock(), new RecordedLog()]
+  const read = (lines: string): LiveConfiguration =>
+    new LiveConfiguration(readBrokerOptions(parseProperties(lines, 'f'), machine), { clock, log: silentLog })
+  const [here, there] = [read(own), read(other)]
+  let answer: ServiceHandler | undefined
+  const common = { leadership: { isReady }, clock }
+  const nobody = { ids: [], ask: () => Promise.reject(new Error('nobody')) }
+  const peers = { ...nobody, handle: (_method: string, handler: ServiceHandler) => void (answer = handler) }
+  void new ConfigDrift({ ...common, log: silentLog, configuration: there, peers })
+  const ask = async () => ({ meta: (await answer?.('n0', null, Buffer.alloc(0)))?.meta, payload: Buffer.alloc(0) })
+  void new ConfigDrift({ ...common, log, configuration: here, peers: { ids: ['n1'], handle: () => undefined, ask } })
+  const look = async (times: number): Promise<readonly object[]> => {
+    for (let looks = 0; looks < times; looks++) {
+      clock.advance(120_000)
+      await new Promise((resolve) => setImmediate(resolve))
+    }
+    return log.warnings.map(({ fields }) => fields)
+  }
+  return { look, there }
+}
+
+test('a leader tells once of a member whose file says something else where all have to say the same', async () => {
+  const { look, there } = group(true, 'fileReservedTime=1\nflushDiskType=ASYNC_FLUSH', 'maxMessageSize=1000')
+  expect(await look(1)).toEqual([])
+  const size = { member: 'n1', differs: 'maxMessageSize is 4194304 here and 1000 there' }
+  expect(await look(3)).toEqual([size])
+  there.update('maxMessageSize=4194304\nautoCreateTopicEnable=false')
+  expect(await look(3)).toEqual([size, { member: 'n1', differs: 'autoCreateTopicEnable is true here and false there' }])
+})
+
+test('who does not lead compares nothing', async () => {
+  expect(await group(false, '', 'maxMessageSize=1000').look(3)).toEqual([])
+})

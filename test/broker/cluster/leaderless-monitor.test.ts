@@ -1,0 +1,33 @@
+import { expect, test } from 'vitest'
+import { LeaderlessMonitor } from '../../../src/broker/cluster/leaderless-monitor.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
+import { RecordedLog } from '../../support/recorded-log.ts'
+import { leaderStatus } from '../../support/replica-status.ts'
+
+test('a node that finds no leader says once for each time who is away', () => {
+  const members = { voters: ['n0', 'n1', 'n2'], outgoing: [], learners: [] }
+  const group: { leader: string | null } = { leader: 'n1' }
+  const clock = new ManualClock()
+  const log = new RecordedLog()
+  const watch = new LeaderlessMonitor({
+    replica: { status: () => leaderStatus({ id: 'n0', members, leader: group.leader }) },
+    peers: { isConnected: (peer) => peer === 'n2' },
+    clock,
+    log,
+  })
+  const pass = (seconds: number): void => {
+    for (let second = 0; second < seconds; second++) clock.advance(1_000)
+  }
+  pass(20)
+  group.leader = null
+  pass(9)
+  expect(log.warnings).toEqual([])
+  pass(60)
+  expect(log.warnings.map(({ fields }) => fields)).toEqual([{ voters: ['n0', 'n1', 'n2'], away: ['n1'] }])
+  group.leader = 'n2'
+  pass(1)
+  group.leader = null
+  pass(10)
+  expect(log.warnings).toHaveLength(2)
+  watch.close()
+})

@@ -1,0 +1,78 @@
+import { describe, expect, test } from 'vitest'
+import { betterLeader, PreferredLeader } from '../../../src/broker/cluster/preferred-leader.ts'
+import { silentLog } from '../../../src/lib/log.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
+import { leaderStatus } from '../../support/replica-status.ts'
+
+const follower = {
+  match: 9,
+  next: 10,
+  state: 'replicate',
+  filled: true,
+  lagEntries: 0,
+  lastContactMs: 10,
+  isLost: false,
+  isDiskGood: true,
+} as const
+const members = { voters: ['n0', 'n1', 'n2'], outgoing: [], learners: [] }
+
+const better = (
+  given: Parameters<typeof betterLeader>[0],
+  status: Partial<Parameters<typeof betterLeader>[1]>,
+): string | undefined => betterLeader(given, { progress: {}, members, heardWithinMs: 500, ...status })
+
+describe('a preferred leader', () => {
+  test('is the first of the list that is caught up', () => {
+    expect(better({ ownId: 'n2', preferred: ['n0', 'n1'] }, { progress: { n0: follower, n1: follower } })).toBe('n0')
+  })
+
+  test('is not one that lags, is silent, is being filled, has a slow disk or is no voter', () => {
+    for (const bad of [{ lagEntries: 100_000 }, { lastContactMs: 2_000 }, { filled: false }, { isDiskGood: false }]) {
+      const progress = { n0: { ...follower, ...bad }, n1: follower }
+      expect(better({ ownId: 'n2', preferred: ['n0', 'n1'] }, { progress })).toBe('n1')
+    }
+    const others = { ...members, voters: ['n1', 'n2'], learners: ['n0'] }
+    expect(better({ ownId: 'n2', preferred: ['n0'] }, { progress: { n0: follower }, members: others })).toBeUndefined()
+  })
+
+  test('is not taken for silent between two heartbeats, however far apart these are', () => {
+    const progress = { n0: { ...follower, lastContactMs: 900 } }
+    expect(better({ ownId: 'n2', preferred: ['n0'] }, { progress, heardWithinMs: 2_000 })).toBe('n0')
+  })
+
+  test('stays where it is when nobody above it can lead', () => {
+    const progress = { n1: follower, n2: follower }
+    expect(better({ ownId: 'n0', preferred: ['n0', 'n1'] }, { progress })).toBeUndefined()
+    expect(better({ ownId: 'n0', preferred: [] }, { progress })).toBeUndefined()
+  })
+
+  test.each([
+    ['does not take over', () => Promise.reject(new Error('it did not take over')), [1_000, 3_000, 7_000, 15_000]],
+    ['gives leadership back at once', () => Promise.resolve(), [1_000, 4_000, 9_000, 18_000]],
+  ])('that %s is asked ever more seldom: each time writes are held back', async (_what, transfer, expectedMs) => {
+    const clock = new ManualClock()
+    const askedMs: number[] = []
+    const leader = new PreferredLeader({
+      ownId: 'n1',
+      preferred: ['n0'],
+      leadership: { isReady: true },
+      replica: {
+        status: () => status,
+        transferLeadership() {
+          askedMs.push(clock.monotonicMs())
+          return transfer()
+        },
+      },
+      clock,
+      log: silentLog,
+    })
+    for (let second = 0; second < 20; second++) {
+      clock.advance(1_000)
+      for (let turn = 0; turn < 5; turn++) await Promise.resolve()
+    }
+    expect(askedMs).toEqual(expectedMs)
+    leader.close()
+  })
+})
+
+const status = leaderStatus({ id: 'n1', members, progress: { n0: follower } })

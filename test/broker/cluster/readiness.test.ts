@@ -1,0 +1,58 @@
+import { expect, test } from 'vitest'
+import { Readiness } from '../../../src/broker/cluster/readiness.ts'
+import { peerErrors } from '../../../src/broker/peers/peer-errors.ts'
+import type { ServiceHandler } from '../../../src/broker/peers/service-handlers.ts'
+import type { FollowerStatus, ReplicaStatus } from '../../../src/raft/core/status.ts'
+import { leaderStatus } from '../../support/replica-status.ts'
+
+const members = { voters: ['n0', 'n1', 'n2'], outgoing: [], learners: [] }
+
+const unasked: ServiceHandler = () => Promise.reject(new Error('nobody is asked'))
+
+function progressOf(given: Partial<FollowerStatus>): FollowerStatus {
+  const follower = { match: 9, next: 10, state: 'replicate', filled: true, lagEntries: 0 } as const
+  return { ...follower, lastContactMs: 10, isLost: false, isDiskGood: true, ...given }
+}
+
+/** What follower n1 says of itself while n0 leads. */
+async function lackOf(
+  own: Partial<ReplicaStatus>,
+  byLeader: Partial<FollowerStatus> | Error = {},
+): Promise<string | undefined> {
+  let answer = unasked
+  const progress = byLeader instanceof Error ? {} : { n1: progressOf(byLeader) }
+  const leader = new Readiness({
+    replica: { status: () => leaderStatus({ id: 'n0', members, progress }) },
+    leadership: { isServing: true },
+    peers: { handle: (_method, handler) => void (answer = handler), ask: () => Promise.reject(new Error('it leads')) },
+  })
+  expect(await leader.lack()).toBeUndefined()
+  const follower = new Readiness({
+    replica: { status: () => leaderStatus({ id: 'n1', members, role: 'follower', leader: 'n0', ...own }) },
+    leadership: { isServing: false },
+    peers: {
+      handle: () => undefined,
+      ask: async (_peer, { meta }) => {
+        if (byLeader instanceof Error) throw byLeader
+        return { meta: (await answer('n1', meta, Buffer.alloc(0))).meta, payload: Buffer.alloc(0) }
+      },
+    },
+  })
+  return follower.lack()
+}
+
+test('the next node may be restarted once the last one has what its group has, and not while it is only open', async () => {
+  expect(await lackOf({})).toBeUndefined()
+  expect(await lackOf({ leader: null })).toBe('nobody leads')
+  expect(await lackOf({ leader: 'n1' })).toBe('this node does not lead yet')
+  expect(await lackOf({ filled: false })).toBe('this node is being filled')
+  expect(await lackOf({ trusted: false })).toBe('this node is being filled')
+  expect(await lackOf({ commitIndex: 5_000, appliedIndex: 9 })).toBe('this node has not applied what is committed')
+  expect(await lackOf({}, { lagEntries: 999 })).toBeUndefined()
+  expect(await lackOf({}, { lagEntries: 1_000 })).toBe('this node lacks entries that its group has')
+})
+
+test('an upgrade does not wait for a leader of the version before, which is not asked for that, but for one that is away', async () => {
+  expect(await lackOf({}, peerErrors.create('PEER_FAILED', 'this node does not answer caughtUp'))).toBeUndefined()
+  expect(await lackOf({}, peerErrors.create('PEER_TIMEOUT', 'late'))).toBe('the leader does not answer')
+})

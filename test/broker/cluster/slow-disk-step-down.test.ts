@@ -1,0 +1,193 @@
+import { expect, onTestFinished, test } from 'vitest'
+import { successor } from '../../../src/broker/cluster/step-down.ts'
+import { SlowDiskStepDown } from '../../../src/broker/cluster/slow-disk-step-down.ts'
+import { SlowDisk } from '../../../src/broker/cluster/slow-disk.ts'
+import { silentLog } from '../../../src/lib/log.ts'
+import type { FollowerStatus, ReplicaStatus } from '../../../src/raft/core/status.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
+import { RecordedLog } from '../../support/recorded-log.ts'
+import { leaderStatus } from '../../support/replica-status.ts'
+
+function follower(given: Partial<FollowerStatus>): FollowerStatus {
+  return {
+    match: 9,
+    next: 10,
+    state: 'replicate',
+    filled: true,
+    lagEntries: 0,
+    lastContactMs: 10,
+    isLost: false,
+    isDiskGood: true,
+    ...given,
+  }
+}
+
+const group = { voters: ['n0', 'n1', 'n2'], outgoing: [], learners: [] }
+
+function among(progress: ReplicaStatus['progress']): string | undefined {
+  return successor({ id: 'n0', members: group, progress, heardWithinMs: 500 })
+}
+
+test('leadership goes to the filled voter that is heard and furthest', () => {
+  expect(among({ n1: follower({ match: 8 }), n2: follower({}) })).toBe('n2')
+  expect(among({ n1: follower({ match: 8 }), n2: follower({ lastContactMs: 900 }) })).toBe('n1')
+  expect(among({ n1: follower({ filled: false }), n2: follower({ match: 0 }) })).toBeUndefined()
+})
+
+test('leadership stays where every other disk is slow, or has not been spoken of', () => {
+  expect(among({ n1: follower({ match: 8 }), n2: follower({ isDiskGood: false }) })).toBe('n1')
+  expect(among({ n1: follower({ isDiskGood: false }), n2: follower({ isDiskGood: false }) })).toBeUndefined()
+})
+
+test('a node says when its disk becomes slow and when it no longer is, whoever leads', () => {
+  const clock = new ManualClock()
+  let isSlow = false
+  const said: boolean[] = []
+  const leaver = new SlowDiskStepDown({
+    state: { slowDisk: { isSlow: () => isSlow, isTooSlow: () => false, stoodStill() {} }, reserve: { isGiven: false } },
+    leadership: { isReady: false },
+    replica: {
+      status: () => base,
+      setFitness: ({ diskSlow }) => said.push(diskSlow),
+      transferLeadership: () => Promise.reject(new Error('it does not lead')),
+    },
+    clock,
+    log: silentLog,
+  })
+  clock.advance(400)
+  expect(said).toEqual([])
+  isSlow = true
+  clock.advance(400)
+  isSlow = false
+  clock.advance(400)
+  expect(said).toEqual([true, false])
+  leaver.close()
+})
+
+test('a leader with a slow disk leaves, once at a time; a follower does nothing', async () => {
+  const clock = new ManualClock()
+  const slowDisk = { isSlow: () => true, isTooSlow: () => true, stoodStill() {} }
+  const leadership = { isReady: false }
+  const asked: string[] = []
+  // Only what the leaver looks at.
+  const status = { id: 'n0', members: group, progress: { n1: follower({}) } }
+  const leaver = new SlowDiskStepDown({
+    state: { slowDisk, reserve: { isGiven: false } },
+    leadership,
+    replica: {
+      status: () => ({ ...base, ...status }),
+      setFitness: () => undefined,
+      transferLeadership(to) {
+        asked.push(to)
+        return asked.length === 1 ? Promise.reject(new Error('it did not come')) : Promise.resolve()
+      },
+    },
+    clock,
+    log: silentLog,
+  })
+  clock.advance(200)
+  expect(asked).toEqual([])
+  leadership.isReady = true
+  clock.advance(200)
+  clock.advance(200)
+  expect(asked).toEqual(['n1'])
+  await Promise.resolve()
+  await Promise.resolve()
+  clock.advance(200)
+  expect(asked).toEqual(['n1', 'n1'])
+  leaver.close()
+})
+
+test('a leader that refuses sends for want of room leaves to a member that has some, and is not given leadership meanwhile', () => {
+  const clock = new ManualClock()
+  const reserve = { isGiven: false }
+  const [said, asked]: [boolean[], string[]] = [[], []]
+  const leaver = new SlowDiskStepDown({
+    state: { slowDisk: { isSlow: () => false, isTooSlow: () => false, stoodStill() {} }, reserve },
+    leadership: { isReady: true },
+    replica: {
+      status: () => ({ ...base, progress: { n1: follower({ isDiskGood: false }), n2: follower({}) } }),
+      setFitness: ({ diskSlow }) => said.push(diskSlow),
+      transferLeadership: (to) => Promise.resolve(void asked.push(to)),
+    },
+    clock,
+    log: silentLog,
+  })
+  clock.advance(400)
+  expect([said, asked]).toEqual([[], []])
+  reserve.isGiven = true
+  clock.advance(200)
+  expect([said, asked]).toEqual([[true], ['n2']])
+  reserve.isGiven = false
+  clock.advance(200)
+  expect([said, asked]).toEqual([[true, false], ['n2']])
+  leaver.close()
+})
+
+test('a disk that is too slow is in the log of a leader that nobody can take the place of, once a minute', () => {
+  const clock = new ManualClock()
+  const log = new RecordedLog()
+  const leaver = new SlowDiskStepDown({
+    state: { slowDisk: { isSlow: () => true, isTooSlow: () => true, stoodStill() {} }, reserve: { isGiven: false } },
+    leadership: { isReady: true },
+    replica: {
+      status: () => base,
+      setFitness: () => undefined,
+      transferLeadership: () => Promise.reject(new Error('there is nobody')),
+    },
+    clock,
+    log,
+  })
+  clock.advance(50_000)
+  expect(log.texts).toEqual(['the disk of this leader is too slow, and no other member could lead better'])
+  clock.advance(20_000)
+  expect(log.texts).toHaveLength(2)
+  leaver.close()
+})
+
+/** A leader alone, whose disk has begun a sync. */
+function syncing() {
+  const clock = new ManualClock()
+  const log = new RecordedLog()
+  const slowDisk = new SlowDisk({ limitMs: 500, forMs: 2_000 })
+  const said: boolean[] = []
+  const leaver = new SlowDiskStepDown({
+    state: { slowDisk, reserve: { isGiven: false } },
+    leadership: { isReady: true },
+    replica: {
+      status: () => base,
+      setFitness: ({ diskSlow }) => said.push(diskSlow),
+      transferLeadership: () => Promise.reject(new Error('there is nobody')),
+    },
+    clock,
+    log,
+  })
+  onTestFinished(() => leaver.close())
+  slowDisk.began(clock.monotonicMs())
+  return { clock, log, slowDisk, said }
+}
+
+test.each([
+  ['before', 100],
+  ['after', 300],
+])(
+  'a process that stood still does not blame its disk, where the end of a sync is read %s the next look',
+  (_, atMs) => {
+    const { clock, log, slowDisk, said } = syncing()
+    clock.after(atMs, () => slowDisk.ended(clock.monotonicMs()))
+    clock.stall(2_500)
+    clock.advance(3_000)
+    expect([said, log.texts]).toEqual([[], []])
+  },
+)
+
+test('a sync that does not come back after the process stood still is too slow in its own time', () => {
+  const { clock, log } = syncing()
+  clock.stall(2_500)
+  clock.advance(1_800)
+  expect(log.texts).toEqual([])
+  clock.advance(200)
+  expect(log.texts).toEqual([expect.stringContaining('too slow')])
+})
+
+const base = leaderStatus({ id: 'n0', members: group })

@@ -1,0 +1,51 @@
+import { expect, test } from 'vitest'
+import { PullHold } from '../../../src/broker/consume/pull-hold.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
+
+function held() {
+  const clock = new ManualClock()
+  const hold = new PullHold({ clock, maxParked: 100 })
+  const ended: string[] = []
+  const park = (name: string, queueId: number, deadlineMs: number): boolean =>
+    hold.park('T', queueId, { queueOffset: 5, tagsCodes: undefined, deadlineMs, resume: () => ended.push(name) })
+  return { clock, hold, ended, park }
+}
+
+test('each pull waits for its own time, also beside others of its queue', () => {
+  const { clock, hold, ended, park } = held()
+  park('late', 0, 15_100)
+  park('early', 0, 1_000)
+  park('other queue', 1, 1_010)
+  park('same sweep', 0, 1_100)
+  clock.advance(1_000)
+  expect(ended).toEqual(['early'])
+  clock.advance(250)
+  expect(ended.toSorted()).toEqual(['early', 'other queue', 'same sweep'])
+  clock.advance(13_750)
+  expect(hold.parkedCount).toBe(1)
+  clock.advance(250)
+  expect(ended.at(-1)).toBe('late')
+  expect(hold.parkedCount).toBe(0)
+})
+
+test('a pull that got its message is not ended again when its time is up', () => {
+  const { clock, hold, ended, park } = held()
+  park('first', 0, 1_000)
+  hold.arrived('T', 0, 6)
+  expect(ended).toEqual(['first'])
+  clock.advance(2_000)
+  expect(ended).toEqual(['first'])
+  expect(hold.parkedCount).toBe(0)
+})
+
+test('a pull that parks anew while others are ended waits for its new time', () => {
+  const { clock, hold, ended, park } = held()
+  const deadlineMs = 1_000
+  const resume = (): boolean => park('again', 0, 1_200)
+  hold.park('T', 0, { queueOffset: 5, tagsCodes: undefined, deadlineMs, resume })
+  park('beside', 1, deadlineMs)
+  clock.advance(1_000)
+  expect(ended).toEqual(['beside'])
+  clock.advance(250)
+  expect(ended).toEqual(['beside', 'again'])
+})

@@ -1,0 +1,149 @@
+import { expect, test } from 'vitest'
+import { CorruptionRepair } from '../../../src/broker/maintenance/corruption-repair.ts'
+import { present } from '../../../src/lib/assert.ts'
+import { silentLog } from '../../../src/lib/log.ts'
+import type { ServiceHandler } from '../../../src/broker/peers/service-handlers.ts'
+import type { BadRange } from '../../../src/store/segment/corrupt-ranges.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
+
+const range = (first: number, last: number): BadRange => ({ offset: first * 100, end: (last + 1) * 100, first, last })
+
+/** A node whose entries 3, 4 and 50 are damaged, and whose commit is 49; the peer n2 has 3 and 4. */
+function damaged(
+  voters: readonly string[],
+  peers: readonly string[] = ['n1', 'n2'],
+): {
+  readonly repair: CorruptionRepair
+  /** What was found to be nobody else's. */
+  readonly lost: readonly { readonly first: number; readonly others: readonly string[] }[]
+  readonly bad: { ranges: readonly BadRange[] }
+  readonly unfit: readonly unknown[]
+  readonly stuck: readonly (number | undefined)[]
+  readonly applied: { index: number }
+  readonly asked: string[]
+  /** Errors in its log. */
+  readonly errors: string[]
+  /** What it answers to a peer that asks for entries. */
+  readonly give: (wanted: unknown) => ReturnType<ServiceHandler>
+} {
+  const bad: { ranges: readonly BadRange[] } = { ranges: [range(3, 4), range(50, 50)] }
+  const unfit: unknown[] = []
+  const stuck: (number | undefined)[] = []
+  const applied = { index: 49 }
+  const asked: string[] = []
+  const errors: string[] = []
+  const lost: { first: number; others: readonly string[] }[] = []
+  const handler: { current: ServiceHandler | undefined } = { current: undefined }
+  const repair = new CorruptionRepair({
+    log: {
+      end: { index: 50 },
+      badRanges: () => bad.ranges,
+      read: (first, last) => ({ first, last, bytes: [] }),
+      repairEntries: ({ first }) => {
+        bad.ranges = bad.ranges.filter((one) => one.first !== first)
+        return Promise.resolve()
+      },
+    },
+    lost: { look: ({ first }, others) => Promise.resolve(void lost.push({ first, others })), tidy() {} },
+    peers: {
+      ids: peers,
+      handle: (_method, serve) => {
+        handler.current = serve
+      },
+      ask: (peer, { meta }) => {
+        const text = JSON.stringify(meta)
+        asked.push(`${peer} ${text}`)
+        if (peer.startsWith('empty')) return Promise.resolve({ meta: { first: 3, last: 0 }, payload: Buffer.alloc(0) })
+        return peer === 'n2' && text === '{"first":3,"last":4}'
+          ? Promise.resolve({ meta: { first: 3, last: 4 }, payload: Buffer.alloc(0) })
+          : Promise.reject(new Error('not here'))
+      },
+    },
+    replica: {
+      status: () => ({ id: 'n0', appliedIndex: applied.index, commitIndex: 49, members: { voters } }),
+      setFitness: ({ damagedFrom, stuckAt }) => {
+        unfit.push(damagedFrom)
+        stuck.push(stuckAt)
+      },
+    },
+    clock: new ManualClock(),
+    logger: { ...silentLog, error: (_fields, message) => errors.push(message) },
+  })
+  return {
+    repair,
+    lost,
+    bad,
+    unfit,
+    stuck,
+    applied,
+    asked,
+    errors,
+    give: (wanted) => present(handler.current, 'handler')('n1', wanted, Buffer.alloc(0)),
+  }
+}
+
+test('a node that no peer gives what is damaged behind the commit is unfit to lead, until its log was cut there', async () => {
+  const { repair, bad, unfit, asked } = damaged(['n0', 'n1', 'n2'])
+  await repair.run()
+  const [three, fifty] = ['{"first":3,"last":4}', '{"first":50,"last":50}']
+  expect(asked).toEqual([`n1 ${three}`, `n2 ${three}`, `n1 ${fifty}`, `n2 ${fifty}`])
+  expect(unfit).toEqual([50])
+  bad.ranges = []
+  await repair.run()
+  expect(unfit).toEqual([50, undefined])
+  repair.close()
+})
+
+test('a node says which committed entry it has yet to apply is damaged, while no peer gives it', async () => {
+  const { repair, bad, stuck, applied } = damaged(['n0', 'n1', 'n2'])
+  bad.ranges = [range(7, 8)]
+  await repair.run()
+  applied.index = 6
+  await repair.run()
+  applied.index = 7
+  await repair.run()
+  bad.ranges = []
+  await repair.run()
+  expect(stuck).toEqual([undefined, 7, 8, undefined])
+  repair.close()
+})
+
+test('a node that is asked for entries behind the end of its log gives those up to it, which may be none', async () => {
+  const { give } = damaged(['n0', 'n1', 'n2'])
+  expect((await give({ first: 49, last: 60 })).meta).toEqual({ first: 49, last: 50 })
+  expect(await give({ first: 51, last: 60 })).toEqual({ meta: { first: 51, last: 50 } })
+})
+
+test.each([
+  ['nobody else is there', [], true],
+  ['the logs of all others end before it', ['empty', 'empty too'], true],
+  ['one of them does not answer', ['empty', 'n1'], false],
+  ['one of them gives it', ['empty', 'n2'], false],
+])('what is damaged is for this node alone where %s: %j', async (_name, peers, isLost) => {
+  const { repair, lost } = damaged(['n0'], peers)
+  await repair.run()
+  expect(lost.filter(({ first }) => first === 3)).toEqual(isLost ? [{ first: 3, others: peers }] : [])
+  repair.close()
+})
+
+test('the only voter leads with what it has', async () => {
+  const { repair, unfit } = damaged(['n0'])
+  await repair.run()
+  expect(unfit).toEqual([undefined])
+  repair.close()
+})
+
+test.each([[['n0']], [['n0', 'n1', 'n2']]])(
+  'a node that waits for an entry that nobody has says so, once: %j vote',
+  async (voters) => {
+    const { repair, bad, applied, errors } = damaged(voters)
+    bad.ranges = [range(7, 8)]
+    await repair.run()
+    expect(errors).toEqual([])
+    applied.index = 6
+    await repair.run()
+    await repair.run()
+    expect(errors).toEqual([expect.stringContaining('entry 7 is committed and has rotted')])
+    repair.close()
+  },
+)

@@ -1,0 +1,48 @@
+import { expect, test } from 'vitest'
+import { canSpare, type NodeDisks, roomForLog, settled } from '../../../src/broker/maintenance/group-disks.ts'
+
+const MB = 1_000_000
+const disks = (freeBytes: number, totalBytes = 1000 * MB): NodeDisks => {
+  const space = { totalBytes, freeBytes }
+  return { data: space, log: space, startOffset: 0 }
+}
+const follower = {
+  match: 1,
+  next: 2,
+  state: 'replicate',
+  filled: true,
+  lagEntries: 0,
+  lastContactMs: 0,
+  isLost: false,
+  isDiskGood: true,
+} as const
+
+/** n0 leads three voters; `others` have answered. */
+const group = (others: Readonly<Record<string, NodeDisks>>, isFilled = true) => ({
+  status: {
+    members: { voters: ['n0', 'n1', 'n2'], outgoing: [], learners: [] },
+    progress: { n1: follower, n2: { ...follower, filled: isFilled } },
+  },
+  own: disks(500 * MB),
+  others: new Map(Object.entries(others)),
+})
+
+test('a group can do without a follower whose disk is full only where others are a quorum that has said to have room', () => {
+  const full = disks(0)
+  expect(canSpare(group({ n1: full, n2: disks(500 * MB) }), 'n1')).toBe(true)
+  expect(canSpare(group({ n1: full, n2: full }), 'n1')).toBe(false)
+  expect(canSpare(group({}), 'n1')).toBe(false)
+  // It does not count before it has the log.
+  expect(canSpare(group({ n1: full, n2: disks(500 * MB) }, false), 'n1')).toBe(false)
+})
+
+test('the log has the room that a quorum has, and any where a file system does not know its size', () => {
+  const kept = (): number => 10 * MB
+  expect(roomForLog(group({ n1: disks(0), n2: disks(50 * MB) }), kept)).toBe(40 * MB)
+  expect(roomForLog(group({ n1: disks(0), n2: disks(0, 0) }), kept)).toBe(490 * MB)
+})
+
+test('what a node is about to let go of is room already', () => {
+  const { log } = settled({ ...disks(5), startOffset: 100 }, 140)
+  expect([log.freeBytes, settled(disks(5), 0).log.freeBytes]).toEqual([45, 5])
+})

@@ -1,0 +1,216 @@
+import { RetentionService } from '../../../src/broker/maintenance/retention-service.ts'
+import type { Command } from '../../../src/broker/common/ports.ts'
+import type { SegmentInfo } from '../../../src/store/commitlog/commit-log.ts'
+import type { DiskSpace } from '../../../src/store/fs/file-system.ts'
+import { DEFAULT_RETENTION_OPTIONS } from '../../../src/store/commitlog/retention.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
+import { RecordedLog } from '../../support/recorded-log.ts'
+
+const PERIOD_MS = 10_000
+const position = (offset: number) => ({ offset, index: offset / 10, term: 1, crc: 0, timestampMs: 0 })
+export const used = (share: number): DiskSpace => ({ totalBytes: 100, freeBytes: 100 - share })
+
+const follower = {
+  next: 41,
+  state: 'replicate',
+  filled: true,
+  lastContactMs: 10,
+  isLost: false,
+  isDiskGood: false,
+} as const
+
+interface World {
+  /** What the store meets when its queues are to begin later. */
+  failure: Error | undefined
+  isReplacing: boolean
+  /** Happens while its queues come to begin later. */
+  meanwhile: () => void
+  /** Where each of them begins. */
+  log: number
+  store: number
+  /** Up to where the log is applied and on the disk; both are its end unless they are behind. */
+  applied: number
+  flushed: number
+  /** Up to where the follower has the log, and how full its disk is. */
+  held: number
+  followerUsed: number
+  isDiskFull: boolean
+  /** What became of the room that is kept back. */
+  reserve: 'none' | 'kept' | 'given'
+  /** What it meets when it is to be kept back. */
+  reserveFailure: Error | undefined
+  /** Room in the files of its queues. */
+  reusableBytes: number
+  /** Where the group's log starts, as its leader says it. */
+  told: number
+  /** Stores again what waits before an offset. */
+  keep: (offset: number) => number
+  storedAgain: number
+  /** Whether anybody waits for a message in the first segment. */
+  isWaitedFor: boolean
+  /** Behind the last segment. */
+  written: number
+  /** Whether others can write without this node, as its leader says. */
+  isSpared: boolean
+}
+
+/** A leader whose log has four segments of 100 bytes and ten entries, the first of them expired. */
+export function begin({ expired = 0, held = 40, voters = ['n0', 'n1'], maxSegments = 10 } = {}) {
+  const clock = new ManualClock()
+  const log = new RecordedLog()
+  const table = { offset: 0 }
+  const leadership = { isReady: true }
+  const proposed: Command[] = []
+  const fatals: Error[] = []
+  const disks = { data: used(10), log: used(10) }
+  const world: World = {
+    failure: undefined,
+    isReplacing: false,
+    meanwhile: () => undefined,
+    log: 0,
+    store: 0,
+    applied: Infinity,
+    flushed: Infinity,
+    held,
+    followerUsed: 0.1,
+    reusableBytes: 0,
+    isDiskFull: false,
+    reserve: 'none',
+    reserveFailure: undefined,
+    told: 0,
+    keep: () => Infinity,
+    storedAgain: 0,
+    isWaitedFor: false,
+    written: 0,
+    isSpared: false,
+  }
+  const segments: SegmentInfo[] = []
+  const grow = (count: number): void => {
+    for (let i = 0; i < count; i++) {
+      const startOffset = segments.at(-1)?.endOffset ?? 0
+      const at = startOffset / 100 + 1
+      const lastTimestampMs = clock.nowMs() - (at <= expired ? 100 * 3_600_000 : 0)
+      segments.push({ startOffset, endOffset: at * 100, lastIndex: at * 10, lastTimestampMs })
+    }
+  }
+  grow(4)
+  const end = (): number => segments.at(-1)?.endOffset ?? 0
+  const service = new RetentionService({
+    state: {
+      log: {
+        get start() {
+          return position(world.log)
+        },
+        get end() {
+          return position(end() + world.written)
+        },
+        get isDiskFull() {
+          return world.isDiskFull
+        },
+        get flushed() {
+          return position(Math.min(end(), world.flushed))
+        },
+        segments: () => segments,
+        dropBefore: (offset) => Promise.resolve(void (world.log = offset)),
+      },
+      store: {
+        clockSteps: [],
+        get logStart() {
+          return world.store
+        },
+        get reusableBytes() {
+          return world.reusableBytes
+        },
+        get endOffset() {
+          return Math.min(end(), world.applied)
+        },
+        moveLogStart(offset) {
+          world.meanwhile()
+          return world.failure === undefined
+            ? Promise.resolve(void (world.store = offset))
+            : Promise.reject(world.failure)
+        },
+      },
+      folder: { space: () => Promise.resolve(disks) },
+      reserve: {
+        get isGiven() {
+          return world.reserve === 'given'
+        },
+        grow: () =>
+          world.reserveFailure === undefined
+            ? Promise.resolve(void (world.reserve = 'kept'))
+            : Promise.reject(world.reserveFailure),
+        give: () => Promise.resolve((world.reserve = 'given') === 'given'),
+        giveHalf: () => Promise.resolve(false),
+        lend: (work) => work(),
+      },
+    },
+    isReplacing: () => world.isReplacing,
+    table,
+    proposals: {
+      command(command) {
+        proposed.push(command)
+        return Promise.resolve()
+      },
+    },
+    leadership,
+    peers: {
+      handle: () => undefined,
+      ask: (peer, { method }) => {
+        const space = used(peer === 'n1' ? 100 * world.followerUsed : 10)
+        const disks = { data: space, log: space, startOffset: world.log }
+        const meta = method === 'logStart' ? { offset: world.told, isSpared: world.isSpared } : disks
+        return Promise.resolve({ meta, payload: Buffer.alloc(0) })
+      },
+    },
+    timed: {
+      keepBefore: (offset) => Promise.resolve(world.keep(offset)),
+      waitsBefore: () => Promise.resolve(world.isWaitedFor),
+      get storedAgainBytes() {
+        return world.storedAgain
+      },
+    },
+    status: () => ({
+      leader: leadership.isReady ? 'n0' : 'n1',
+      members: { voters, outgoing: [], learners: [] },
+      progress: {
+        n1: { ...follower, match: world.held, lagEntries: 40 - world.held },
+        ...(voters.includes('n2') && { n2: { ...follower, match: 40, lagEntries: 0 } }),
+      },
+    }),
+    startMoved: () => undefined,
+    clock,
+    logger: log,
+    fatal: (error) => fatals.push(error),
+    options: () => ({ ...DEFAULT_RETENTION_OPTIONS, deleteHours: [], maxSegments }),
+  })
+  const pass = async (periodMs = PERIOD_MS): Promise<void> => {
+    clock.advance(periodMs)
+    for (let i = 0; i < 100; i++) await Promise.resolve()
+  }
+  return { clock, world, leadership, segments, grow, table, disks, proposed, fatals, log, service, pass }
+}
+
+/** Drops what was decided, as nodes do. */
+export function drop({ segments, table, proposed, world }: ReturnType<typeof begin>): void {
+  const [offset] = proposed.splice(0).at(-1)?.args ?? []
+  if (typeof offset !== 'number') return
+  table.offset = offset
+  world.store = offset
+  world.log = offset
+  while ((segments[0]?.endOffset ?? Infinity) <= offset) segments.shift()
+}
+
+/** As `begin`, with messages that all wait for a time of their own. */
+export function waiting(): ReturnType<typeof begin> {
+  const begun = begin({ held: Infinity })
+  let kept = 0
+  begun.world.keep = (offset) => {
+    const count = Math.max(0, offset - kept) / 100
+    kept = Math.max(kept, offset)
+    begun.grow(count)
+    begun.world.storedAgain += count * 100
+    return Infinity
+  }
+  return begun
+}

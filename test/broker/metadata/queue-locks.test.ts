@@ -1,0 +1,33 @@
+import { expect, test } from 'vitest'
+import { QueueLocks } from '../../../src/broker/metadata/queue-locks.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
+
+const HOUR_MS = 3_600_000
+const queue = { topic: 'T', queueId: 0 }
+
+/** The table of a leader that found a lock of the one before it. */
+function found(): { locks: QueueLocks; clock: ManualClock } {
+  const clock = new ManualClock()
+  const locks: QueueLocks = new QueueLocks({
+    proposals: { commandWithRecords: async ({ op, args }) => locks.apply(op, args) ?? [] },
+    clock,
+    leaseMs: 60_000,
+  })
+  locks.load([['CG@T@0', 'gone']])
+  locks.elected(2)
+  return { locks, clock }
+}
+
+test('a lock whose holder died with the last leader is free a minute after the election, whoever asks when', async () => {
+  const { locks, clock } = found()
+  expect(await locks.lock('CG', 'new', [queue])).toEqual([])
+  clock.advance(HOUR_MS)
+  expect(await locks.lock('CG', 'new', [queue])).toEqual([queue])
+})
+
+test('a group consumes in order once a member of it has asked this leader for a lock, not because one did long ago', async () => {
+  const { locks } = found()
+  expect(locks.isGroupLocked('CG')).toBe(false)
+  await locks.lock('CG', 'gone', [queue])
+  expect(locks.isGroupLocked('CG')).toBe(true)
+})

@@ -1,0 +1,19 @@
+import { expect, onTestFinished, test } from 'vitest'
+import { BrokerStats } from '../../../src/broker/metrics/broker-stats.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
+
+test('what is deleted takes its figures with it, and leaves room for those of others', () => {
+  const stats = new BrokerStats({ clock: new ManualClock(), clusterName: 'c', maxItems: 6 })
+  onTestFinished(() => stats.close())
+  stats.put({ topic: 'T', messages: 1, bytes: 10 })
+  stats.got('T', 'g', 1, 10)
+  stats.got('T', 'late', 1, 10)
+  expect(stats.sums('GROUP_GET_NUMS')).toEqual([['T@g', 1]])
+  stats.applied({ table: 'subscriptionGroups', op: 'delete', args: ['g', true] })
+  stats.got('T', 'late', 1, 10)
+  expect(stats.sums('GROUP_GET_NUMS')).toEqual([['T@late', 1]])
+  stats.applied({ table: 'topics', op: 'delete', args: ['T', undefined] })
+  stats.put({ topic: 'U', messages: 2, bytes: 20 })
+  expect(stats.sums('GROUP_GET_NUMS')).toEqual([])
+  expect(stats.sums('TOPIC_PUT_NUMS')).toEqual([['U', 2]])
+})

@@ -1,0 +1,325 @@
+import { once } from 'node:events'
+import { get } from 'node:https'
+import { connect, type Socket } from 'node:net'
+import { describe, expect, onTestFinished, test } from 'vitest'
+import { type BrokerMetricsDeps, metricsText } from '../../../src/broker/metrics/broker-metrics.ts'
+import { consumerLags } from '../../../src/broker/metrics/consumer-lag.ts'
+import { exposition } from '../../../src/broker/metrics/exposition.ts'
+import { MetricsServer, type MetricsServerDeps } from '../../../src/broker/metrics/metrics-server.ts'
+import { metricsOptions } from '../../../src/broker/config/options-metrics.ts'
+import { unusedPorts } from '../../../src/cluster/free-ports.ts'
+import { startCluster } from '../../../src/cluster/in-process-cluster.ts'
+import { Producer, PushConsumer } from '../../../src/client/index.ts'
+import { systemClock } from '../../../src/lib/clock.ts'
+import { silentLog } from '../../../src/lib/log.ts'
+import { systemRandom } from '../../../src/lib/prng.ts'
+import { nodeSockets } from '../../../src/remoting/sockets.ts'
+import { pem, tlsProperties } from '../../support/certificates.ts'
+import { StandingClock } from '../../support/standing-clock.ts'
+import { until } from '../../support/until.ts'
+
+const host = '127.0.0.1'
+const lack = (): Promise<undefined> => Promise.resolve(undefined)
+const disk = { totalBytes: 4, freeBytes: 1 }
+const runtime = {
+  bootTimestampMs: 0,
+  nowMs: 1,
+  commitLogMinOffset: 0,
+  commitLogMaxOffset: 0,
+  flushedOffset: 0,
+  dispatchedOffset: 0,
+  earliestMessageTimestampMs: -1,
+  disks: { log: disk, data: disk },
+  followers: [],
+  lossTerm: 0,
+  more: {},
+}
+/** Nobody pops. */
+const checkpoints = { inFlight: () => 0, firstInFlight: () => undefined }
+
+/** A node that nobody uses. */
+const idle: BrokerMetricsDeps = {
+  authRefusals: { failed: 0, throttled: 0, denied: 0 },
+  stats: { sums: () => [] },
+  clients: {
+    producerGroups: () => [],
+    producers: () => undefined,
+    consumerGroups: () => [],
+    consumerGroup: () => undefined,
+  },
+  topics: { all: () => [] },
+  groups: { all: () => [] },
+  offsets: { all: () => [] },
+  checkpoints,
+  commits: { pending: () => undefined },
+  store: { queueBounds: () => undefined, timeOfQueueOffset: () => Promise.resolve(undefined) },
+  leadership: { isReady: false },
+  nodeRuntime: () => Promise.resolve(runtime),
+  clock: systemClock,
+  options: { brokerPermission: 6, brokerClusterName: 'c', brokerName: 'b', nodeId: 'n0', metricsLabel: new Map() },
+}
+
+async function serverOf(deps: Partial<MetricsServerDeps>): Promise<MetricsServer & { readonly port: number }> {
+  const [port = 0] = deps.port === undefined ? await unusedPorts(1, systemRandom) : [deps.port]
+  const world = { sockets: nodeSockets, clock: systemClock, log: silentLog }
+  const server = new MetricsServer({ host, port, ...world, ...deps })
+  onTestFinished(() => server.close())
+  await server.listen()
+  return Object.assign(server, { port })
+}
+
+/** What is answered by TLS. */
+function statusByTls(port: number): Promise<number | undefined> {
+  return new Promise((resolve, reject) => {
+    const asked = get({ host, port, path: '/metrics', ca: pem('authority.pem'), agent: false }, (response) => {
+      response.resume()
+      resolve(response.statusCode)
+    })
+    asked.on('error', reject)
+  })
+}
+
+/** What a node that is permissive answers by TLS, and in the clear. */
+async function answersOf(own: Readonly<Record<string, string>>): Promise<readonly unknown[]> {
+  const [port = 0] = await unusedPorts(1, systemRandom)
+  const metrics = { metricsExporterType: 'PROM', metricsPromExporterPort: String(port), ...own }
+  const cluster = await startCluster({
+    nodes: 1,
+    properties: { ...tlsProperties, 'tls.server.mode': 'permissive', ...metrics },
+  })
+  const plain = fetch(`http://${host}:${port}/metrics`).then(({ status }) => status)
+  const answers = await Promise.allSettled([statusByTls(port), plain])
+  await cluster.close()
+  return answers.map((answer) => (answer.status === 'fulfilled' ? answer.value : 'cut off'))
+}
+
+describe('figures for Prometheus', () => {
+  test('are written with common labels first, and signs that its format needs for itself escaped', () => {
+    const help = 'Messages stored'
+    const pieces = exposition(
+      [
+        {
+          name: 'in_total',
+          type: 'counter',
+          help,
+          samples: [{ labels: { topic: 'a"b\\c\nd' }, value: 3 }, { value: 0.5 }],
+        },
+        { name: 'nothing', type: 'gauge', help, samples: [] },
+      ],
+      { cluster: 'c' },
+    )
+    expect([...pieces]).toEqual([
+      '# HELP in_total Messages stored\n# TYPE in_total counter\n' +
+        'in_total{cluster="c",topic="a\\"b\\\\c\\nd"} 3\nin_total{cluster="c"} 0.5\n',
+    ])
+  })
+
+  test('have a label once, though an operator gave all of them one of that name', () => {
+    const samples = [{ labels: { disk: 'log' }, value: 1 }]
+    const metric = { name: 'used', type: 'gauge', help: 'Used', samples } as const
+    const [text] = exposition([metric], { disk: 'ssd', node: 'n0' })
+    expect(text).toContain('\nused{disk="log",node="n0"} 1\n')
+  })
+
+  test('say how far a group is behind by what it committed, of what is still there', async () => {
+    const lags = await consumerLags({
+      offsets: {
+        all: () => [
+          [
+            't@g',
+            new Map([
+              [0, 5],
+              [1, 10],
+              [2, 0],
+            ]),
+          ],
+          ['gone@g', new Map([[0, 5]])],
+        ],
+      },
+      checkpoints,
+      commits: { pending: (_topic, _group, queueId) => (queueId === 0 ? 7 : undefined) },
+      store: {
+        // The log let go of queue 2 up to 8.
+        queueBounds: (topic, queueId) => (topic === 'gone' ? undefined : { min: queueId === 2 ? 8 : 0, max: 10 }),
+        timeOfQueueOffset: (_topic, queueId, queueOffset) => Promise.resolve(1_000 * queueId + queueOffset),
+      },
+      clock: systemClock,
+    })
+    expect(lags).toEqual([
+      { topic: 't', group: 'g', messages: 3 + 0 + 2, sinceMs: 7 },
+      { topic: 'gone', group: 'g', messages: 0, sinceMs: undefined },
+    ])
+  })
+
+  test('count as not consumed what was popped and is not acknowledged, though the group’s offset is behind it', async () => {
+    const lags = await consumerLags({
+      offsets: {
+        all: () => [
+          [
+            't@g',
+            new Map([
+              [0, 10],
+              [1, 10],
+            ]),
+          ],
+        ],
+      },
+      checkpoints: {
+        inFlight: ({ queueId }) => (queueId === 0 ? 3 : 0),
+        firstInFlight: ({ queueId }) => (queueId === 0 ? 4 : undefined),
+      },
+      commits: { pending: () => undefined },
+      store: {
+        queueBounds: (_topic, queueId) => ({ min: 0, max: queueId === 0 ? 10 : 12 }),
+        timeOfQueueOffset: (_topic, _queueId, queueOffset) => Promise.resolve(1_000 + queueOffset),
+      },
+      clock: systemClock,
+    })
+    expect(lags).toEqual([{ topic: 't', group: 'g', messages: 3 + 2, sinceMs: 1_004 }])
+  })
+
+  test('say who lacks what, and for how long nobody heard of it: of every member, by its leader', async () => {
+    const followers = [
+      { id: 'n1', lagBytes: 0, lastContactMs: 12 },
+      { id: 'n2', lagBytes: 5_000, lastContactMs: 60_000 },
+    ]
+    const text = await metricsText({ ...idle, nodeRuntime: () => Promise.resolve({ ...runtime, followers }) })
+    const told = text.split('\n').filter((line) => line.startsWith('raftmq_follower_'))
+    expect(told.map((line) => line.replace(/\{.*follower="(n\d)"\}/, ' of $1'))).toEqual([
+      'raftmq_follower_lag_bytes of n1 0',
+      'raftmq_follower_lag_bytes of n2 5000',
+      'raftmq_follower_silence_ms of n1 12',
+      'raftmq_follower_silence_ms of n2 60000',
+    ])
+  })
+
+  test('are asked for with labels of one’s own, and nothing that is none', () => {
+    const option = metricsOptions.metricsLabel
+    const labels = option.parse('zone:a, rack:7')
+    expect(labels && option.format(labels)).toBe('zone:a,rack:7')
+    for (const text of ['zone', 'zo ne:a', 'a:b:c', 'a:']) expect(option.parse(text)).toBeUndefined()
+  })
+
+  test('are there also where clients are told an address that is not of this machine', async () => {
+    // Of a net that nobody has (RFC 5737).
+    const { port } = await serverOf({ host: '192.0.2.1', otherwise: host })
+    expect((await fetch(`http://${host}:${port}/metrics`)).status).toBe(503)
+  })
+
+  test('keep no node from its work where their port is taken, and end with it', async () => {
+    const first = await serverOf({})
+    const { port } = first
+    const said: string[] = []
+    await serverOf({ port, log: { ...silentLog, error: (_, text) => void said.push(text) } })
+    expect(said).toEqual(['there are no metrics: nobody can listen there'])
+    const status = async (path: string): Promise<number> => (await fetch(`http://${host}:${port}${path}`)).status
+    expect(await status('/metrics')).toBe(503)
+    first.serve({ figures: () => Promise.resolve('a 1\n'), lack })
+    expect([await status('/metrics'), await status('/'), await status('/else')]).toEqual([200, 200, 404])
+    await first.close()
+    await expect(status('/metrics')).rejects.toThrow('fetch failed')
+  })
+
+  test('are beside the word that the next node may be restarted, or why not', async () => {
+    const server = await serverOf({})
+    const told = async (): Promise<readonly unknown[]> => {
+      const response = await fetch(`http://${host}:${server.port}/ready`)
+      return [response.status, await response.text()]
+    }
+    expect(await told()).toEqual([503, 'the node is not open yet\n'])
+    const lacks = ['nobody leads', undefined]
+    server.serve({ figures: () => Promise.resolve(''), lack: () => Promise.resolve(lacks.shift()) })
+    expect(await told()).toEqual([503, 'nobody leads\n'])
+    expect(await told()).toEqual([200, 'ready\n'])
+  })
+
+  test('are there for Prometheus however many connect and ask nothing', async () => {
+    const clock = new StandingClock()
+    const { port } = await serverOf({ clock })
+    const begin = (): Socket => connect(port, host).on('error', () => undefined)
+    const ends = Array.from({ length: 17 }, () => once(begin().resume(), 'close'))
+    // One is too many.
+    await Promise.race(ends)
+    const asked = (): Promise<number> => fetch(`http://${host}:${port}/metrics`).then(({ status }) => status)
+    await expect(asked()).rejects.toThrow('fetch failed')
+    clock.advance(10_000)
+    await Promise.all(ends)
+    expect(await asked()).toBe(503)
+  })
+
+  test('are told by TLS where the node speaks it, and to others only where its file says so', async () => {
+    expect(await answersOf({})).toEqual([200, 200])
+    expect(await answersOf({ metricsPromExporterTls: 'enforcing' })).toEqual([200, 'cut off'])
+    expect(await answersOf({ metricsPromExporterTls: 'disabled' })).toEqual(['cut off', 200])
+  })
+
+  test('are told once in a group: lags by who leads, a connection by the node that has it', async () => {
+    const member = { clientId: 'c', language: 0, version: 0, address: '', lastHeartbeatMs: 0, lastHeartbeatAtMs: 0 }
+    const places = [
+      { node: undefined, connectionId: 1 },
+      { node: 'n1', connectionId: 1 },
+    ]
+    const told = async (isReady: boolean): Promise<readonly string[]> => {
+      const text = await metricsText({
+        ...idle,
+        clients: {
+          ...idle.clients,
+          producerGroups: () => ['p'],
+          producers: () => places.map((place) => ({ ...member, place })),
+        },
+        offsets: { all: () => [['t@g', new Map([[0, 5]])]] },
+        store: { queueBounds: () => ({ min: 0, max: 9 }), timeOfQueueOffset: () => Promise.resolve(0) },
+        leadership: { isReady },
+      })
+      const told = text.split('\n').filter((line) => /^rocketmq_(producer_conn|consumer_lag_messages)/.test(line))
+      return told.map((line) => line.replace(/\{.*\}/, ''))
+    }
+    expect(await told(true)).toEqual(['rocketmq_consumer_lag_messages 4', 'rocketmq_producer_connections 1'])
+    expect(await told(false)).toEqual(['rocketmq_producer_connections 1'])
+  })
+
+  test('of thousands of topics are put together piece by piece: everybody else has a turn between', async () => {
+    const topics = Array.from({ length: 2_000 }, (_, at) => [`t${at}`, 1] as const)
+    let turns = 0
+    const endOfTurn = (run: () => void): void => {
+      turns++
+      systemClock.endOfTurn(run)
+    }
+    const sums = (name: string): typeof topics => (name === 'TOPIC_PUT_NUMS' ? topics : [])
+    const text = await metricsText({ ...idle, stats: { sums }, clock: { endOfTurn } })
+    expect(text.match(/^rocketmq_messages_in_total\{/gm)).toHaveLength(2_000)
+    expect(turns).toBeGreaterThanOrEqual(4)
+  })
+
+  test('tell what a group stored and delivered, who is connected, and who is behind', async () => {
+    const [port = 0] = await unusedPorts(1, systemRandom)
+    const cluster = await startCluster({
+      nodes: 1,
+      properties: { metricsExporterType: 'PROM', metricsPromExporterPort: String(port), metricsLabel: 'zone:a' },
+    })
+    onTestFinished(() => cluster.close())
+    const producer = new Producer({ namesrv: cluster.namesrv, group: 'writers' })
+    onTestFinished(() => producer.close())
+    await producer.start()
+    for (const body of ['one', 'two', 'three']) await producer.send({ topic: 'demo', body })
+    const consumer = new PushConsumer({ namesrv: cluster.namesrv, group: 'readers', from: 'first' }).subscribe('demo')
+    let count = 0
+    await new Promise<void>((resolve) => void consumer.run(() => void (++count === 3 && resolve())))
+    await consumer.close()
+    const common = 'zone="a",cluster="DefaultCluster",node_type="broker",node_id="broker-a",node="n0"'
+    const place = 'consumer_group="readers",topic="demo",is_retry="false",is_system="false"'
+    const lag = `rocketmq_consumer_lag_messages{${common},${place}} 0\n`
+    // What a consumer committed is in the log soon after.
+    const text = await until('the place of the group', async () => {
+      const found = await (await fetch(`http://${host}:${port}/metrics`)).text()
+      return found.includes(lag) && found
+    })
+    expect(text).toContain(`rocketmq_messages_in_total{${common},topic="demo",is_retry="false",is_system="false"} 3\n`)
+    expect(text).toContain(`rocketmq_messages_out_total{${common},${place}} 3\n`)
+    expect(text).toContain(`rocketmq_producer_connections{${common},language="other",protocol_type="remoting"} 1\n`)
+    expect(text).toContain(`raftmq_is_leader{${common}} 1\n`)
+    // Every sample has a name, labels and a number.
+    const samples = text.split('\n').filter((line) => line !== '' && !line.startsWith('#'))
+    expect(samples.filter((line) => !/^[a-z_]+\{[^{}]+\} -?\d+(\.\d+)?(e-?\d+)?$/.test(line))).toEqual([])
+  })
+})

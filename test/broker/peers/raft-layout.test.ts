@@ -1,0 +1,54 @@
+import { fc, test as propertyTest } from '@fast-check/vitest'
+import { describe, expect, test } from 'vitest'
+import { layOut, readLaidOut } from '../../../src/broker/peers/raft-layout.ts'
+import type { Append, AppendReply } from '../../../src/raft/protocol/message.ts'
+
+const number = fc.maxSafeNat()
+const ends = { from: fc.constant('n0'), to: fc.constant('n1') }
+const run = fc.record({ term: number, first: number, last: number })
+
+const append: fc.Arbitrary<Append> = fc.record({
+  type: fc.constant('append'),
+  ...ends,
+  term: number,
+  session: number,
+  prevIndex: number,
+  prevTerm: number,
+  runs: fc.array(run, { maxLength: 4 }),
+  memberships: fc.constant([]),
+  commit: number,
+  durable: fc.boolean(),
+})
+
+const reply: fc.Arbitrary<AppendReply> = fc.record({
+  type: fc.constant('appendReply'),
+  ...ends,
+  term: number,
+  session: number,
+  match: number,
+  end: number,
+  durable: number,
+  filling: number,
+})
+
+describe('the layout of Raft messages that go with every write', () => {
+  propertyTest.prop([fc.oneof(append, reply)])('gives back what was laid out', (message) => {
+    const bytes = layOut(message)
+    expect(bytes && readLaidOut(bytes, 'n0', 'n1')).toEqual(message)
+  })
+
+  test('is not that of others, nor of an append with a membership: those are packed', () => {
+    const membership = { voters: ['n0'], outgoing: [], learners: [] }
+    const [some] = fc.sample(append, 1)
+    if (some === undefined) throw new Error('a sample has one')
+    expect(layOut({ ...some, memberships: [{ index: 1, membership }] })).toBeUndefined()
+    expect(layOut({ type: 'stale', from: 'n0', to: 'n1', term: 1 })).toBeUndefined()
+  })
+
+  test('refuses bytes that nobody lays out', () => {
+    const bytes = [Buffer.alloc(0), Buffer.from([1]), Buffer.from([2, 0]), Buffer.alloc(50, 1), Buffer.alloc(49, 3)]
+    for (const one of bytes) {
+      expect(() => readLaidOut(one, 'n0', 'n1')).toThrow(expect.objectContaining({ code: 'PEER_BAD_FRAME' }))
+    }
+  })
+})

@@ -1,0 +1,37 @@
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { PopCheckpoints, popChanges } from '../../../src/broker/pop/checkpoints.ts'
+
+const queue = { topic: 'T', group: 'CG', queueId: 3 }
+
+test('where a message was moved to is found without a look at all that is in flight', () => {
+  const table = new PopCheckpoints({ offsetOf: () => undefined, commit: () => {} })
+  const pop = (queueId: number, start: number): unknown =>
+    popChanges.pop(
+      { ...queue, queueId },
+      { popTimeMs: 1_000, invisibleMs: 10, from: undefined, next: start + 2, offsets: [start, start + 1] },
+    )
+  for (let at = 0; at < 200; at++) table.apply('apply', [[pop(3, 2 * at), pop(4, 2 * at)]])
+  table.apply('apply', [[popChanges.move('T@CG@3@6@1000', 6, 2_000, 50)]])
+  const has = vi.spyOn(Set.prototype, 'has')
+  onTestFinished(() => has.mockRestore())
+  const moved = table.movedTo(queue, 6, 1_000)
+  const none = [table.movedTo(queue, 7, 999), table.movedTo(queue, 6, 2_000)]
+  const looks = has.mock.calls.length
+  has.mockRestore()
+  expect([moved?.popTimeMs, moved?.invisibleMs, none]).toEqual([2_000, 50, [undefined, undefined]])
+  expect(looks).toBeLessThan(10)
+  expect([table.inFlight(queue), table.inFlight({ ...queue, queueId: 5 })]).toEqual([400, 0])
+})
+
+test('the first message that is in flight is known: how late its group is, is told by it', () => {
+  const table = new PopCheckpoints({ offsetOf: () => undefined, commit: () => {} })
+  const pop = (start: number): unknown => {
+    const taken = { popTimeMs: 1_000, invisibleMs: 10, from: undefined, next: start + 2, offsets: [start, start + 1] }
+    return popChanges.pop(queue, taken)
+  }
+  expect(table.firstInFlight(queue)).toBeUndefined()
+  table.apply('apply', [[pop(6), pop(4), pop(8)]])
+  expect(table.firstInFlight(queue)).toBe(4)
+  table.apply('apply', [[popChanges.ack('T@CG@3@4@1000', [4])]])
+  expect(table.firstInFlight(queue)).toBe(5)
+})

@@ -1,0 +1,18 @@
+import { expect, test } from 'vitest'
+import { OrderedPops, orderChanges } from '../../../src/broker/pop/ordered-pops.ts'
+
+test('an ordered pop of a node that led until a moment ago records nothing beside what the next leader gave', () => {
+  const ordered = new OrderedPops({ offsetOf: () => 6, commit: () => undefined })
+  const queue = { topic: 'T', group: 'G', queueId: 0 }
+  const apply = (popTimeMs: number, attemptId?: string): unknown => {
+    const taken = { popTimeMs, invisibleMs: 1_500, from: 6, offsets: [6, 7], attemptId }
+    const [kind, ...rest] = orderChanges.pop(queue, taken)
+    return ordered.change(String(kind), rest)
+  }
+  expect(apply(1_000)).toEqual([0, 0])
+  expect(apply(1_001)).toBe(false)
+  // Once they are visible again, whoever asks gets them.
+  expect(apply(2_500, 'x')).toEqual([1, 1])
+  // The same attempt did not hear the answer.
+  expect(apply(2_501, 'x')).toEqual([1, 1])
+})

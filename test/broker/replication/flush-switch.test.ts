@@ -1,0 +1,71 @@
+import { expect, test } from 'vitest'
+import { FlushSwitch } from '../../../src/broker/replication/flush-switch.ts'
+import { deferred, type Deferred } from '../../../src/lib/deferred.ts'
+
+interface Setup {
+  readonly flush: FlushSwitch
+  readonly did: string[]
+  /** Ends the step that is waited for, and lets so many turns pass. */
+  readonly next: (turns?: number) => Promise<void>
+}
+
+function setup(): Setup {
+  const did: string[] = []
+  const waiting: Deferred<void>[] = []
+  const step = (name: string): Promise<void> => {
+    did.push(name)
+    const done = deferred<void>()
+    waiting.push(done)
+    return done.promise
+  }
+  const flush = new FlushSwitch({
+    log: { setFlushMode: (mode) => did.push(mode), flush: () => step('flush') },
+    trust: { beginUnsynced: () => step('unsynced'), endUnsynced: () => step('synced') },
+    fatal: (error) => did.push(`fatal: ${error.message}`),
+  })
+  const next = async (turns = 5): Promise<void> => {
+    waiting.shift()?.resolve()
+    for (let turn = 0; turn < turns; turn++) await Promise.resolve()
+  }
+  return { flush, did, next }
+}
+
+test('async flush begins once the trust file knows; sync flush at once, and the file forgets after a flush', async () => {
+  const { flush, did, next } = setup()
+  flush.set(false)
+  expect(did).toEqual(['unsynced'])
+  await next()
+  expect(did).toEqual(['unsynced', 'async'])
+  flush.set(true)
+  await next()
+  expect(did).toEqual(['unsynced', 'async', 'sync', 'flush', 'synced'])
+  await next()
+  await flush.settled()
+})
+
+test('who changes his mind meanwhile gets what he wants last, and nothing is forgotten too early', async () => {
+  const { flush, did, next } = setup()
+  flush.set(false)
+  flush.set(true)
+  await next()
+  expect(did).toEqual(['unsynced', 'sync', 'flush'])
+  flush.set(false)
+  await next()
+  expect(did).toEqual(['unsynced', 'sync', 'flush', 'unsynced'])
+  await next()
+  expect(did.at(-1)).toBe('async')
+  await flush.settled()
+})
+
+test('who changes his mind in the moment in which all is done is heard, too', async () => {
+  for (let turns = 0; turns < 10; turns++) {
+    const { flush, did, next } = setup()
+    flush.set(true)
+    await next()
+    await next(turns)
+    flush.set(false)
+    await next()
+    await next()
+    expect([turns, did.at(-1)]).toEqual([turns, 'async'])
+  }
+})

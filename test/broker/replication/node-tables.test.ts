@@ -1,0 +1,83 @@
+import { expect, test } from 'vitest'
+import { modeCommands } from '../../../src/broker/metadata/group-mode.ts'
+import { NodeTables } from '../../../src/broker/replication/node-tables.ts'
+import { popChanges } from '../../../src/broker/pop/checkpoints.ts'
+import { firstVersions } from '../../../src/broker/metadata/command-codec.ts'
+import { lossCommands } from '../../../src/broker/metadata/losses.ts'
+import { offsetCommands } from '../../../src/broker/metadata/consumer-offsets.ts'
+import { QueueLocks } from '../../../src/broker/metadata/queue-locks.ts'
+import { subscriptionGroup } from '../../../src/broker/metadata/subscription-groups.ts'
+import { topicConfig } from '../../../src/broker/metadata/topics.ts'
+import { TimerRemovals } from '../../../src/broker/schedule/timer-removals.ts'
+import type { Command } from '../../../src/broker/common/ports.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
+
+function nodeTables(): NodeTables {
+  const locks = new QueueLocks({
+    proposals: { commandWithRecords: () => Promise.reject(new Error('not used')) },
+    clock: new ManualClock(),
+    leaseMs: 60_000,
+  })
+  const timers = new TimerRemovals(() => undefined)
+  return new NodeTables({ locks, timers, topicGoes: () => {}, topicDeleted: () => {} })
+}
+
+test.each([
+  ['a change to sync replication leaves nothing of its leader to be declared', 4, { replication: 'sync' }, 0],
+  ['one of the leader behind it says nothing of who led before', 5, { replication: 'sync' }, 4],
+  ['one to sync flush says nothing of the replication', 4, { flush: 'sync' }, 4],
+  ['nor does one to async replication', 4, { replication: 'async' }, 4],
+] as const)('%s', (_what, term, mode, earlyTerm) => {
+  const tables = nodeTables()
+  const first = modeCommands.form({ flush: 'async', replication: 'async' })
+  const entries = [
+    [4, first],
+    [4, lossCommands.early({ term: 4, maxBytes: 100 })],
+    [term, modeCommands.set(mode)],
+  ] as const
+  for (const [at, [of, { table, op, args }]] of entries.entries()) {
+    tables.begin({ index: at + 1, term: of })
+    tables.byName.get(table)?.apply(op, args, { timestampMs: 0 })
+  }
+  expect(tables.losses.early.term).toBe(earlyTerm)
+})
+
+test('every table says which version of a node knows it first: the others are asked for nothing that they do not know', () => {
+  expect(Object.keys(firstVersions).sort()).toEqual([...nodeTables().byName.keys()].sort())
+})
+
+test('a topic takes the locks of its queues with it, and no other ones', () => {
+  const { locks, topics } = nodeTables()
+  locks.apply('lock', ['CG', 'c1', ['T@0', 'T@1', 'Other@0']])
+  const { op, args } = topics.commands.delete('T')
+  topics.apply(op, args, { timestampMs: 0 })
+  expect([...locks.rows()]).toEqual([['CG@Other@0', 'c1']])
+})
+
+test.each([true, false])('a group that is deleted takes what it popped with its offsets: %s', (withOffsets) => {
+  const { groups, checkpoints } = nodeTables()
+  const taken = { popTimeMs: 1, invisibleMs: 1, from: undefined, next: 1, offsets: [0] }
+  checkpoints.apply('apply', [[popChanges.pop({ topic: 'T', group: 'CG', queueId: 0 }, taken)]])
+  const { op, args } = groups.commands.delete('CG', withOffsets)
+  groups.apply(op, args, { timestampMs: 0 })
+  expect([...checkpoints.all()]).toHaveLength(withOffsets ? 0 : 1)
+})
+
+test.each(['topic', 'group'])('a %s that is deleted and made anew does not begin where a late commit was', (what) => {
+  const tables = nodeTables()
+  const apply = ({ table, op, args }: Command): void => {
+    tables.byName.get(table)?.apply(op, args, { timestampMs: 0 })
+  }
+  const { topics, groups, offsets } = tables
+  const commit = offsetCommands.commit([{ topic: 'T', group: 'CG', offsets: new Map([[0, 9]]) }])
+  const [made, gone] =
+    what === 'topic'
+      ? [topics.commands.create(topicConfig('T')), topics.commands.delete('T')]
+      : [groups.commands.create(subscriptionGroup('CG')), groups.commands.delete('CG', true)]
+  for (const command of [topics.commands.create(topicConfig('T')), groups.commands.create(subscriptionGroup('CG'))])
+    apply(command)
+  apply(commit)
+  expect(offsets.get('T', 'CG', 0)).toBe(9)
+  for (const command of [gone, commit, made]) apply(command)
+  expect(offsets.get('T', 'CG', 0)).toBeUndefined()
+})

@@ -1,0 +1,448 @@
+import { describe, expect, test } from 'vitest'
+import { modeCommands } from '../../../src/broker/metadata/group-mode.ts'
+import { lossCommands } from '../../../src/broker/metadata/losses.ts'
+import type { RecordDraft } from '../../../src/message/record.ts'
+import { encodeBatch } from '../../../src/message/batch.ts'
+import { batchDraft } from '../../../src/message/batch-draft.ts'
+import { collectGarbage } from '../../support/collect-garbage.ts'
+import { record, setup } from './proposing.ts'
+import { recordDrafts } from '../../message/drafts.ts'
+
+describe('proposals', () => {
+  test('answers records at their commit, a command once it is applied, and much at once as it is applied', async () => {
+    const { proposals, send, heard, clock } = setup({ maxInFlightBytes: 2 ** 30, maxEntryBytes: 2 ** 21 })
+    send('a')
+    clock.turn()
+    const command = proposals.command(lossCommands.open({ term: 1, maxBytes: 1, inDoubt: false }))
+    clock.turn()
+    proposals.committed(2)
+    expect(heard).toEqual(['stored 0'])
+    proposals.applied({ index: 1, term: 3 }, undefined)
+    proposals.applied({ index: 2, term: 3 }, 'done')
+    expect(heard).toEqual(['stored 0'])
+    await expect(command).resolves.toBe('done')
+    send('a', 1, 2 ** 20)
+    clock.turn()
+    proposals.committed(3)
+    expect(heard).toEqual(['stored 0'])
+    proposals.applied({ index: 3, term: 3 }, undefined)
+    expect(heard).toEqual(['stored 0', 'stored 1'])
+  })
+
+  test('a send that waits for its fate holds no message in memory beside the log', async () => {
+    const { proposals, clock, log } = setup()
+    const send = (): WeakRef<RecordDraft> => {
+      const draft = record('a')
+      proposals.records([draft], () => {})
+      return new WeakRef(draft)
+    }
+    const sent = send()
+    clock.turn()
+    expect(log.entries).toHaveLength(1)
+    log.entries = []
+    await collectGarbage()
+    expect(sent.deref()).toBeUndefined()
+  })
+
+  test('what arrives in one turn leaves as one entry, and each queue counts on', () => {
+    const { send, clock, log, proposals, heard } = setup()
+    send('a')
+    send('b')
+    send('a', 2)
+    expect(log.entries).toHaveLength(0)
+    clock.turn()
+    expect(log.entries.map((draft) => draft.entry.queueOffsets)).toEqual([[0, 0, 1, 2]])
+    expect(heard).toEqual([])
+    proposals.applied({ index: 1, term: 3 }, undefined)
+    expect(heard).toEqual(['stored 0', 'stored 0', 'stored 1,2'])
+    expect(proposals.inFlightBytes).toBe(0)
+  })
+
+  test('what another leader cut off is undecided as soon as this node is ready to lead again', () => {
+    const { send, clock, log, leadership, proposals, heard } = setup()
+    for (const topic of ['a', 'b', 'c']) {
+      send(topic)
+      clock.turn()
+    }
+    // Deposed; the next leader cuts its last two entries off and is gone before it commits any in their place.
+    leadership.isReady = false
+    proposals.roleChanged()
+    log.entries.length = 1
+    proposals.applied({ index: 1, term: 3 }, undefined)
+    leadership.isReady = true
+    leadership.term = log.term = 5
+    proposals.roleChanged()
+    expect(heard).toEqual(['stored 0', 'BROKER_UNDECIDED', 'BROKER_UNDECIDED'])
+    send('d')
+    clock.turn()
+    proposals.applied({ index: 2, term: 5 }, undefined)
+    expect(heard.slice(3)).toEqual(['stored 0'])
+    expect(proposals.inFlightBytes).toBe(0)
+  })
+
+  test('what another leader cut off takes no room in the log of a node that leads again', () => {
+    const { send, clock, log, leadership, proposals, heard } = setup({
+      queueWaitMs: 200,
+      maxEntryBytes: 1_000_000,
+      maxInFlightBytes: 10_000_000,
+    })
+    for (let at = 0; at < 4; at++) {
+      send('a', 1, 100_000)
+      clock.turn()
+    }
+    expect(log.entries).toHaveLength(4)
+    // Nobody else has it, nobody confirms it: the log is behind, and its end is cut off by the next leader.
+    clock.advance(400)
+    leadership.isReady = false
+    proposals.roleChanged()
+    log.entries.length = 1
+    leadership.term = log.term = 6
+    leadership.isReady = true
+    proposals.roleChanged()
+    clock.advance(400)
+    send('b')
+    clock.turn()
+    expect(log.entries).toHaveLength(2)
+    proposals.applied({ index: 2, term: 6 }, undefined)
+    expect(heard.at(-1)).toBe('stored 0')
+  })
+
+  test('an entry keeps to its limit of bytes', () => {
+    const { send, clock, log } = setup()
+    for (let at = 0; at < 5; at++) send('a', 1, 4_000)
+    clock.turn()
+    expect(log.entries.map((draft) => draft.entry.records.length)).toEqual([2, 2, 1])
+  })
+
+  test('a command stands in an entry of its own, in order with the records around it', async () => {
+    const { send, clock, log, proposals } = setup()
+    send('a')
+    const made = proposals.command({ table: 't', op: 'o', args: [1] })
+    send('a')
+    clock.turn()
+    expect(log.entries.map((draft) => [draft.entry.records.length, draft.entry.command !== undefined])).toEqual([
+      [1, false],
+      [0, true],
+      [1, false],
+    ])
+    proposals.applied({ index: 2, term: 3 }, 'result')
+    await expect(made).resolves.toBe('result')
+  })
+
+  test('of two changes of the mode the second waits until what became of the first is known', async () => {
+    const { proposals, clock, log, heard } = setup()
+    const first = proposals.command(modeCommands.set({ flush: 'sync' }))
+    await expect(proposals.command(modeCommands.set({ flush: 'async' }))).rejects.toThrow('is being changed')
+    clock.turn()
+    expect(log.proposing).toEqual(['mode'])
+    // Answered as undecided, it may still be in the log.
+    const undecided = first.catch(() => heard.push('undecided'))
+    clock.advance(2600)
+    await undecided
+    await expect(proposals.command(modeCommands.set({ flush: 'async' }))).rejects.toThrow('is being changed')
+    proposals.applied({ index: 1, term: 3 }, undefined)
+    const second = proposals.command(modeCommands.set({ flush: 'async' }))
+    clock.turn()
+    proposals.applied({ index: 2, term: 3 }, undefined)
+    await second
+    expect(heard).toEqual(['undecided'])
+  })
+
+  test('the mode is not changed while what a node lost is flushed with its word', async () => {
+    const { proposals, clock } = setup()
+    const told = proposals.command(lossCommands.seen(2, { node: 'n1', messages: 1, bytes: 1 }))
+    await expect(proposals.command(modeCommands.set({ flush: 'sync' }))).rejects.toThrow('or a node tells')
+    clock.turn()
+    proposals.applied({ index: 1, term: 3 }, undefined)
+    await told
+    const change = proposals.command(modeCommands.set({ flush: 'sync' }))
+    clock.turn()
+    proposals.applied({ index: 2, term: 3 }, undefined)
+    await change
+  })
+
+  test('a change of the mode that was never proposed is no longer under way', async () => {
+    const { proposals, clock, leadership } = setup()
+    const first = proposals.command(modeCommands.set({ flush: 'sync' }))
+    leadership.isReady = false
+    proposals.roleChanged()
+    clock.turn()
+    await expect(first).rejects.toThrow('leadership moved')
+    leadership.isReady = true
+    const second = proposals.command(modeCommands.set({ flush: 'sync' }))
+    clock.turn()
+    proposals.applied({ index: 1, term: 3 }, undefined)
+    await second
+  })
+
+  test('admission is bounded in bytes: more is answered busy and never queued', () => {
+    const { send, heard, clock, log } = setup({ maxInFlightBytes: 500 })
+    for (let at = 0; at < 10; at++) send('a', 1, 100)
+    expect(heard.filter((code) => code === 'BROKER_BUSY')).toHaveLength(8)
+    clock.turn()
+    expect(log.entries[0]?.entry.records).toHaveLength(2)
+  })
+
+  test('what is larger than all that may be in flight is taken alone: no try of its sender would ever be stored', () => {
+    const { send, heard, clock, log } = setup({ maxInFlightBytes: 500 })
+    for (const bytes of [600, 1]) send('a', 1, bytes)
+    clock.turn()
+    expect(log.entries.flatMap(({ entry }) => recordDrafts(entry.records).map(({ body }) => body.length))).toEqual([
+      600,
+    ])
+    expect(heard).toEqual(['BROKER_BUSY'])
+  })
+
+  test('a node that does not lead refuses at once, and one that lost leadership before proposing says not stored', () => {
+    const { send, heard, leadership, clock, proposals, log } = setup()
+    send('a')
+    leadership.isReady = false
+    proposals.roleChanged()
+    clock.turn()
+    send('a')
+    expect(heard).toEqual(['BROKER_NOT_LEADER', 'BROKER_NOT_LEADER'])
+    expect(proposals.refusalOf(0)).toMatchObject({ code: 'BROKER_NOT_LEADER' })
+    expect(log.entries).toEqual([])
+  })
+
+  test('while leadership is being transferred requests wait, and go to whoever leads then', () => {
+    const { send, heard, clock, proposals, log, leadership } = setup()
+    log.refusal = 'transferring'
+    send('a')
+    clock.turn()
+    expect(heard).toEqual([])
+    leadership.isReady = false
+    proposals.roleChanged()
+    clock.turn()
+    expect(heard).toEqual(['BROKER_NOT_LEADER'])
+  })
+
+  test('an entry that another leader overwrote was certainly not stored', () => {
+    const { send, heard, clock, proposals, leadership } = setup()
+    send('a')
+    clock.turn()
+    leadership.isReady = false
+    proposals.roleChanged()
+    expect(heard).toEqual([])
+    proposals.applied({ index: 1, term: 4 }, undefined)
+    expect(heard).toEqual(['BROKER_NOT_LEADER'])
+  })
+
+  test('an entry of a deposed leader that the next one commits was stored', () => {
+    const { send, heard, clock, proposals, leadership } = setup()
+    send('a')
+    clock.turn()
+    leadership.isReady = false
+    proposals.roleChanged()
+    proposals.applied({ index: 1, term: 3 }, undefined)
+    expect(heard).toEqual(['stored 0'])
+  })
+
+  test('without a quorum a proposed request is undecided after 2.5 s, one that was never proposed is busy', () => {
+    const { send, heard, clock, log, proposals } = setup()
+    send('a')
+    clock.turn()
+    log.refusal = 'busy'
+    send('b')
+    clock.advance(70)
+    expect(heard).toEqual([])
+    clock.advance(30)
+    expect(heard).toEqual(['BROKER_BUSY'])
+    clock.advance(2_350)
+    expect(heard).toEqual(['BROKER_BUSY'])
+    clock.advance(100)
+    expect(heard).toEqual(['BROKER_BUSY', 'BROKER_UNDECIDED'])
+    // The bytes of an undecided entry are still in the log, and still count.
+    expect(proposals.inFlightBytes).toBeGreaterThan(0)
+    proposals.applied({ index: 1, term: 3 }, undefined)
+    expect(proposals.inFlightBytes).toBe(0)
+    expect(heard).toHaveLength(2)
+  })
+
+  test('once something waited too long in the log, more than it drains is refused at the door, and commands are not', async () => {
+    const { send, heard, clock, log, proposals } = setup({ maxInFlightBytes: 10_000_000, maxEntryBytes: 1_000_000 })
+    send('a', 1, 500_000)
+    clock.advance(350)
+    proposals.applied({ index: 1, term: 3 }, undefined)
+    expect(heard).toEqual(['stored 0'])
+    // 500,000 bytes in 350 ms: that is what 300 ms in the log and 50 ms before it allow.
+    for (let at = 0; at < 10; at++) send('a', 1, 100_000)
+    expect(heard.filter((code) => code === 'BROKER_BUSY')).toHaveLength(6)
+    expect(proposals.refusalOf(100_000)).toMatchObject({ code: 'BROKER_BUSY' })
+    expect(proposals.refusalOf(10_000)).toBeUndefined()
+    const command = proposals.command({ table: 't', op: 'o', args: [1] })
+    clock.turn()
+    clock.advance(100)
+    for (let index = 2; index <= log.entries.length; index++) {
+      proposals.applied({ index, term: 3 }, 'result')
+      clock.turn()
+    }
+    await expect(command).resolves.toBe('result')
+    expect(heard.filter((code) => code.startsWith('stored'))).toHaveLength(5)
+  })
+
+  test('what waits for a log that takes nothing hears that it is busy within 100 ms, and what comes then at once', () => {
+    const { send, heard, clock, log } = setup({ maxInFlightBytes: 100_000_000, maxEntryBytes: 4_000_000 })
+    for (let at = 0; at < 3; at++) send('a', 1, 1_100_000)
+    clock.advance(70)
+    expect(log.entries).toHaveLength(1)
+    expect(heard).toEqual([])
+    clock.advance(30)
+    expect(heard).toEqual(['BROKER_BUSY', 'BROKER_BUSY'])
+    send('a')
+    expect(heard).toHaveLength(3)
+  })
+
+  test('who waits while this process stands still is looked at only after what ended meanwhile was read', () => {
+    const { send, heard, clock, log, proposals } = setup({ maxInFlightBytes: 100_000_000, maxEntryBytes: 4_000_000 })
+    for (let at = 0; at < 3; at++) send('a', 1, 1_100_000)
+    clock.turn()
+    clock.stall(250)
+    expect(heard).toEqual([])
+    for (let index = 1; index <= log.entries.length; index++) {
+      proposals.applied({ index, term: 3 }, undefined)
+      clock.turn()
+    }
+    clock.advance(20)
+    expect(heard).toEqual(['stored 0', 'stored 1', 'stored 2'])
+  })
+
+  test('a record of any size finds its way into a log with nothing before it', () => {
+    const { send, heard, clock, log, proposals } = setup({ maxInFlightBytes: 100_000_000 })
+    send('a', 1, 4_000_000)
+    send('a', 1, 4_000_000)
+    clock.turn()
+    expect(log.entries).toHaveLength(1)
+    proposals.applied({ index: 1, term: 3 }, undefined)
+    clock.turn()
+    proposals.applied({ index: 2, term: 3 }, undefined)
+    expect(heard).toEqual(['stored 0', 'stored 1'])
+  })
+
+  test('a log that changes hands is not taken for one that is behind', () => {
+    const { send, heard, clock, log, proposals } = setup({ maxInFlightBytes: 10_000_000 })
+    send('a', 1, 1_000)
+    clock.advance(20)
+    log.refusal = 'transferring'
+    clock.advance(600)
+    proposals.applied({ index: 1, term: 3 }, undefined)
+    for (let at = 0; at < 100; at++) send('a', 1, 5_000)
+    clock.advance(400)
+    expect(heard).toEqual(['stored 0'])
+    log.refusal = undefined
+    clock.advance(50)
+    for (let index = 2; index <= log.entries.length; index++) proposals.applied({ index, term: 3 }, undefined)
+    expect(heard).toHaveLength(101)
+    expect(heard.every((what) => what.startsWith('stored'))).toBe(true)
+  })
+
+  test('records for a topic are refused until it is known what became of its deletion, however long that takes', async () => {
+    const { send, heard, clock, proposals } = setup()
+    const deleted = (): Promise<unknown> => proposals.command({ table: 'topics', op: 'delete', args: ['a'] })
+    const undecided = expect(deleted()).rejects.toMatchObject({ code: 'BROKER_UNDECIDED' })
+    send('a')
+    send('b')
+    expect(heard).toEqual(['BROKER_BUSY'])
+    clock.advance(2_600)
+    await undecided
+    send('a')
+    // Asked for again, it stands behind the first.
+    const again = deleted()
+    for (const index of [1, 2]) proposals.applied({ index, term: 3 }, undefined)
+    clock.turn()
+    send('a')
+    expect(heard.filter((what) => what === 'BROKER_BUSY')).toHaveLength(3)
+    proposals.applied({ index: 3, term: 3 }, undefined)
+    await again
+    send('a')
+    expect(heard.filter((what) => what === 'BROKER_BUSY')).toHaveLength(3)
+  })
+
+  test('async replication acknowledges what is stable here, commands only after their commit', async () => {
+    const made = setup({ maxUnreplicatedBytes: 10_000 })
+    const { send, heard, clock, proposals } = made
+    made.mode = 'async'
+    const command = proposals.command({ table: 't', op: 'o', args: [] })
+    let decided = false
+    void command.then(() => (decided = true))
+    send('a')
+    clock.turn()
+    proposals.stable(2)
+    await Promise.resolve()
+    expect([heard, decided]).toEqual([['stored 0'], false])
+    proposals.applied({ index: 1, term: 3 }, undefined)
+    await expect(command).resolves.toBeUndefined()
+  })
+
+  test("async replication does not take another leader's stable entry for its own", () => {
+    const made = setup({ maxUnreplicatedBytes: 10_000 })
+    const { send, heard, clock, proposals, leadership } = made
+    made.mode = 'async'
+    send('a')
+    clock.turn()
+    leadership.isReady = false
+    proposals.stable(1)
+    leadership.isReady = true
+    leadership.term = 5
+    proposals.stable(1)
+    expect(heard).toEqual([])
+  })
+
+  test('async replication never acknowledges more than its bound of bytes or time unreplicated', () => {
+    const made = setup({ maxUnreplicatedBytes: 1_000 })
+    const { send, heard, clock, proposals } = made
+    made.mode = 'async'
+    send('a', 1, 600)
+    clock.turn()
+    proposals.stable(1)
+    send('a', 1, 600)
+    clock.turn()
+    proposals.stable(2)
+    expect(heard).toEqual(['stored 0'])
+    proposals.applied({ index: 1, term: 3 }, undefined)
+    proposals.stable(2)
+    expect(heard).toEqual(['stored 0', 'stored 1'])
+    clock.advance(1_100)
+    send('a')
+    clock.turn()
+    proposals.stable(3)
+    expect(heard).toHaveLength(2)
+  })
+
+  test('wake the process only while something waits', () => {
+    const { send, heard, clock, proposals } = setup()
+    expect(clock.armed).toBe(0)
+    send('a')
+    clock.advance(100)
+    expect(clock.armed).toBe(1)
+    proposals.applied({ index: 1, term: 3 }, undefined)
+    clock.advance(100)
+    expect([heard, clock.armed]).toEqual([['stored 0'], 0])
+    send('b')
+    clock.advance(2_600)
+    expect(heard).toEqual(['stored 0', 'BROKER_UNDECIDED'])
+  })
+
+  test('a node that stops tells every waiter', () => {
+    const { send, heard, clock, proposals } = setup()
+    send('a')
+    clock.turn()
+    send('b')
+    proposals.close()
+    expect(heard.toSorted()).toEqual(['BROKER_NOT_LEADER', 'BROKER_UNDECIDED'])
+  })
+})
+
+test('each message of a batch takes a place in its queue, and what comes behind it goes on from there', () => {
+  const { proposals, clock, heard, send } = setup()
+  const one = { flag: 0, body: Buffer.from('x'), properties: '' }
+  const batch = encodeBatch([one, one, one])
+  send('T')
+  proposals.records([batchDraft(record('T'), batch, { start: 0, end: batch.length })], (_error, stored) => {
+    heard.push(`batch ${stored?.map(({ queueOffset, offset }) => `${queueOffset}@${offset}`).join()}`)
+  })
+  send('T')
+  clock.advance(0)
+  proposals.applied({ index: 1, term: 3 }, undefined)
+  expect(heard).toEqual(['stored 0', 'batch 1@100,2@200,3@300', 'stored 4'])
+})

@@ -1,0 +1,82 @@
+/** Proposals over a log that takes everything, and what was heard of them. */
+import type { Draft } from '../../../src/broker/replication/proposal-flight.ts'
+import { LocalProposals } from '../../../src/broker/replication/proposals.ts'
+import { QueueCounters } from '../../../src/broker/replication/queue-counters.ts'
+import type { RecordDraft } from '../../../src/message/record.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
+import { draft } from '../../message/drafts.ts'
+
+export function record(topic: string, queueId = 0, bytes = 10): RecordDraft {
+  return draft({ topic, queueId, body: Buffer.alloc(bytes), properties: Buffer.alloc(0) })
+}
+
+interface Setup {
+  readonly clock: ManualClock
+  readonly proposals: LocalProposals
+  readonly log: {
+    entries: Draft[]
+    /** Tables of commands whose proposal was told before. */
+    proposing: string[]
+    refusal: 'notLeader' | 'transferring' | 'busy' | undefined
+    term: number
+  }
+  readonly leadership: { isReady: boolean; isReadOnly: boolean; term: number }
+  readonly heard: string[]
+  readonly send: (topic: string, count?: number, bytes?: number) => void
+  mode: 'sync' | 'async'
+}
+
+export function setup(options: Partial<ConstructorParameters<typeof LocalProposals>[0]['options']> = {}): Setup {
+  const clock = new ManualClock()
+  const log: Setup['log'] = { entries: [], proposing: [], refusal: undefined, term: 3 }
+  const leadership = { isReady: true, isReadOnly: false, term: 3 }
+  const heard: string[] = []
+  const made: Setup = {
+    clock,
+    log,
+    leadership,
+    heard,
+    mode: 'sync',
+    send: (topic, count = 1, bytes = 10) => {
+      const drafts = Array.from({ length: count }, () => record(topic, 0, bytes))
+      proposals.records(drafts, (error, stored) => {
+        heard.push(
+          error === undefined
+            ? `stored ${stored?.map((one) => one.queueOffset).join()}`
+            : String(Object(error)['code']),
+        )
+      })
+    },
+    get proposals() {
+      return proposals
+    },
+  }
+  const proposals = new LocalProposals({
+    log: {
+      propose(draft) {
+        log.entries.push(draft)
+        draft.placed = { offsets: draft.entry.queueOffsets.map((_, at) => at * 100), timestampMs: 1 }
+        return { index: log.entries.length, term: log.term }
+      },
+      proposeRefusal: () => log.refusal,
+      flush: () => {},
+    },
+    leadership,
+    counters: new QueueCounters({ nextQueueOffset: () => 0 }),
+    replication: () => made.mode,
+    mayBegin: () => true,
+    proposing: (command) => log.proposing.push(command.table),
+    commandVersion: () => 2,
+    clock,
+    options: {
+      maxInFlightBytes: 100_000,
+      maxEntryBytes: 10_000,
+      queueWaitMs: 200,
+      decideWithinMs: 2500,
+      maxUnreplicatedBytes: 1_000,
+      maxUnreplicatedMs: 1_000,
+      ...options,
+    },
+  })
+  return made
+}

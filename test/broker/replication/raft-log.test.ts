@@ -1,0 +1,96 @@
+import { expect, test } from 'vitest'
+import { decodeMembership, encodeMembership, raftLog } from '../../../src/broker/replication/raft-log.ts'
+import { present } from '../../../src/lib/assert.ts'
+import { seededRandom } from '../../../src/lib/prng.ts'
+import { enterJoint, isRemoved, leaveJoint } from '../../../src/raft/membership/memberships.ts'
+import { lastIds } from '../../../src/raft/membership/removed-ids.ts'
+import type { Membership } from '../../../src/raft/protocol/types.ts'
+import { LOG_ORIGIN } from '../../../src/store/common/log-position.ts'
+import { LogStartFile } from '../../../src/store/commitlog/log-start.ts'
+import { thrown } from '../../support/error-code.ts'
+import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { until } from '../../support/until.ts'
+import { draftOf, openNode } from '../../store/commitlog/log-support.ts'
+
+const places = { n0: 'broker-0.brokers.production.svc.cluster.local:10912' }
+const membership = { voters: ['n0'], outgoing: [], learners: ['n1001'], places, clusterId: 'c'.repeat(32) }
+
+test('a membership that a thousand slaves have left has its place where the log starts, also by the word of an older leader', async () => {
+  const removed = Array.from({ length: 1_000 }, (_, at) => `n${at + 1}`)
+  const bytes = encodeMembership({ ...membership, removed })
+  expect(decodeMembership(bytes)).toEqual({ ...membership, removed: [[1, 1_000]] })
+  const file = await LogStartFile.open(new FaultyFileSystem(), 'log-start')
+  await file.save({ position: LOG_ORIGIN, membership: { index: 9, bytes }, resetting: false })
+  expect(file.value?.membership?.bytes).toEqual(bytes)
+})
+
+test('so has one that slaves without a disk left in any order: each time such a one starts, it is another', async () => {
+  const random = seededRandom(1)
+  let current: Membership = { ...membership, learners: Array.from({ length: 14 }, (_, at) => `n${at + 1}`) }
+  for (let next = 15; next < 1_015; next++) {
+    const away = random.integer(0, 13)
+    const learners = current.learners.map((id, at) => (at === away ? `n${next}` : id))
+    const all = Object.fromEntries(['n0', ...learners].map((id) => [id, places.n0]))
+    current = leaveJoint(enterJoint(current, { voters: ['n0'], learners, places: all }))
+  }
+  expect(lastIds(current.removed ?? [], 2_000)).toHaveLength(1_000)
+  const bytes = encodeMembership(current)
+  expect(decodeMembership(bytes)).toEqual(current)
+  const file = await LogStartFile.open(new FaultyFileSystem(), 'log-start')
+  await file.save({ position: LOG_ORIGIN, membership: { index: 9, bytes }, resetting: false })
+  expect(file.value?.membership?.bytes).toEqual(bytes)
+})
+
+test('a group whose ids were given with gaps has a place there for all of them that may leave', async () => {
+  const removed = Array.from({ length: 200 }, (_, at) => `n${1_000 + 2 * at}`)
+  const learners = Array.from({ length: 14 }, (_, at) => `n${at + 1}`)
+  const all = Object.fromEntries(['n0', ...learners].map((id) => [id, places.n0]))
+  const bytes = encodeMembership({ ...membership, learners, removed, places: all })
+  const file = await LogStartFile.open(new FaultyFileSystem(), 'log-start')
+  await file.save({ position: LOG_ORIGIN, membership: { index: 9, bytes }, resetting: false })
+  expect(file.value?.membership?.bytes).toEqual(bytes)
+})
+
+test('ids that left in any order are read, whatever they look like', () => {
+  const removed = ['n7', 'n3', 'n4', 'n5', 'n9', 'n8', 'n007']
+  const read = decodeMembership(encodeMembership({ ...membership, removed }))
+  expect(read.removed).toEqual(['n007', [3, 5], [7, 9]])
+  expect(removed.filter((id) => !isRemoved(read, id))).toEqual([])
+  expect(['n0', 'n2', 'n6', 'n10', 'n07'].filter((id) => isRemoved(read, id))).toEqual([])
+})
+
+function nothing(): never {
+  throw new Error('nobody asks this')
+}
+
+test('a full disk has one append wait for room: more would take what is made, before segments can go', async () => {
+  const leader = await openNode(new FaultyFileSystem())
+  for (let index = 1; index <= 3; index++) leader.log.append({ index, term: 1 }, draftOf(index, 100))
+  const disk = new FaultyFileSystem()
+  const { log, clock } = await openNode(disk)
+  let isRoomTaken = false
+  const store = raftLog(log, {
+    isRoomTaken: () => isRoomTaken,
+    setDurable: nothing,
+    mayCut: nothing,
+    checkReceived: () => undefined,
+    open: nothing,
+    apply: nothing,
+  })
+  const take = async (index: number): Promise<string | undefined> => {
+    const { bytes } = present(await leader.log.read(index, index, Infinity), 'the entry')
+    const run = { term: 1, first: index, last: index }
+    return thrown(() => store.appendFrames({ first: index, last: index, bytes }, [run], []))
+  }
+  disk.capacityBytes = disk.paths().reduce((sum, path) => sum + disk.content(path).length, 0)
+  expect(await take(1)).toBeUndefined()
+  const stable = log.stable()
+  await until('the disk is full', () => log.isDiskFull)
+  expect(await take(2)).toBe('RAFT_LOG_FULL')
+  disk.capacityBytes = Infinity
+  clock.advance(500)
+  await stable
+  expect(await take(2)).toBeUndefined()
+  isRoomTaken = true
+  expect(await take(3)).toBe('RAFT_LOG_FULL')
+})

@@ -1,0 +1,46 @@
+import { pack } from 'msgpackr'
+import { expect, test } from 'vitest'
+import { encodeMembership } from '../../../src/broker/replication/raft-log.ts'
+import { checkReceived } from '../../../src/broker/replication/received-entries.ts'
+import { FRAME_HEADER_BYTES, FrameKind, writePlainEntry } from '../../../src/message/entry-frame.ts'
+
+const membership = { voters: ['n0'], outgoing: [], learners: [] }
+const announced = [{ index: 2, membership }]
+
+function frame(kind: FrameKind, command: Uint8Array, trailingBytes = 0): Buffer {
+  const bytes = Buffer.alloc(FRAME_HEADER_BYTES + command.length + trailingBytes)
+  writePlainEntry(kind, command, bytes, 0, {
+    index: 2,
+    term: 1,
+    offset: 0,
+    timestampMs: 0,
+    previousCrc: 0,
+    endsSegment: false,
+  })
+  return bytes
+}
+
+test('entries that a leader writes are accepted', () => {
+  const frames = [
+    frame(FrameKind.membership, encodeMembership(membership)),
+    frame(FrameKind.data, pack([1, 'topics', 'form', [[]]])),
+  ]
+  expect(() => checkReceived(frames, announced)).not.toThrow()
+})
+
+test.each([
+  ['a membership that is not announced', frame(FrameKind.membership, encodeMembership(membership)), []],
+  [
+    'another membership than announced',
+    frame(FrameKind.membership, encodeMembership({ ...membership, voters: ['x'] })),
+    announced,
+  ],
+  ['a membership that does not decode', frame(FrameKind.membership, pack(7)), announced],
+  ['an announced membership that is missing', frame(FrameKind.empty, Buffer.alloc(0)), announced],
+  ['a command that does not decode', frame(FrameKind.data, Buffer.from([0xc1])), []],
+  ['a command for an unknown table', frame(FrameKind.data, pack([1, 'nothing', 'x', []])), []],
+  ['bytes that are no record', frame(FrameKind.data, Buffer.alloc(0), 200), []],
+  ['a lost entry without its messages', frame(FrameKind.lost, pack('x'), 4), []],
+])('%s is refused', (_, bytes, memberships) => {
+  expect(() => checkReceived([bytes], memberships)).toThrow(expect.objectContaining({ code: 'RAFT_BAD_ENTRIES' }))
+})

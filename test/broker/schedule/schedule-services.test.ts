@@ -1,0 +1,27 @@
+import { expect, test } from 'vitest'
+import { sendHeader } from '../../gateway/remoting/processors/harness.ts'
+import { wait, withTopic } from '../../gateway/remoting/processors/topic-harness.ts'
+import { COMMIT, endHeader, sendHalf, texts } from '../transaction/transaction-world.ts'
+
+test('of all that waits in old segments nothing keeps them: it is stored again, once, and comes in its time', async () => {
+  const harness = withTopic()
+  const { timed, store } = harness
+  timed.start()
+  await wait(harness, 100)
+  const send = (text: string, properties: string) =>
+    harness.ask(10, sendHeader('T', { queueId: 1, properties: `${properties}\u0002UNIQ_KEY\u0001${text}\u0002` }), text)
+  await send('level', 'DELAY\u00012')
+  await send('timer', 'TIMER_DELAY_SEC\u00016')
+  const half = await sendHalf(harness)
+  const end = store.endOffset
+  for (let looks = 0; looks < 2; looks++) {
+    expect(await timed.keepBefore(end)).toBe(Infinity)
+    expect(timed.storedAgainBytes).toBe(store.endOffset - end)
+  }
+  expect((await harness.ask(37, endHeader(half, COMMIT))).code).toBe(0)
+  await wait(harness, 4_900)
+  expect(texts(harness, 'T', 1)).toEqual(['paid'])
+  await wait(harness, 1_200)
+  expect(texts(harness, 'T', 1)).toEqual(['paid', 'level', 'timer'])
+  timed.close()
+})

@@ -1,0 +1,188 @@
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { Clients, type Member } from '../../../src/broker/sessions/clients.ts'
+import { GroupMembers } from '../../../src/broker/sessions/group-members.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
+
+const member = (clientId: string): Member => ({
+  clientId,
+  language: 0,
+  version: 0,
+  address: '10.0.0.7:1',
+  place: { node: undefined, connectionId: 1 },
+  lastHeartbeatMs: 0,
+  lastHeartbeatAtMs: 0,
+})
+
+describe('the members of a group', () => {
+  test('come with their first connection and go with their last', () => {
+    const members = new GroupMembers()
+    expect(members.set('/1', member('a'))).toBe(true)
+    expect(members.set('n1/7', member('a'))).toBe(false)
+    expect(members.size).toBe(2)
+    expect(members.delete('/1')).toBe(false)
+    expect(members.clientIds()).toEqual(['a'])
+    expect(members.delete('n1/7')).toBe(true)
+    expect(members.delete('n1/7')).toBe(false)
+    expect([members.size, members.clientIds()]).toEqual([0, []])
+  })
+
+  test('are listed once and in order, and sorted again only after one came or went', () => {
+    const members = new GroupMembers()
+    for (const id of ['b', 'a']) members.set(`/${id}`, member(id))
+    members.set('/other', member('b'))
+    const ids = members.clientIds()
+    expect(ids).toEqual(['a', 'b'])
+    members.set('/a', { ...member('a'), lastHeartbeatMs: 5 })
+    members.delete('/other')
+    expect(members.clientIds()).toBe(ids)
+    expect([...members].map((one) => one.lastHeartbeatMs)).toEqual([0, 5])
+    members.set('/c', member('c'))
+    expect(members.clientIds()).toEqual(['a', 'b', 'c'])
+  })
+
+  test('have a digest that is the same as long as they are, whatever the order in which they came', () => {
+    const [members, others] = [new GroupMembers(), new GroupMembers()]
+    for (const id of ['b', 'a']) members.set(`/${id}`, member(id))
+    const two = members.digest
+    for (const id of ['c', 'a', 'b']) others.set(`n1/${id}`, member(id))
+    expect(others.digest).not.toBe(two)
+    others.delete('n1/c')
+    members.set('/other', member('b'))
+    expect([members.digest, others.digest]).toEqual([two, two])
+    members.set('/a', member('c'))
+    expect(members.digest).not.toBe(two)
+    for (const place of ['/a', '/b', '/other']) members.delete(place)
+    expect(members.digest).toBe(new GroupMembers().digest)
+  })
+
+  test('are replaced where another client speaks over the same connection', () => {
+    const members = new GroupMembers()
+    members.set('/1', member('a'))
+    expect(members.set('/1', member('b'))).toBe(true)
+    expect(members.clientIds()).toEqual(['b'])
+    expect(members.size).toBe(1)
+  })
+})
+
+test('where no more clients are taken, those that are members stay it by their heartbeats', () => {
+  const clock = new ManualClock()
+  const clients = new Clients({ clock, options: { expireMs: 120_000, maxMembers: 2 } })
+  const group = { groupName: 'CG', consumeType: 'CONSUME_PASSIVELY', messageModel: 'CLUSTERING', unitMode: false }
+  const consumers = [{ ...group, consumeFromWhere: undefined, subscriptionDataSet: [] }]
+  const beat = (clientId: string, connectionId: number): void =>
+    clients.heartbeat(
+      {
+        clientId,
+        language: 0,
+        version: 0,
+        address: '',
+        producerGroups: ['PG'],
+        consumers,
+        withoutSubscriptions: false,
+      },
+      { node: undefined, connectionId },
+    )
+  beat('a', 1)
+  expect(() => beat('b', 2)).toThrow('clients are registered')
+  for (let minute = 0; minute < 5; minute++) {
+    clock.advance(60_000)
+    beat('a', 1)
+  }
+  expect([clients.clientIds('CG'), clients.producers('PG')?.length]).toEqual([['a'], 1])
+  clients.close()
+})
+
+test('who goes costs nothing that grows with the clients that stay', () => {
+  const clients = new Clients({ clock: new ManualClock(), options: { expireMs: 120_000, maxMembers: 1_000 } })
+  let looks = 0
+  for (let id = 0; id < 500; id++) {
+    const place = {
+      node: undefined,
+      get connectionId() {
+        looks++
+        return id
+      },
+    }
+    const producer = { clientId: `c${id}`, producerGroups: ['PG'], consumers: [], withoutSubscriptions: false }
+    clients.heartbeat({ ...producer, language: 0, version: 0, address: '' }, place)
+  }
+  looks = 0
+  clients.connectionClosed({ node: undefined, connectionId: 7 })
+  expect([clients.producers('PG')?.length, clients.producer('c7'), looks < 10]).toEqual([499, undefined, true])
+  clients.close()
+})
+
+test('a producer is found where it was heard last, and where it still is once that connection is gone', () => {
+  const clients = new Clients({ clock: new ManualClock(), options: { expireMs: 120_000, maxMembers: 1_000 } })
+  const beat = (producerGroup: string, connectionId: number): void =>
+    clients.heartbeat(
+      {
+        clientId: 'p',
+        language: 0,
+        version: 0,
+        address: '',
+        producerGroups: [producerGroup],
+        consumers: [],
+        withoutSubscriptions: false,
+      },
+      { node: undefined, connectionId },
+    )
+  const found = (): number | undefined => clients.producer('p')?.place.connectionId
+  beat('A', 1)
+  beat('B', 2)
+  beat('A', 3)
+  expect(found()).toBe(3)
+  beat('B', 2)
+  expect(found()).toBe(2)
+  clients.connectionClosed({ node: undefined, connectionId: 2 })
+  expect(found()).toBe(3)
+  clients.unregister({ clientId: 'p', producerGroup: 'A', consumerGroup: undefined })
+  expect([found(), clients.producers('A')]).toEqual([undefined, undefined])
+  clients.close()
+})
+
+test('a node that stood still reads the heartbeats that waited before it forgets anybody', () => {
+  const clock = new ManualClock()
+  const clients = new Clients({ clock, options: { expireMs: 120_000, maxMembers: 1_000 } })
+  const consumer = {
+    groupName: 'CG',
+    consumeType: 'CONSUME_PASSIVELY',
+    messageModel: 'CLUSTERING',
+    unitMode: false,
+    consumeFromWhere: undefined,
+    subscriptionDataSet: [],
+  }
+  const client = { clientId: 'c', producerGroups: [], consumers: [consumer], withoutSubscriptions: false }
+  const beat = (): void =>
+    clients.heartbeat({ ...client, language: 0, version: 0, address: '' }, { node: undefined, connectionId: 1 })
+  beat()
+  let changes = 0
+  clients.onGroupChanged(() => changes++)
+  clock.stall(130_000)
+  beat()
+  clock.turn()
+  expect([clients.clientIds('CG'), changes]).toEqual([['c'], 0])
+  clients.close()
+})
+
+test('a connection that ends costs no look at the groups that it has nothing to do with', () => {
+  const clients = new Clients({ clock: new ManualClock(), options: { expireMs: 120_000, maxMembers: 1_000 } })
+  const group = { consumeType: 'CONSUME_PASSIVELY', messageModel: 'CLUSTERING', unitMode: false }
+  for (let id = 0; id < 200; id++) {
+    const consumers = [{ ...group, groupName: `CG${id}`, consumeFromWhere: undefined, subscriptionDataSet: [] }]
+    const client = { clientId: `c${id}`, producerGroups: [`PG${id}`], consumers, withoutSubscriptions: false }
+    clients.heartbeat({ ...client, language: 0, version: 0, address: '' }, { node: undefined, connectionId: id })
+  }
+  const [has, get] = [vi.spyOn(Map.prototype, 'has'), vi.spyOn(Map.prototype, 'get')]
+  onTestFinished(() => void vi.restoreAllMocks())
+  clients.connectionClosed({ node: undefined, connectionId: 7 })
+  const looks = has.mock.calls.length + get.mock.calls.length
+  vi.restoreAllMocks()
+  expect([clients.clientIds('CG7'), clients.producers('PG7'), clients.clientIds('CG8')]).toEqual([
+    [],
+    undefined,
+    ['c8'],
+  ])
+  expect(looks).toBeLessThan(50)
+  clients.close()
+})

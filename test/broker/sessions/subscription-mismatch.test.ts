@@ -1,0 +1,56 @@
+import { expect, onTestFinished, test } from 'vitest'
+import { Clients, type Heartbeat } from '../../../src/broker/sessions/clients.ts'
+import { subscribedApart } from '../../../src/broker/sessions/subscription-mismatch.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
+
+/** What a heartbeat of `clientId` that subscribes to `topics` is told, after that of another member. */
+function told(
+  others: readonly string[],
+  topics: readonly string[],
+  { clientId = 'b', messageModel = 'CLUSTERING' } = {},
+): readonly string[] {
+  const clients = new Clients({ clock: new ManualClock(), options: { expireMs: 120_000, maxMembers: 10 } })
+  onTestFinished(() => clients.close())
+  const heartbeat = (id: string, wanted: readonly string[]): Heartbeat => ({
+    clientId: id,
+    language: 0,
+    version: 0,
+    address: '10.0.0.7:1',
+    producerGroups: [],
+    consumers: [
+      {
+        groupName: 'G',
+        consumeFromWhere: undefined,
+        consumeType: 'CONSUME_PASSIVELY',
+        messageModel,
+        unitMode: false,
+        subscriptionDataSet: wanted.map((topic) => ({
+          topic,
+          classFilterMode: false,
+          codeSet: [],
+          expressionType: 'TAG',
+          subString: '*',
+          subVersion: 1,
+          tagsSet: [],
+        })),
+      },
+    ],
+    withoutSubscriptions: false,
+  })
+  clients.heartbeat(heartbeat('a', others), { node: undefined, connectionId: 1 })
+  return subscribedApart(clients, heartbeat(clientId, topics))
+}
+
+test('a member is told of topics that only it, or only another subscribes to, but for those of retries', () => {
+  expect(told(['T', 'U', '%RETRY%G'], ['U', 'V'])).toEqual(['V', 'T'])
+})
+
+test('a member is told nothing where it is alone, and where all get everything', () => {
+  expect(told(['T'], ['U'], { clientId: 'a' })).toEqual([])
+  expect(told(['T'], ['U'], { messageModel: 'BROADCASTING' })).toEqual([])
+})
+
+test('a member is told of no more topics than a person reads', () => {
+  const many = Array.from({ length: 1_000 }, (_, n) => `T${n}`)
+  expect(told(many, ['U'])).toHaveLength(20)
+})

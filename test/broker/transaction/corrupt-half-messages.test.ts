@@ -1,0 +1,41 @@
+import { expect, test } from 'vitest'
+import { TransactionChecks } from '../../../src/broker/transaction/transaction-checks.ts'
+import { silentLog } from '../../../src/lib/log.ts'
+import { createHarness, FakeOrigin, identity, sendHeader } from '../../gateway/remoting/processors/harness.ts'
+
+test('producers are asked about their halves though others are damaged, which are given up once no other node can have them', async () => {
+  const harness = createHarness()
+  const { clock, log, store } = harness
+  const checks = new TransactionChecks({ ...harness, proposals: log, brokerName: identity.brokerName, log: silentLog })
+  const producer = new FakeOrigin()
+  const body = { clientID: 'p1', producerDataSet: [{ groupName: 'PG' }], consumerDataSet: [] }
+  await harness.ask(34, {}, JSON.stringify(body), { origin: producer })
+  for (let at = 0; at < 6; at++) {
+    const properties = `TRAN_MSG\u0001true\u0002PGROUP\u0001PG\u0002UNIQ_KEY\u0001U${at}\u0002`
+    await harness.ask(10, sendHeader('T', { properties, bornTimestamp: clock.nowMs() }), 'x')
+  }
+  const halves = log.messages('RMQ_SYS_TRANS_HALF_TOPIC', 0)
+  for (const at of [1, 2, 4]) store.rotten.add(halves[at]?.offset ?? 0)
+  harness.peers.push('n1')
+  clock.jumpWall(harness.options.transactionTimeOut + 1)
+  const check = async (): Promise<void> => {
+    const checking = checks.check()
+    for (let turns = 0; turns < 20; turns++) await harness.turn()
+    await checking
+  }
+  await check()
+  const asked = producer.received.filter(({ code }) => code === 39).map(({ header }) => header?.['transactionId'])
+  expect(asked).toEqual(['U0', 'U3', 'U5'])
+  const pending = (): readonly boolean[] => [1, 2, 4].map((at) => harness.halves.isPending(at))
+  expect(pending()).toEqual([true, true, true])
+
+  // Nobody has them any more, and the disk does not give them for a minute: or the log could never let go of them.
+  harness.peers.pop()
+  await check()
+  expect(pending()).toEqual([true, true, true])
+  clock.advance(60_000)
+  await check()
+  checks.close()
+  expect(pending()).toEqual([false, false, false])
+  expect(harness.stats.sums('ROTTEN_NUMS')).toEqual([['RMQ_SYS_TRANS_HALF_TOPIC', 3]])
+})

@@ -1,0 +1,79 @@
+import { fc, test } from '@fast-check/vitest'
+import { pack, unpack } from 'msgpackr'
+import { describe, expect, vi } from 'vitest'
+import { PendingHalfMessages } from '../../../src/broker/transaction/pending-half-messages.ts'
+import { digestRows, TableRows } from '../../../src/broker/metadata/table-rows.ts'
+
+function end(halves: PendingHalfMessages, queueOffsets: readonly number[]): void {
+  halves.apply('end', halves.end(queueOffsets).args)
+}
+
+/** Of the row that many thousands of halves behind. */
+const keyOf = (place: number): string => place.toString(36).padStart(9, '0')
+
+describe('the table of pending halves', () => {
+  test.prop([fc.array(fc.nat(3_000), { maxLength: 400 }), fc.nat(20)], { numRuns: 50 })(
+    'knows which ended, and a replica that began with its snapshot knows the same',
+    (offsets, every) => {
+      const halves = new PendingHalfMessages()
+      const ended = new Set<number>()
+      const snapshot = new Map<string, unknown>()
+      let replica = new PendingHalfMessages()
+      for (const [step, queueOffset] of offsets.entries()) {
+        if (!ended.has(queueOffset)) {
+          ended.add(queueOffset)
+          end(halves, [queueOffset])
+          end(replica, [queueOffset])
+        }
+        if (step % (every + 1) !== 0) continue
+        for (const [key, value] of halves.takeChanges()) {
+          if (value === undefined) snapshot.delete(key)
+          else snapshot.set(key, unpack(pack(value)))
+        }
+        replica = new PendingHalfMessages()
+        replica.load(snapshot)
+      }
+      const pending = Array.from({ length: 3_001 }, (_, offset) => offset).filter((offset) => !ended.has(offset))
+      for (const table of [halves, replica]) {
+        expect(table.from).toBe(pending[0])
+        expect(table.next(0, 3_001)).toBe(pending[0])
+        expect(table.next(1_500, 3_001)).toBe(pending.find((offset) => offset >= 1_500))
+        expect(pending.every((offset) => table.isPending(offset))).toBe(true)
+        expect([...ended].some((offset) => table.isPending(offset))).toBe(false)
+      }
+      expect(digestRows(replica.rows())).toBe(digestRows(halves.rows()))
+    },
+  )
+
+  test('forgets what lies before the first pending one', () => {
+    const halves = new PendingHalfMessages()
+    for (let offset = 0; offset < 5_000; offset++) end(halves, [offset])
+    expect(halves.from).toBe(5_000)
+    expect([...halves.rows()]).toHaveLength(2)
+  })
+
+  test('goes over what ended behind a half that stays pending by the thousand: it may be all of an hour', () => {
+    const count = 100 * 1_024
+    const row = Buffer.alloc(128, 0xff).toString('base64')
+    const halves = new PendingHalfMessages()
+    halves.load([
+      [keyOf(0), Buffer.concat([Buffer.of(0xfe), Buffer.alloc(127, 0xff)]).toString('base64')],
+      ...Array.from({ length: 99 }, (_, place) => [keyOf(place + 1), row] as const),
+    ])
+    const looks = vi.spyOn(TableRows.prototype, 'get')
+    expect(halves.next(0, count + 5)).toBe(0)
+    expect(halves.next(1, count + 5)).toBe(count)
+    expect(halves.next(1, count)).toBeUndefined()
+    end(halves, [0])
+    expect(halves.from).toBe(count)
+    expect(looks.mock.calls.length).toBeLessThan(400)
+    looks.mockRestore()
+    expect([...halves.rows()]).toEqual([['from', count]])
+  })
+
+  test('ends a half once', () => {
+    const halves = new PendingHalfMessages()
+    end(halves, [7])
+    expect(() => end(halves, [7])).toThrow('a half ends once')
+  })
+})

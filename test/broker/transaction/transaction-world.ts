@@ -1,0 +1,84 @@
+/** A broker with a topic and a producer of transactions, for their tests. */
+import { expect } from 'vitest'
+import type { Proposals } from '../../../src/broker/common/ports.ts'
+import { TransactionChecks } from '../../../src/broker/transaction/transaction-checks.ts'
+import { silentLog } from '../../../src/lib/log.ts'
+import { FakeOrigin, type Harness, identity, sendHeader } from '../../gateway/remoting/processors/harness.ts'
+import { withTopic } from '../../gateway/remoting/processors/topic-harness.ts'
+
+export const HALF = 'RMQ_SYS_TRANS_HALF_TOPIC'
+export const OP = 'RMQ_SYS_TRANS_OP_HALF_TOPIC'
+export const GIVEN_UP = 'TRANS_CHECK_MAX_TIME_TOPIC'
+export const COMMIT = 8
+export const ROLLBACK = 12
+
+export interface World extends Harness {
+  readonly producer: FakeOrigin
+  readonly checks: TransactionChecks
+}
+
+export function begin(): World {
+  const harness = withTopic()
+  return Object.assign(harness, { producer: new FakeOrigin('10.0.0.9'), checks: checksOf(harness) })
+}
+
+export function checksOf(
+  harness: Harness,
+  proposals: Proposals = harness.log,
+  claims = harness.claims,
+): TransactionChecks {
+  return new TransactionChecks({
+    ...harness,
+    proposals,
+    claims,
+    brokerName: identity.brokerName,
+    log: silentLog,
+  })
+}
+
+export interface Half {
+  readonly queueOffset: number
+  readonly offset: number
+}
+
+export async function sendHalf(
+  harness: Harness,
+  given: { properties?: string; bornTimestamp?: number } = {},
+): Promise<Half> {
+  const properties = `TRAN_MSG\u0001true\u0002PGROUP\u0001PG\u0002UNIQ_KEY\u0001U1\u0002${given.properties ?? ''}`
+  const bornTimestamp = given.bornTimestamp ?? harness.clock.nowMs()
+  const reply = await harness.ask(10, sendHeader('T', { queueId: 1, sysFlag: 4, properties, bornTimestamp }), 'paid')
+  expect(reply).toMatchObject({ code: 0, fields: { queueId: 1, transactionId: 'U1' } })
+  const id = String(reply.fields['msgId'])
+  return { queueOffset: Number(reply.fields['queueOffset']), offset: Number.parseInt(id.slice(-16), 16) }
+}
+
+export function endHeader(half: Half, commitOrRollback: number, given: Record<string, string | number | boolean> = {}) {
+  return {
+    producerGroup: 'PG',
+    tranStateTableOffset: half.queueOffset,
+    commitLogOffset: half.offset,
+    commitOrRollback,
+    fromTransactionCheck: false,
+    msgId: 'U1',
+    ...given,
+  }
+}
+
+export async function heartbeat(world: World): Promise<void> {
+  const body = { clientID: 'p1', producerDataSet: [{ groupName: 'PG' }], consumerDataSet: [] }
+  await world.ask(34, {}, JSON.stringify(body), { origin: world.producer })
+}
+
+export const texts = (harness: Harness, topic: string, queueId = 0): string[] =>
+  harness.log.messages(topic, queueId).map(({ body }) => body.toString())
+
+/** The halves that the producer was asked about, as it would say where they are. */
+export function asked(world: World): Half[] {
+  return world.producer.received
+    .filter(({ code }) => code === 39)
+    .map(({ header }) => ({
+      queueOffset: Number(header?.['tranStateTableOffset']),
+      offset: Number(header?.['commitLogOffset']),
+    }))
+}

@@ -1,0 +1,44 @@
+import { setImmediate as turn } from 'node:timers/promises'
+import { expect, test } from 'vitest'
+import { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
+import { opened } from '../../support/open.ts'
+import { clusterWithTopic } from '../../support/sending.ts'
+import { until } from '../../support/until.ts'
+
+async function withMessages(count: number, ordered: boolean) {
+  const fake = await clusterWithTopic()
+  for (let n = 0; n < count; n++) fake.put('T', n % 4, `${n}`)
+  const options = { namesrv: fake.namesrv, group: 'G', from: 'first', ordered } as const
+  return { fake, consumer: opened(new PushConsumer(options).subscribe('T')) }
+}
+
+test.each([true, false])('a paused consumer hands out nothing until it is resumed (in order: %s)', async (ordered) => {
+  const { fake, consumer } = await withMessages(12, ordered)
+  const handled: string[] = []
+  await consumer.run(({ body }) => {
+    if (handled.push(body.toString()) === 1) consumer.pause()
+  })
+  await until('the first', () => handled.length === 1)
+  await until('its queues', () => consumer.assigned.length === 5)
+  fake.put('T', 0, 'late')
+  for (let turns = 0; turns < 50; turns++) await turn()
+  expect(handled).toHaveLength(1)
+  consumer.resume()
+  await until('the others', () => handled.length === 13)
+})
+
+test('a consumer that is paused before it starts gives a loop its first message when it is resumed', async () => {
+  const { consumer } = await withMessages(1, false)
+  consumer.pause()
+  const loop = consumer[Symbol.asyncIterator]()
+  const next = loop.next().then(({ value }) => value?.body.toString())
+  await until('its queues', () => consumer.assigned.length === 5)
+  for (let turns = 0; turns < 50; turns++) await turn()
+  let isGiven = false
+  void next.then(() => (isGiven = true))
+  await turn()
+  expect(isGiven).toBe(false)
+  consumer.resume()
+  expect(await next).toBe('0')
+  await loop.return?.()
+})

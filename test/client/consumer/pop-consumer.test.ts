@@ -1,0 +1,107 @@
+import { expect, test } from 'vitest'
+import { PopConsumer } from '../../../src/client/consumer/pop-consumer.ts'
+import type { MessageContext } from '../../../src/client/consumer/message-context.ts'
+import { systemClock } from '../../../src/lib/clock.ts'
+import { RequestCode, ResponseCode } from '../../../src/remoting/codes.ts'
+import { FakeCluster } from '../../support/fake-broker.ts'
+import { opened } from '../../support/open.ts'
+import { until } from '../../support/until.ts'
+
+/** A cluster that a consumer is connected to; it gives nothing to pops. */
+async function connected(handle: (body: string, context: MessageContext) => unknown) {
+  const fake = opened(await FakeCluster.start())
+  fake.createTopic('T')
+  fake.put('T', 0, 'x')
+  const consumer = new PopConsumer({ namesrv: fake.namesrv, group: 'G', closeTimeoutMs: 100 })
+  opened(consumer)
+  await consumer.subscribe('T', 'a || b').run((message, context) => handle(message.body.toString(), context))
+  await until('the consumer is connected', () => fake.connections().length > 0)
+  const [connection] = fake.connections()
+  const header = { consumerGroup: 'G', clientId: consumer.clientId, brokerName: 'broker-a' }
+  const ask = (code: number, body?: Buffer) => connection?.invoke({ code, header, body }, 1_000)
+  return { ask, record: fake.topics.get('T')?.queues[0]?.[0] }
+}
+
+test('a pop consumer tells how it is when a broker asks (307)', async () => {
+  const { ask } = await connected(() => undefined)
+  const info = await ask(RequestCode.GET_CONSUMER_RUNNING_INFO)
+  expect(info?.code).toBe(0)
+  expect(info?.body.toString()).toContain('"PROP_CONSUME_TYPE":"CONSUME_POP"')
+  expect(info?.body.toString()).toContain('"subString":"a || b"')
+})
+
+test('a pop consumer handles a message that a broker hands it, and says how that went (309)', async () => {
+  const handled: string[] = []
+  const { ask, record } = await connected(async (body, context) => {
+    handled.push(body)
+    await context.extend(1_000)
+    if (handled.length > 1) throw new Error('not twice')
+  })
+  const first = await ask(RequestCode.CONSUME_MESSAGE_DIRECTLY, record)
+  expect(JSON.parse(first?.body.toString() ?? '')).toMatchObject({ consumeResult: 'CR_SUCCESS' })
+  const second = await ask(RequestCode.CONSUME_MESSAGE_DIRECTLY, record)
+  expect(JSON.parse(second?.body.toString() ?? '')).toMatchObject({
+    consumeResult: 'CR_THROW_EXCEPTION',
+    remark: 'not twice',
+  })
+  expect(handled).toEqual(['x', 'x'])
+})
+
+test('a pop consumer comes back ever later where so many wait that it may not, and the broker says so at once', async () => {
+  const fake = opened(await FakeCluster.start())
+  fake.createTopic('T')
+  const askedMs: number[] = []
+  fake.fault = ({ code, fields }) => {
+    if (code !== RequestCode.POP_MESSAGE || fields.get('topic') !== 'T') return undefined
+    askedMs.push(systemClock.monotonicMs())
+    return { code: ResponseCode.POLLING_FULL }
+  }
+  const consumer = opened(new PopConsumer({ namesrv: fake.namesrv, group: 'G', closeTimeoutMs: 100 }))
+  await consumer.subscribe('T').run(() => undefined)
+  const [first = 0, , third = 0] = await until('three pops', () => askedMs.length >= 3 && askedMs)
+  expect(third - first).toBeGreaterThan(500)
+})
+
+test('a pop consumer whose pops are not held comes back some times a second, not as often as it can', async () => {
+  const fake = opened(await FakeCluster.start())
+  fake.createTopic('T')
+  const askedMs: number[] = []
+  fake.fault = ({ code, fields }) => {
+    if (code !== RequestCode.POP_MESSAGE || fields.get('topic') !== 'T') return undefined
+    askedMs.push(systemClock.monotonicMs())
+    return { code: ResponseCode.PULL_NOT_FOUND }
+  }
+  const consumer = opened(new PopConsumer({ namesrv: fake.namesrv, group: 'G', pollMs: 0, closeTimeoutMs: 100 }))
+  await consumer.subscribe('T').run(() => undefined)
+  const [first = 0, , , fourth = 0] = await until('four pops', () => askedMs.length >= 4 && askedMs)
+  expect(fourth - first).toBeGreaterThan(200)
+})
+
+test('a message whose handler asked for more time and is done at once is acknowledged by the receipt of that time', async () => {
+  const fake = opened(await FakeCluster.start())
+  fake.createTopic('T')
+  fake.put('T', 0, 'x')
+  const receipts: string[] = []
+  let pops = 0
+  fake.fault = ({ code, fields }) => {
+    const header = {
+      popTime: 1_000,
+      invisibleTime: 60_000,
+      reviveQid: 0,
+      startOffsetInfo: '0 0 0',
+      msgOffsetInfo: '0 0 0',
+    }
+    if (code === RequestCode.POP_MESSAGE) {
+      if (fields.get('topic') !== 'T' || ++pops > 1) return 'silence'
+      return { code: 0, header, body: fake.topics.get('T')?.queues[0] }
+    }
+    if (code === RequestCode.CHANGE_MESSAGE_INVISIBLETIME) return { code: 0, header: { ...header, popTime: 2_000 } }
+    if (code !== RequestCode.ACK_MESSAGE) return undefined
+    receipts.push(fields.get('extraInfo') ?? '')
+    return { code: 0 }
+  }
+  const consumer = opened(new PopConsumer({ namesrv: fake.namesrv, group: 'G', closeTimeoutMs: 100 }))
+  await consumer.subscribe('T').run((_message, context) => void context.extend(90_000))
+  await until('the acknowledgement', () => receipts.length > 0)
+  expect(receipts).toEqual(['0 2000 60000 0 0 broker-a 0 0'])
+})

@@ -1,0 +1,73 @@
+/** How a pull consumer ends, and what it goes back to. */
+import { expect, test } from 'vitest'
+import { PullConsumer } from '../../../src/client/consumer/pull-consumer.ts'
+import { RequestCode } from '../../../src/remoting/codes.ts'
+import type { Call } from '../../../src/remoting/route.ts'
+import { FakeCluster } from '../../support/fake-broker.ts'
+import { opened } from '../../support/open.ts'
+import { until } from '../../support/until.ts'
+
+/** A topic with two queues of five messages each. */
+async function clusterWithMessages(): Promise<FakeCluster> {
+  const fake = opened(await FakeCluster.start())
+  fake.createTopic('T', 2)
+  for (let n = 0; n < 10; n++) fake.put('T', n % 2, `${n}`)
+  return fake
+}
+
+function pullConsumer(fake: FakeCluster): PullConsumer {
+  return opened(new PullConsumer({ namesrv: fake.namesrv, group: 'G', from: 'first' }))
+}
+
+test('a poll hears of its signal while the consumer still joins its group', async () => {
+  const fake = opened(await FakeCluster.start())
+  fake.createTopic('T')
+  const controller = new AbortController()
+  fake.fault = ({ code }) => {
+    if (code === RequestCode.HEART_BEAT) controller.abort()
+    return undefined
+  }
+  const polling = pullConsumer(fake).subscribe('T').poll({ timeoutMs: 3_600_000, signal: controller.signal })
+  await expect(polling).rejects.toMatchObject({ code: 'CLIENT_ABORTED' })
+})
+
+test('a consumer that is closed again waits until it has left, too', async () => {
+  const fake = await clusterWithMessages()
+  const consumer = pullConsumer(fake).subscribe('T')
+  await consumer.poll()
+  const held: Call[] = []
+  fake.fault = (call) => (call.code === RequestCode.UNREGISTER_CLIENT && held.push(call) > 0 ? 'silence' : undefined)
+  let isAnswered = false
+  const closing = [consumer.close(), consumer.close()].map((closed) => closed.then(() => isAnswered))
+  await until('the goodbye', () => held.length === 1)
+  isAnswered = true
+  held[0]?.respond({ code: 0 })
+  expect(await Promise.all(closing)).toEqual([true, true])
+})
+
+test('the message that a loop has in hand when its consumer is closed comes again', async () => {
+  const fake = await clusterWithMessages()
+  const consumer = pullConsumer(fake).assign([{ topic: 'T', brokerName: 'broker-a', queueId: 0 }])
+  const seen: string[] = []
+  for await (const { body } of consumer) {
+    seen.push(body.toString())
+    if (seen.length === 2) await consumer.close()
+  }
+  expect([seen, fake.committed('G', 'T', 0)]).toEqual([['0', '2'], 1])
+})
+
+test('a place that was sought in a queue of another member is not gone back to when the queue comes later', async () => {
+  const fake = await clusterWithMessages()
+  const [first, second] = [pullConsumer(fake).subscribe('T'), pullConsumer(fake).subscribe('T')]
+  while ((await first.poll({ timeoutMs: 100 })).length > 0);
+  await first.commit()
+  for (const queue of await second.queues('T')) await second.seekToBegin(queue)
+  await second.start()
+  await until('each has a queue', () => first.assigned.length === 1 && second.assigned.length === 1)
+  const own = second.assigned[0]?.queueId ?? -1
+  while ((await second.poll({ timeoutMs: 100 })).length > 0);
+  await first.close()
+  await until('the queue of the other', () => second.assigned.length === 2)
+  fake.put('T', 1 - own, 'new')
+  expect((await second.poll()).map(({ body }) => body.toString())).toEqual(['new'])
+})

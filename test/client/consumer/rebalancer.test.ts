@@ -1,0 +1,28 @@
+import { expect, test } from 'vitest'
+import { Rebalancer } from '../../../src/client/consumer/rebalancer.ts'
+import { systemClock } from '../../../src/lib/clock.ts'
+import { deferred } from '../../../src/lib/deferred.ts'
+import { silentLog } from '../../../src/lib/log.ts'
+
+test('a topic whose queues take their time to be given up keeps no other topic waiting', async () => {
+  const assigned: string[] = []
+  const all = deferred<void>()
+  const rebalancer = new Rebalancer({
+    clock: systemClock,
+    log: silentLog,
+    held: {
+      async assign(topic) {
+        assigned.push(topic)
+        if (assigned.length === 3) all.resolve()
+        await all.promise
+      },
+      keepTopics: () => Promise.resolve(),
+    },
+    topics: () => ['T', 'U', 'V'],
+    share: () => Promise.resolve({ queues: [], isShared: false }),
+  })
+  rebalancer.open()
+  await all.promise
+  expect(assigned).toEqual(['T', 'U', 'V'])
+  rebalancer.close()
+})

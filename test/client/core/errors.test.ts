@@ -1,0 +1,15 @@
+import { expect, test } from 'vitest'
+import { clientErrors, isClientError } from '../../../src/client/core/errors.ts'
+
+test('what a client threw is told from what others did', () => {
+  const thrown: unknown = clientErrors.create('CLIENT_BUSY', 'the broker is busy')
+  expect(isClientError(thrown) && thrown.retriable).toBe(true)
+  const others = [
+    Object.assign(new Error('no such file'), { code: 'ENOENT' }),
+    new Error('none'),
+    'text',
+    null,
+    undefined,
+  ]
+  expect(others.filter(isClientError)).toEqual([])
+})

@@ -1,0 +1,301 @@
+import { appendFileSync, chmodSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { describe, expect, test } from 'vitest'
+import { readBrokerOptions } from '../../src/broker/config/options.ts'
+import {
+  makeClusterFolder,
+  readShape,
+  withOwnSettings,
+  writeNodeProperties,
+} from '../../src/cluster/cluster-directory.ts'
+import { describeCluster, describeClusterJson, overruledBy } from '../../src/cli/support/cluster-report.ts'
+import {
+  checkNamesrvPort,
+  chooseShape,
+  nodeKey,
+  planCluster,
+  planJoining,
+  portsFrom,
+  type ClusterRequest,
+  type NodePlan,
+} from '../../src/cluster/cluster-plan.ts'
+import { newsOf } from '../../src/cluster/node-events.ts'
+import { isServing } from '../../src/cluster/readiness.ts'
+import { nextDelayMs } from '../../src/cluster/restart-delay.ts'
+import { localNamesrvOptions } from '../../src/host/start-namesrv.ts'
+import { formatProperties, parseProperties } from '../../src/lib/properties.ts'
+import { LiveOptions } from '../../src/namesrv/live-options.ts'
+import { nodeTextFiles } from '../../src/namesrv/text-files.ts'
+import { temporaryFolder } from '../support/temporary-folder.ts'
+import { machine } from '../support/machine.ts'
+
+const request: ClusterRequest = {
+  nodes: 3,
+  brokers: 1,
+  dir: '/data',
+  flush: 'sync',
+  replication: 'sync',
+  clusterName: 'DefaultCluster',
+  ports: portsFrom(10_911),
+}
+describe('the plan of a local cluster', () => {
+  test('gives every node ports of its own: 10 apart in a group, 100 between groups, peers next to clients', () => {
+    const plans = planCluster({ ...request, brokers: 2 })
+    expect(plans.map(({ broker, id, ports }) => [broker, id, ports.client, ports.peer])).toEqual([
+      ['broker-a', 'n0', 10_911, 10_912],
+      ['broker-a', 'n1', 10_921, 10_922],
+      ['broker-a', 'n2', 10_931, 10_932],
+      ['broker-b', 'n0', 11_011, 11_012],
+      ['broker-b', 'n1', 11_021, 11_022],
+      ['broker-b', 'n2', 11_031, 11_032],
+    ])
+    const largest = planCluster({ ...request, nodes: 7, brokers: 26 }).flatMap(({ ports }) => [
+      ports.client,
+      ports.peer,
+    ])
+    expect(new Set(largest).size).toBe(largest.length)
+  })
+
+  test.each([1, 3])('writes properties that a broker takes without a warning (%i nodes)', (nodes) => {
+    for (const plan of planCluster({ ...request, nodes, flush: 'async', replication: 'async' })) {
+      const file = parseProperties(formatProperties(plan.properties), 'f')
+      const { options, warnings } = readBrokerOptions(file, machine)
+      expect(warnings).toEqual([])
+      expect(options).toMatchObject({
+        brokerName: 'broker-a',
+        nodeId: plan.id,
+        flushDiskType: 'ASYNC_FLUSH',
+        raftReplication: 'async',
+        advertised: { host: '127.0.0.1', port: plan.ports.client },
+        storePathRootDir: `/data/broker-a/${plan.id}/store`,
+      })
+      expect(options.peers).toHaveLength(nodes)
+    }
+  })
+
+  test("leaves a node's own settings in its file, and says anew where it is and who its group is", () => {
+    const dir = temporaryFolder()
+    const planned = (port: number): NodePlan => {
+      const [plan] = planCluster({ ...request, flush: undefined, dir, ports: portsFrom(port) })
+      if (plan === undefined) throw new Error('three nodes have a first')
+      return plan
+    }
+    const before = planned(10_911)
+    expect(withOwnSettings(before)).toBe(before)
+    const file = writeNodeProperties(before, '127.0.0.1:9876')
+    appendFileSync(file, 'maxMessageSize=1024\nenablePropertyFilter=false\nflushDiskType=ASYNC_FLUSH\n')
+    writeNodeProperties(withOwnSettings(planned(20_911)), '127.0.0.1:9877')
+    const now = new Map(parseProperties(readFileSync(file, 'utf8'), file).entries.map(({ key, value }) => [key, value]))
+    expect(now.get('maxMessageSize')).toBe('1024')
+    expect(now.get('enablePropertyFilter')).toBe('false')
+    expect([now.get('listenPort'), now.get('namesrvAddr')]).toEqual(['20911', '127.0.0.1:9877'])
+    // Of a new group alone; its log says it since.
+    expect(now.has('flushDiskType')).toBe(false)
+  })
+
+  test.skipIf(process.platform === 'win32')("leaves a node's file to whom it was left, as for a password in it", () => {
+    const [plan] = planCluster({ ...request, dir: temporaryFolder() })
+    if (plan === undefined) throw new Error('three nodes have a first')
+    const file = writeNodeProperties(plan, '127.0.0.1:9876')
+    chmodSync(file, 0o600)
+    writeNodeProperties(withOwnSettings(plan), '127.0.0.1:9876')
+    expect(statSync(file).mode & 0o777).toBe(0o600)
+  })
+
+  test('keeps a folder that it makes out of the repository around it, and adds nothing to one that is there', () => {
+    const project = temporaryFolder()
+    const folder = join(project, '.raftmq')
+    makeClusterFolder(folder)
+    makeClusterFolder(project)
+    expect(readFileSync(join(folder, '.gitignore'), 'utf8')).toBe('*\n')
+    expect(readdirSync(project)).toEqual(['.raftmq'])
+  })
+
+  test('leaves what was changed of its name server while that ran, but for where it is', () => {
+    const dir = temporaryFolder()
+    new LiveOptions({ files: nodeTextFiles, options: localNamesrvOptions(dir, 1) }).change('orderMessageEnable=true')
+    expect(localNamesrvOptions(dir, 2)).toMatchObject({ orderMessageEnable: true, listenPort: 2 })
+  })
+
+  test('refuses what cannot be', () => {
+    expect(() => planCluster({ ...request, nodes: 8 })).toThrow('a group has 1 to 7 nodes, not 8')
+    expect(() => planCluster({ ...request, nodes: 2.5 })).toThrow('a group has 1 to 7 nodes, not 2.5')
+    expect(() => planCluster({ ...request, brokers: 0 })).toThrow('a cluster has 1 to 26 groups, not 0')
+    expect(() => planCluster({ ...request, ports: portsFrom(65_530) })).toThrow('port 65551 of broker-a does not exist')
+  })
+
+  test('refuses a name server on a port of a node', () => {
+    const plans = planCluster(request)
+    expect(() => checkNamesrvPort(plans, 9_876)).not.toThrow()
+    for (const port of [10_921, 10_922]) {
+      expect(() => checkNamesrvPort(plans, port)).toThrow(
+        `port ${port} of the name server is one of broker-a n1: choose another --namesrv-port or --port`,
+      )
+    }
+  })
+
+  test('takes clients with a VIP channel where the ports leave room for them', () => {
+    const close = planCluster({
+      ...request,
+      ports: (_, node) => ({ client: 20_000 + 2 * node, peer: 20_001 + 2 * node }),
+    })
+    expect(close.map(({ properties }) => properties.get('vipChannel'))).toEqual(['false', 'false', 'false'])
+    expect(planCluster(request).some(({ properties }) => properties.has('vipChannel'))).toBe(false)
+  })
+
+  test('keeps the shape of the folder it is started in', () => {
+    const found = { nodes: 5, brokers: 2, removed: ['broker-a/n1'] }
+    expect(chooseShape({}, undefined, 'd')).toEqual({ nodes: 3, brokers: 1, removed: [] })
+    expect(chooseShape({}, found, 'd')).toEqual(found)
+    expect(chooseShape({ nodes: 5 }, { ...found, removed: [] }, 'd')).toEqual({ ...found, removed: [] })
+    expect(() => chooseShape({ nodes: 3 }, found, 'd')).toThrow('d holds a cluster of --nodes 5 --brokers 2')
+    expect(() => chooseShape({ brokers: 3 }, found, 'd')).toThrow('d holds a cluster of --nodes 5 --brokers 2')
+  })
+
+  test('counts the nodes that groups have now, without those that left', () => {
+    const found = { nodes: 5, brokers: 1, removed: ['broker-a/n4', 'broker-a/n0'] }
+    expect(chooseShape({ nodes: 3 }, found, 'd')).toEqual(found)
+    expect(chooseShape({ nodes: 4 }, found, 'd')).toEqual({ ...found, nodes: 6 })
+    expect(() => chooseShape({ nodes: 2 }, found, 'd')).toThrow('d holds a cluster of --nodes 3 --brokers 1')
+    expect(() =>
+      chooseShape({ nodes: 7 }, { ...found, nodes: 6, removed: [...found.removed, 'broker-a/n1', 'broker-a/n2'] }, 'd'),
+    ).toThrow('d has no room for 7 nodes of a group: those that left included, a group has at most 10 in its life here')
+    const plans = planCluster({ ...request, ...chooseShape({ nodes: 5 }, found, 'd') })
+    expect(plans.map(({ id }) => id)).toEqual(['n1', 'n2', 'n3', 'n5', 'n6'])
+    expect(plans[0]?.properties.get('dLegerPeers')).toBe(
+      'n1-127.0.0.1:10922;n2-127.0.0.1:10932;n3-127.0.0.1:10942;n5-127.0.0.1:10962;n6-127.0.0.1:10972',
+    )
+  })
+
+  test('gives every group as many nodes as are asked for, whichever of them lost some', () => {
+    const found = { nodes: 3, brokers: 2, removed: ['broker-b/n1'] }
+    const shape = chooseShape({ nodes: 3 }, found, 'd')
+    expect(
+      planCluster({ ...request, ...shape })
+        .map(nodeKey)
+        .join(' '),
+    ).toBe('broker-a/n0 broker-a/n1 broker-a/n2 broker-b/n0 broker-b/n2 broker-b/n3')
+    expect(chooseShape({ nodes: 3 }, shape, 'd')).toEqual(shape)
+  })
+
+  test('lets a group grow where it was started, but not a group of one, whose node listens for no peers', () => {
+    const found = { nodes: 3, brokers: 1, removed: [] }
+    expect(chooseShape({ nodes: 5 }, found, 'd')).toEqual({ ...found, nodes: 5 })
+    expect(() => chooseShape({ nodes: 3 }, { ...found, nodes: 1 }, 'd')).toThrow('d holds a cluster of --nodes 1')
+  })
+
+  test('plans a node that joins with a file that names the members and itself', () => {
+    const [first, ...others] = planCluster(request)
+    if (first === undefined) throw new Error('a plan has nodes')
+    const joining = planJoining([first, ...others], 'n3', { client: 1, peer: 2 })
+    expect(joining.dir).toBe(first.dir.replace(/n0$/, 'n3'))
+    expect(joining.properties.get('dLegerPeers')).toBe(`${first.properties.get('dLegerPeers')};n3-127.0.0.1:2`)
+    expect(joining.properties.get('dLegerSelfId')).toBe('n3')
+    expect(joining.properties.get('brokerName')).toBe(first.properties.get('brokerName'))
+  })
+})
+
+type Status = Parameters<typeof isServing>[0][number]['status']
+
+type Mode = Exclude<Status, undefined>['mode']
+
+const strict = { flush: 'sync', replication: 'sync' } as const
+const status = (role: 'leader' | 'follower', isReady: boolean, mode: Mode = strict): Status => ({
+  role,
+  term: 1,
+  leader: 'n0',
+  isReady,
+  mode,
+  isDiskFull: false,
+})
+const group = (broker: string, ...all: Status[]) => all.map((one) => ({ plan: { broker }, status: one }))
+
+describe('a local cluster', () => {
+  test('serves once every node is up and every group has a leader that takes traffic', () => {
+    const up = group('a', status('leader', true), status('follower', true))
+    expect(isServing(up)).toBe(true)
+    expect(isServing([...up, ...group('b', status('leader', false), status('follower', true))])).toBe(false)
+    expect(isServing([...up, ...group('b', status('follower', true), status('follower', true))])).toBe(false)
+    expect(isServing([...up, ...group('b', status('leader', true), undefined)])).toBe(false)
+    expect(isServing([...up, ...group('b', status('leader', true, null))])).toBe(false)
+  })
+
+  test('tells who leads once it is up, and whose disk is full or has room again at any time', () => {
+    const follower = {
+      role: 'follower',
+      term: 1,
+      leader: 'n1',
+      isReady: true,
+      mode: strict,
+      isDiskFull: false,
+    } as const
+    const full = { ...follower, isDiskFull: true }
+    const leader = { ...follower, role: 'leader', term: 2 } as const
+    expect(newsOf(follower, leader, true)).toEqual(['leads (term 2)'])
+    expect(newsOf(follower, leader, false)).toEqual([])
+    expect(newsOf(leader, leader, true)).toEqual([])
+    expect(newsOf(undefined, full, false)).toEqual(['takes no writes until there is room: its disk is full'])
+    expect(newsOf(full, full, true)).toEqual([])
+    expect(newsOf(full, follower, true)).toEqual(['takes writes again: its disk has room'])
+  })
+
+  test('names the file that says what its folder holds where that is damaged, as by a disk that was full', () => {
+    const dir = temporaryFolder()
+    expect(readShape(dir)).toBeUndefined()
+    writeFileSync(join(dir, 'cluster.json'), '')
+    expect(() => readShape(dir)).toThrow(`${join(dir, 'cluster.json')} is damaged`)
+  })
+
+  test('restarts a node at once, and waits longer for one that dies again and again', () => {
+    expect([0, 1, 2, 3, 4, 5, 6, 7, 60].map(nextDelayMs)).toEqual([0, 0, 200, 400, 800, 1600, 3200, 5000, 5000])
+  })
+
+  test('says in one line of JSON, and in words, what it is', () => {
+    const plans = planCluster(request)
+    const nodes = plans.map((plan, at) => ({
+      plan,
+      pid: 100 + at,
+      status: status(at === 1 ? 'leader' : 'follower', true),
+    }))
+    const cluster = { namesrv: '127.0.0.1:9876', nodes, dir: '/data', shape: { nodes: 3, brokers: 1, removed: [] } }
+    const json = describeClusterJson(cluster)
+    expect(json).not.toContain('\n')
+    expect(JSON.parse(json)).toEqual({
+      namesrv: '127.0.0.1:9876',
+      groups: [{ broker: 'broker-a', flush: 'sync', replication: 'sync' }],
+      nodes: [
+        { broker: 'broker-a', id: 'n0', pid: 100, address: '127.0.0.1:10911', role: 'follower' },
+        { broker: 'broker-a', id: 'n1', pid: 101, address: '127.0.0.1:10921', role: 'leader' },
+        { broker: 'broker-a', id: 'n2', pid: 102, address: '127.0.0.1:10931', role: 'follower' },
+      ],
+    })
+    const words = describeCluster(cluster)
+    expect(words).toContain('one broker group of 3 nodes: sync flush, sync replication')
+    expect(words).toContain('kill -9 101 ')
+    expect(words).toContain('npx raftmq produce -n 127.0.0.1:9876 -t demo')
+    // One has left for good.
+    expect(describeCluster({ ...cluster, nodes: nodes.slice(1) })).toContain('one broker group of 2 nodes: ')
+  })
+
+  test('says the mode that the log of each group says, and which option a log overrules', () => {
+    const plans = planCluster({ ...request, nodes: 1, brokers: 2 })
+    const cluster = (...modes: readonly Mode[]) => ({
+      namesrv: '127.0.0.1:9876',
+      nodes: plans.map((plan, at) => ({ plan, pid: 1, status: status('leader', true, modes[at]) })),
+      dir: '/data',
+      shape: { nodes: 1, brokers: 2, removed: [] },
+    })
+    const mode = { flush: 'async', replication: 'sync' } as const
+    const alike = cluster(mode, mode)
+    expect(describeCluster(alike)).toContain('2 broker groups of a single node: async flush, sync replication.\n')
+    const apart = cluster(strict, mode)
+    expect(describeCluster(apart)).toContain(
+      ': broker-a sync flush, sync replication; broker-b async flush, sync replication.\n',
+    )
+    expect(overruledBy(apart, {})).toEqual([])
+    expect(overruledBy(apart, { flush: 'async', replication: 'sync' })).toEqual([
+      '--flush async is for new groups, and the log of broker-a says sync flush, sync replication. ' +
+        'To change it: npx raftmq mode set -n 127.0.0.1:9876 --broker broker-a --flush async',
+    ])
+  })
+})

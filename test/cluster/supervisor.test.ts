@@ -1,0 +1,56 @@
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { expect, onTestFinished, test } from 'vitest'
+import { planCluster, portsFrom } from '../../src/cluster/cluster-plan.ts'
+import { isServing, notServing } from '../../src/cluster/readiness.ts'
+import { supervise } from '../../src/cluster/supervisor.ts'
+import { StandingClock } from '../support/standing-clock.ts'
+
+const at = { flush: undefined, replication: undefined, clusterName: 'C', ports: portsFrom(10_911) } as const
+
+const node = (id: string) => ({ broker: 'broker-a', id })
+
+test('who starts a cluster that does not come to take traffic is told after ten seconds which nodes are missing', () => {
+  const dir = mkdtempSync(`${tmpdir()}/raftmq-test-`)
+  onTestFinished(() => rmSync(dir, { recursive: true, force: true }))
+  const clock = new StandingClock()
+  const said: string[] = []
+  const supervisor = supervise({
+    nodes: planCluster({ ...at, nodes: 1, brokers: 1, dir }),
+    configOf: () => {
+      throw new Error('no file')
+    },
+    restart: true,
+    verbose: false,
+    clock,
+    removed: () => undefined,
+    say: (line) => said.push(line),
+  })
+  onTestFinished(() => supervisor.kill())
+  clock.advance(9_999)
+  expect(said).toEqual([])
+  clock.advance(1)
+  expect(said).toEqual(['not ready after 10 s: broker-a n0 does not run yet; the node.log of each says more'])
+})
+
+test('a node that runs is named while it sees no leader, and no longer once it takes part', () => {
+  const status = { role: 'follower', term: 1, leader: null, isReady: false, mode: null, isDiskFull: false } as const
+  expect(
+    notServing([
+      { plan: node('n0'), status },
+      { plan: node('n1'), status: { ...status, leader: 'n2', isReady: true } },
+      { plan: node('n2'), status: { ...status, role: 'leader', leader: 'n2' } },
+    ]),
+  ).toBe('broker-a n0 sees no leader, broker-a n2 is leader, and not ready')
+})
+
+test('a node that was removed from its group while the cluster starts is neither waited for nor named', () => {
+  const mode = { flush: 'sync', replication: 'sync' } as const
+  const status = { role: 'leader', term: 1, leader: 'n0', isReady: true, mode, isDiskFull: false } as const
+  const nodes = [
+    { plan: node('n0'), status },
+    { plan: node('n1'), status: undefined, isRemoved: true },
+  ]
+  expect(notServing(nodes)).toBe('')
+  expect(isServing(nodes)).toBe(true)
+})

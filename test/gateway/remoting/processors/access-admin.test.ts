@@ -1,0 +1,127 @@
+import { describe, expect, test } from 'vitest'
+import { RequestCode } from '../../../../src/remoting/codes.ts'
+import { parseJson } from '../../../../src/remoting/json-dialect.ts'
+import { createHarness, type TestReply } from './harness.ts'
+
+const json = (reply: TestReply): unknown => (reply.bytes.length === 0 ? undefined : parseJson(reply.bytes.toString()))
+const answer = ({ code, remark }: TestReply): string => `${code} ${remark ?? ''}`.trim()
+
+const policy = (entry: Readonly<Record<string, unknown>>) => ({
+  policies: [{ entries: [{ resource: 'Topic:T', actions: ['Pub'], decision: 'Allow', ...entry }] }],
+})
+const by = (AccessKey: string, username: string) => ({ AccessKey, username })
+
+function access() {
+  const harness = createHarness()
+  const ask = (code: number, header: Readonly<Record<string, string>>, body: unknown = {}): Promise<TestReply> =>
+    harness.ask(code, header, JSON.stringify(body))
+  return { ask }
+}
+
+describe('users', () => {
+  test('are made, shown, changed and deleted', async () => {
+    const { ask } = access()
+    const user = { username: 'app', password: 'p' }
+    expect(answer(await ask(RequestCode.AUTH_CREATE_USER, { username: 'app' }, user))).toBe('0')
+    expect(answer(await ask(RequestCode.AUTH_CREATE_USER, { username: 'app' }, user))).toBe('0')
+    expect(answer(await ask(RequestCode.AUTH_CREATE_USER, { username: 'app' }, { password: 'q' }))).toBe(
+      '16 The user is existed',
+    )
+    await ask(RequestCode.AUTH_UPDATE_USER, { username: 'app' }, { userStatus: 'DISABLE', userType: 'none' })
+    const shown = { username: 'app', userType: 'Normal', userStatus: 'disable' }
+    expect(json(await ask(RequestCode.AUTH_GET_USER, { username: 'app' }))).toEqual(shown)
+    expect(json(await ask(RequestCode.AUTH_LIST_USER, { filter: 'pp' }))).toEqual([shown])
+    expect(json(await ask(RequestCode.AUTH_LIST_USER, { filter: 'x' }))).toBeUndefined()
+    await ask(RequestCode.AUTH_DELETE_USER, { username: 'app' })
+    expect(json(await ask(RequestCode.AUTH_GET_USER, { username: 'app' }))).toBeUndefined()
+    expect(answer(await ask(RequestCode.AUTH_DELETE_USER, { username: 'app' }))).toBe('0')
+    expect(answer(await ask(RequestCode.AUTH_UPDATE_USER, { username: 'app' }, {}))).toBe('16 The user is not exist')
+  })
+
+  test('without a name or a password are refused', async () => {
+    const { ask } = access()
+    expect(answer(await ask(RequestCode.AUTH_CREATE_USER, {}, { password: 'p' }))).toBe('29 The username is blank')
+    expect(answer(await ask(RequestCode.AUTH_GET_USER, { username: ' ' }))).toBe('29 The username is blank')
+    expect(answer(await ask(RequestCode.AUTH_CREATE_USER, { username: 'a' }, {}))).toMatch(
+      /^16 password can not be blank/,
+    )
+    expect(answer(await ask(RequestCode.AUTH_CREATE_USER, { username: 'a' }, { password: '******' }))).toMatch(
+      /^29 .*mask/,
+    )
+    expect(answer(await ask(RequestCode.AUTH_DELETE_USER, {}))).toBe('16 username can not be blank')
+    expect((await createHarness().ask(RequestCode.AUTH_CREATE_USER, { username: 'a' }, 'no JSON')).code).not.toBe(0)
+  })
+
+  test('that are super users are made and changed by such ones alone', async () => {
+    const { ask } = access()
+    await ask(RequestCode.AUTH_CREATE_USER, { username: 'root' }, { password: 'p', userType: 'super' })
+    await ask(RequestCode.AUTH_CREATE_USER, { username: 'app' }, { password: 'p' })
+    const said = [
+      await ask(RequestCode.AUTH_CREATE_USER, by('app', 'two'), { password: 'p', userType: 'Super' }),
+      await ask(RequestCode.AUTH_UPDATE_USER, by('app', 'app'), { userType: 'Super' }),
+      await ask(RequestCode.AUTH_UPDATE_USER, by('app', 'root'), { password: 'mine' }),
+      await ask(RequestCode.AUTH_DELETE_USER, by('app', 'root')),
+      await ask(RequestCode.AUTH_UPDATE_USER, by('root', 'app'), { userType: 'Super' }),
+    ].map(answer)
+    const refused = '16 The super user can only be update by super user'
+    expect(said).toEqual(['1 The super user can only be create by super user', refused, refused, refused, '0'])
+  })
+})
+
+describe('what users may do', () => {
+  test('is said resource by resource, shown and taken away', async () => {
+    const { ask } = access()
+    await ask(RequestCode.AUTH_CREATE_USER, { username: 'app' }, { password: 'p' })
+    const subject = 'User:app'
+    expect(answer(await ask(RequestCode.AUTH_CREATE_ACL, { subject }, policy({})))).toBe('0')
+    await ask(RequestCode.AUTH_CREATE_ACL, { subject }, policy({ resource: 'group:g*', sourceIps: ['10.0.0.0/8'] }))
+    await ask(RequestCode.AUTH_UPDATE_ACL, { subject }, policy({ actions: ['sub', 'pub'], decision: 'DENY' }))
+    const topic = { actions: ['Pub', 'Sub'], decision: 'Deny', resource: 'Topic:T', sourceIps: [] }
+    const group = { actions: ['Pub'], decision: 'Allow', resource: 'Group:g*', sourceIps: ['10.0.0.0/8'] }
+    const acl = (...entries: readonly unknown[]) => ({ subject, policies: [{ policyType: 'Custom', entries }] })
+    expect(json(await ask(RequestCode.AUTH_GET_ACL, { subject }))).toEqual(acl(topic, group))
+    expect(json(await ask(RequestCode.AUTH_LIST_ACL, { resourceFilter: 'Group' }))).toEqual([acl(group)])
+    expect(json(await ask(RequestCode.AUTH_LIST_ACL, { subjectFilter: 'else' }))).toBeUndefined()
+    await ask(RequestCode.AUTH_DELETE_ACL, { subject, resource: 'Topic:T' })
+    expect(json(await ask(RequestCode.AUTH_GET_ACL, { subject }))).toEqual(acl(group))
+    await ask(RequestCode.AUTH_DELETE_ACL, { subject })
+    expect(json(await ask(RequestCode.AUTH_GET_ACL, { subject }))).toBeUndefined()
+  })
+
+  test('goes with the user', async () => {
+    const { ask } = access()
+    const subject = 'User:app'
+    await ask(RequestCode.AUTH_CREATE_USER, { username: 'app' }, { password: 'p' })
+    await ask(RequestCode.AUTH_CREATE_ACL, { subject }, policy({}))
+    await ask(RequestCode.AUTH_DELETE_USER, { username: 'app' })
+    expect(answer(await ask(RequestCode.AUTH_GET_ACL, { subject }))).toBe('16 The subject is not exist.')
+    await ask(RequestCode.AUTH_CREATE_USER, { username: 'app' }, { password: 'p' })
+    expect(json(await ask(RequestCode.AUTH_GET_ACL, { subject }))).toBeUndefined()
+  })
+
+  test.each([
+    [{ resource: '' }, 'The resource is null.'],
+    [{ resource: 'Queue:x' }, 'The resource is null.'],
+    [{ actions: [] }, 'The actions is empty.'],
+    [{ actions: ['Any'] }, 'The actions can not be Any.'],
+    [{ sourceIps: [''] }, 'The source ip is empty.'],
+    [{ sourceIps: ['10.0.0.0/33'] }, 'The source ip is invalid.'],
+    [{ sourceIps: ['localhost'] }, 'The source ip is invalid.'],
+    [{ decision: 'maybe' }, 'The decision is null or illegal.'],
+  ])('is refused where it says %j', async (entry, why) => {
+    const { ask } = access()
+    await ask(RequestCode.AUTH_CREATE_USER, { username: 'app' }, { password: 'p' })
+    expect(answer(await ask(RequestCode.AUTH_CREATE_ACL, { subject: 'User:app' }, policy(entry)))).toBe(`16 ${why}`)
+  })
+
+  test('is refused of nobody, and of what is no user', async () => {
+    const { ask } = access()
+    const create = (subject: string, body: unknown) => ask(RequestCode.AUTH_CREATE_ACL, { subject }, body)
+    expect(answer(await create('User:x', policy({})))).toBe('16 The subject of User:x is not exist.')
+    expect(answer(await create('Role:x', policy({})))).toBe('16 The subject Role:x is not User:NAME.')
+    expect(answer(await create('User:x', {}))).toBe('1 The body of acl is null')
+    expect(answer(await ask(RequestCode.AUTH_DELETE_ACL, { subject: 'User:x' }))).toBe('16 The subject is not exist.')
+    const wrong = { subject: 'User:x', resource: 'Queue:x' }
+    expect(answer(await ask(RequestCode.AUTH_DELETE_ACL, wrong))).toBe('16 The resource Queue:x is none.')
+  })
+})

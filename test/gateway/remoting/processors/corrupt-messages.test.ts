@@ -1,0 +1,67 @@
+import { describe, expect, test } from 'vitest'
+import { decodeRecords } from '../../../../src/message/record.ts'
+import { type Harness, pullHeader, sendHeader, type TestReply } from './harness.ts'
+import { wait, withTopic } from './topic-harness.ts'
+
+/** A queue of six messages, of which the third and the fourth are damaged. */
+async function damaged(): Promise<Harness> {
+  const harness = withTopic(1)
+  for (let at = 0; at < 6; at++) await harness.ask(10, sendHeader('T'), `m${at}`)
+  for (const { offset } of harness.log.messages('T', 0).slice(2, 4)) harness.store.rotten.add(offset)
+  return harness
+}
+
+const pull = (harness: Harness, queueOffset: number, consumerGroup = 'CG'): Promise<TestReply> =>
+  harness.ask(11, pullHeader('T', { queueOffset, consumerGroup }))
+
+const pop = (harness: Harness, maxMsgNums: number): Promise<TestReply> => {
+  const header = { consumerGroup: 'CG', topic: 'T', queueId: -1, maxMsgNums, invisibleTime: 10_000, pollTime: 0 }
+  return harness.ask(200_050, { ...header, bornTime: 0, initMode: 0 })
+}
+
+const bodies = ({ bytes }: TestReply): string[] => decodeRecords(bytes).map(({ body }) => body.toString())
+
+describe('messages that have rotted on a node by itself', () => {
+  test('are lost once the disk was asked for them again for a minute: consumers go on behind them, and each is told of once', async () => {
+    const harness = await damaged()
+    expect(bodies(await pull(harness, 0))).toEqual(['m0', 'm1'])
+    expect((await pull(harness, 2)).code).toBe(1)
+    harness.clock.advance(59_000)
+    expect((await pull(harness, 2)).code).toBe(1)
+    harness.clock.advance(1_000)
+    for (const group of ['CG', 'Other']) {
+      expect(await pull(harness, 2, group)).toMatchObject({ code: 20, fields: { nextBeginOffset: 4, maxOffset: 6 } })
+    }
+    expect(bodies(await pull(harness, 4))).toEqual(['m4', 'm5'])
+    expect(harness.stats.sums('ROTTEN_NUMS')).toEqual([['T', 2]])
+  })
+
+  test('keep none behind them from being popped, and no checkpoint of a pop from its end', async () => {
+    const harness = await damaged()
+    expect(bodies(await pop(harness, 2))).toEqual(['m0', 'm1'])
+    expect((await pop(harness, 2)).code).toBe(1)
+    harness.store.rotten.add(harness.log.messages('T', 0)[0]?.offset ?? -1)
+    await wait(harness, 75_000)
+    expect(bodies(await pop(harness, 32)).sort()).toEqual(['m1', 'm4', 'm5'])
+    expect(Array.from(harness.checkpoints.all()).flatMap(({ pending }) => Array.from(pending))).toHaveLength(3)
+  })
+
+  test('are waited for where others have them', async () => {
+    const harness = await damaged()
+    harness.peers.push('n1')
+    expect((await pull(harness, 2)).code).toBe(1)
+    harness.clock.advance(600_000)
+    expect((await pull(harness, 2)).code).toBe(1)
+    harness.store.rotten.clear()
+    expect(bodies(await pull(harness, 2))).toEqual(['m2', 'm3', 'm4', 'm5'])
+    expect(harness.stats.sums('ROTTEN_NUMS')).toEqual([])
+  })
+})
+
+test('consumers are led at once past messages that no node of a group has any more', async () => {
+  const harness = await damaged()
+  harness.peers.push('n1')
+  harness.store.isRotLost = true
+  expect(await pull(harness, 2)).toMatchObject({ code: 20, fields: { nextBeginOffset: 4, maxOffset: 6 } })
+  expect(harness.stats.sums('ROTTEN_NUMS')).toEqual([['T', 2]])
+})

@@ -1,0 +1,182 @@
+/**
+ * Every request of the broker with every field forged in turn, and with bodies that are none: it is answered, a refusal
+ * changes nothing, and nothing fails in a way that nobody foresaw.
+ */
+import { describe, expect, test } from 'vitest'
+import type { Log } from '../../../../src/lib/log.ts'
+import { silentLog } from '../../../../src/lib/log.ts'
+import { RequestCode, requestCodeName } from '../../../../src/remoting/codes.ts'
+import type { FieldTable } from '../../../../src/remoting/header.ts'
+import { SendMessageRequestHeader } from '../../../../src/remoting/headers/send.ts'
+import { subscriptionGroup } from '../../../../src/broker/metadata/subscription-groups.ts'
+import { digestRows } from '../../../../src/broker/metadata/table-rows.ts'
+import { createHarness, type Harness, sendHeader } from './harness.ts'
+import { withTopic } from './topic-harness.ts'
+
+const routes = createHarness().routes
+
+/** What a sane client would say, by the field's name; by its kind where no name is here. */
+const sane: Readonly<Record<string, string>> = {
+  topic: 'T',
+  consumerGroup: 'CG',
+  group: 'CG',
+  groupName: 'CG',
+  srcGroup: 'CG',
+  destGroup: 'CG',
+  compareGroup: 'CG',
+  originTopic: 'T',
+  producerGroup: 'PG',
+  defaultTopic: 'TBW102',
+  queueId: '0',
+  offset: '0',
+  commitOffset: '0',
+  queueOffset: '0',
+  maxMsgNums: '8',
+  sysFlag: '0',
+  expType: 'TAG',
+  exp: '*',
+  subscription: '*',
+  expressionType: 'TAG',
+  extraInfo: '0 1700000000000 60000 0 0 broker-a 0 0',
+  invisibleTime: '60000',
+  pollTime: '0',
+  suspendTimeoutMillis: '0',
+  batch: 'false',
+  properties: 'TAGS\u0001A\u0002',
+  commitOrRollback: '8',
+}
+const saneByKind = { string: 'T', text: 'x', int: '1', long: '1', boolean: 'true', double: '1' } as const
+
+const numbers = ['-1', '0', '2147483647', '-2147483648', '9223372036854775807', '-9223372036854775808', 'NaN', '1e3']
+const texts = [
+  '',
+  ' ',
+  '*',
+  '@',
+  '%RETRY%',
+  '%RETRY%CG',
+  '%DLQ%CG',
+  '__proto__',
+  'a\u0001b\u0002',
+  '\u0000',
+  'x'.repeat(40_000),
+]
+const forged = {
+  string: texts,
+  text: texts,
+  int: [...numbers, '2147483648', ''],
+  long: [...numbers, '9223372036854775808', ''],
+  boolean: ['', '1', 'yes'],
+  double: ['NaN', 'Infinity', '-1', ''],
+} as const
+
+const bodies = [
+  '',
+  '{',
+  '[]',
+  'null',
+  '0',
+  '"text"',
+  '{}',
+  '{"__proto__":{"a":1}}',
+  '['.repeat(100_000),
+  `{"acks":${'['.repeat(10_000)}`,
+  Buffer.from([0xff, 0xfe, 0, 0, 0x80, 0x81]),
+  Buffer.alloc(64),
+]
+
+interface World extends Harness {
+  /** What failed unforeseen. */
+  readonly said: string[]
+}
+
+async function begin(): Promise<World> {
+  const said: string[] = []
+  const log: Log = {
+    ...silentLog,
+    error: (fields, message) => said.push(`${message}: ${JSON.stringify(fields)}`),
+  }
+  const harness = withTopic(2, { log })
+  harness.groups.apply('create', [subscriptionGroup('CG')], { timestampMs: 1 })
+  for (const text of ['one', 'two']) await harness.ask(10, sendHeader('T'), text)
+  return { ...harness, said }
+}
+
+/** Whoever says the name of a group has it made, and its retry topic: also one who is refused then, as in RocketMQ. */
+const makingGroups: ReadonlySet<number> = new Set([
+  RequestCode.PULL_MESSAGE,
+  RequestCode.LITE_PULL_MESSAGE,
+  RequestCode.CONSUMER_SEND_MSG_BACK,
+])
+
+/** All that is replicated and that a refused request must leave alone. */
+function stateOf({ log }: Harness, code: number): string {
+  const isMade = (table: string, key: string): boolean =>
+    makingGroups.has(code) && (table === 'subscriptionGroups' || (table === 'topics' && /^@|^%RETRY%/.test(key)))
+  const rows = [...log.tables.values()].map(
+    (table) => `${table.name} ${digestRows([...table.rows()].filter(([key]) => !isMade(table.name, key)))}`,
+  )
+  return [...rows, `${log.all().length} records`].join('\n')
+}
+
+function fieldsOf(route: (typeof routes)[number]): readonly { name: string; kind: keyof typeof forged }[] {
+  // 310, 320 and 325 are a send under one-letter names.
+  const table: FieldTable = 'fields' in route.request ? tableOf(route.request.fields) : SendMessageRequestHeader.fields
+  const isShort = !('fields' in route.request)
+  return Object.entries(table).map(([name, { kind, short }]) => ({ name: isShort ? (short ?? name) : name, kind }))
+}
+
+function tableOf(fields: unknown): FieldTable {
+  // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- what `defineHeader` gives under this name
+  return fields as FieldTable
+}
+
+const saneShort = new Map(
+  Object.entries(SendMessageRequestHeader.fields).map(([name, { short }]) => [short ?? name, sane[name]]),
+)
+
+function saneFields(route: (typeof routes)[number]): Record<string, string> {
+  const isShort = !('fields' in route.request)
+  return Object.fromEntries(
+    fieldsOf(route).map(({ name, kind }) => [name, (isShort ? saneShort.get(name) : sane[name]) ?? saneByKind[kind]]),
+  )
+}
+
+/** What went wrong with the request; undefined when nothing did. */
+async function faultOf(world: World, code: number, fields: Record<string, string>, body: Buffer | string = '') {
+  const before = stateOf(world, code)
+  const replies = world.send(code, fields, body)
+  await world.turn(12)
+  const [reply] = replies
+  const unforeseen = world.said.splice(0)
+  if (unforeseen.length > 0) return unforeseen.join('\n').slice(0, 400)
+  if (world.log.broken !== undefined) return `the log cannot hold it: ${world.log.broken.message}`
+  const isRefused = reply !== undefined && reply.code !== 0 && reply.header === undefined
+  if (isRefused && stateOf(world, code) !== before) return `it is refused (${reply.code}), and something changed`
+  return undefined
+}
+
+describe.each(routes.map((route) => [requestCodeName(route.code), route] as const))('%s', (_name, route) => {
+  test('with any field forged does no harm', async () => {
+    const world = await begin()
+    const faults: string[] = []
+    for (const { name, kind } of fieldsOf(route)) {
+      for (const value of forged[kind]) {
+        const fault = await faultOf(world, route.code, { ...saneFields(route), [name]: value }, 'body')
+        if (fault !== undefined) faults.push(`${name}=${value.slice(0, 40)}: ${fault}`)
+      }
+    }
+    expect(faults).toEqual([])
+  })
+
+  test('with a body that is none, or without fields, does no harm', async () => {
+    const world = await begin()
+    const faults: string[] = []
+    for (const body of bodies) {
+      const fault = await faultOf(world, route.code, saneFields(route), body)
+      if (fault !== undefined) faults.push(`${body.toString().slice(0, 40)}: ${fault}`)
+    }
+    const fault = await faultOf(world, route.code, {})
+    expect([...faults, ...(fault === undefined ? [] : [fault])]).toEqual([])
+  })
+})

@@ -1,0 +1,348 @@
+/** A broker of one node without log, disk or sockets: the processors' real routes on real tables and a store in memory. */
+import { type Log, silentLog } from '../../../../src/lib/log.ts'
+import { seededRandom } from '../../../../src/lib/prng.ts'
+import { RateLimitedLogger } from '../../../../src/lib/rate-limited-logger.ts'
+import { LanguageCode } from '../../../../src/remoting/codes.ts'
+import { Fields } from '../../../../src/remoting/fields.ts'
+import { type Call, type Origin, type Reply, Router } from '../../../../src/remoting/route.ts'
+import { Admission } from '../../../../src/broker/replication/admission.ts'
+import type { SlaveAcks } from '../../../../src/broker/replication/slave-acks.ts'
+import { AutoCreate } from '../../../../src/broker/metadata/auto-create.ts'
+import { BrokerStats } from '../../../../src/broker/metrics/broker-stats.ts'
+import { Clients } from '../../../../src/broker/sessions/clients.ts'
+import { ClientServices } from '../../../../src/broker/consume/client-services.ts'
+import { CorruptMessages } from '../../../../src/broker/maintenance/corrupt-messages.ts'
+import { PopServices } from '../../../../src/broker/pop/pop-services.ts'
+import { TopicQueues } from '../../../../src/broker/consume/topic-queues.ts'
+import type { BrokerIdentity } from '../../../../src/broker/common/identity.ts'
+import type { Proposals } from '../../../../src/broker/common/ports.ts'
+import { NodeTables } from '../../../../src/broker/replication/node-tables.ts'
+import { brokerRoutes, needsFrom } from '../../../../src/gateway/remoting/processors/index.ts'
+import { QueueLocks } from '../../../../src/broker/metadata/queue-locks.ts'
+import { errorReplies } from '../../../../src/gateway/remoting/response-codes.ts'
+import { systemGroups } from '../../../../src/broker/metadata/subscription-groups.ts'
+import { systemTopics } from '../../../../src/broker/metadata/topics.ts'
+import { ScheduleServices } from '../../../../src/broker/schedule/schedule-services.ts'
+import { TimerRemovals } from '../../../../src/broker/schedule/timer-removals.ts'
+import { ManualClock } from '../../../support/manual-clock.ts'
+import { FakeOrigin, FakeRelay } from './fakes.ts'
+import { MemoryLog } from './memory-log.ts'
+import { MemoryStore } from './memory-store.ts'
+import { MemoryTimers } from './memory-timers.ts'
+
+export { FakeOrigin } from './fakes.ts'
+export { pullHeader, sendHeader } from './request-headers.ts'
+
+/** RocketMQ's messageDelayLevel. */
+export const DELAYS_MS = [1, 5, 10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1200, 1800, 3600, 7200].map(
+  (seconds) => seconds * 1_000,
+)
+
+export const identity: BrokerIdentity = {
+  clusterName: 'DefaultCluster',
+  brokerName: 'broker-a',
+  address: '127.0.0.1:10911',
+  ip: '127.0.0.1',
+  storeHost: { ip: Uint8Array.of(127, 0, 0, 1), port: 10911 },
+  regionId: 'DefaultRegion',
+  traceOn: true,
+}
+
+export interface TestReply extends Reply {
+  readonly fields: Readonly<Record<string, unknown>>
+  readonly bytes: Buffer
+}
+
+export interface Asking {
+  readonly letGo?: () => void
+  /** A LanguageCode; Java unless said otherwise. */
+  readonly language?: number
+  readonly version?: number
+  readonly oneway?: boolean
+  readonly origin?: Origin
+}
+
+export type Harness = ReturnType<typeof createHarness>
+
+export function createHarness(
+  given: {
+    readonly autoCreate?: boolean
+    readonly maxSends?: number
+    readonly slaveAcks?: Pick<SlaveAcks, 'confirm'>
+    readonly options?: Readonly<Record<string, boolean | number | string>>
+    readonly clock?: ManualClock
+    /** The door to the log; without it, what is proposed is applied at once. */
+    readonly proposals?: (log: MemoryLog) => Proposals
+    readonly beforeRead?: () => Promise<void> | undefined
+    /** Hears what failed in a way that nobody foresaw, and that sends do. */
+    readonly log?: Log
+  } = {},
+) {
+  const clock = given.clock ?? new ManualClock()
+  const log = new MemoryLog(clock)
+  const proposals = given.proposals?.(log) ?? log
+  const store = new MemoryStore(log, given.beforeRead)
+  const leadership = {
+    isReady: true,
+    isAlone: false,
+    isReadOnly: false,
+    isServing: true,
+    term: 1,
+    view: { role: 'leader' },
+    onChange: () => undefined,
+    readBarrier: () => Promise.resolve(),
+  }
+  const timerIndex = new MemoryTimers()
+  const tables = new NodeTables({
+    locks: new QueueLocks({ proposals, clock, leaseMs: 60_000 }),
+    timers: new TimerRemovals(() => timerIndex),
+    topicGoes: (topic) => clientServices.topicGoes(topic),
+    topicDeleted: () => undefined,
+  })
+  for (const [name, table] of tables.byName) log.tables.set(name, table)
+  const { topics, groups, offsets, delayOffsets, halves, requestModes, checkpoints, locks, access } = tables
+  const autoCreateTopicEnable = given.autoCreate ?? true
+  const system = systemTopics({
+    clusterName: identity.clusterName,
+    brokerName: identity.brokerName,
+    autoCreateTopicEnable,
+    defaultTopicQueueNums: 8,
+    clusterTopicEnable: true,
+    brokerTopicEnable: true,
+    traceTopicEnable: false,
+    msgTraceTopicName: 'RMQ_SYS_TRACE_TOPIC',
+    reviveQueueNum: 8,
+  })
+  topics.apply('form', [system], { timestampMs: clock.nowMs() })
+  groups.apply('form', [systemGroups()], { timestampMs: clock.nowMs() })
+  const random = seededRandom(1)
+  const stats = new BrokerStats({ clock, clusterName: identity.clusterName, maxItems: 1_000 })
+  const clients = new Clients({ clock, options: { expireMs: 120_000, maxMembers: 2_000 } })
+  const relay = new FakeRelay(clients)
+  const autoCreate = new AutoCreate({
+    topics,
+    groups,
+    proposals,
+    options: { autoCreateTopicEnable, autoCreateSubscriptionGroup: true },
+  })
+  const dropped: number[] = []
+  const admission = new Admission({ max: given.maxSends ?? 1_000, what: 'sends' })
+  const options = {
+    authorizationEnabled: false,
+    authenticationEnabled: false,
+    aclEnable: false,
+    exposeUserPasswords: false,
+    authorizationWhitelist: [],
+    brokerPermission: 6,
+    maxMessageSize: 4_194_304,
+    decideWithinMs: 2_500,
+    enablePropertyFilter: true,
+    longPollingEnable: true,
+    shortPollingTimeMills: 1_000,
+    maxTransferBytesOnMessageInMemory: 262_144,
+    maxTransferCountOnMessageInMemory: 32,
+    slaveReadEnable: false,
+    maxParkedPulls: 3,
+    notifyConsumerIdsChangedEnable: true,
+    channelExpiredTimeout: 120_000,
+    slowPullBytes: 300,
+    defaultQueryMaxNum: 32,
+    storeReplyMessageEnable: true,
+    useServerSideResetOffset: true,
+    enableTopicMessageTypeCheck: false,
+    enableMixedMessageType: false,
+    messageDelayLevel: DELAYS_MS,
+    timerWheelEnable: true,
+    timerMaxDelaySec: 31_622_400,
+    recallMessageEnable: true,
+    enableRetryTopicV2: false,
+    popFromRetryProbability: 20,
+    serverLoadBalancerEnable: true,
+    defaultMessageRequestMode: 'PULL' as const,
+    defaultPopShareQueueNum: -1,
+    popInflightMessageThreshold: 10,
+    rejectTransactionMessage: false,
+    transactionTimeOut: 6_000,
+    transactionCheckInterval: 30_000,
+    transactionCheckMax: 15,
+    fileReservedTime: 72,
+    ...given.options,
+  }
+  /** Nodes that have a copy of the log. */
+  const peers: string[] = []
+  const rotten = new CorruptMessages({ isAlone: () => peers.length === 0, store, stats, clock, log: silentLog })
+  const shared = { clock, random, log: silentLog, tables, store, rotten, stats }
+  const answers = { isBackedUp: false }
+  const common = { ...shared, proposals, leadership, autoCreate, options, answers }
+  const clientServices = new ClientServices({ ...common, clients, relay, identity, isElectedInDoubt: () => true })
+  const { hold, commits, cutQueues, sessions } = clientServices
+  // Not started: tests begin and end what it does by the clock one by one.
+  const timed = new ScheduleServices({
+    ...common,
+    timers: timerIndex,
+    network: { clients, relay },
+    identity,
+  })
+  log.onStored = (draft, { queueOffset, offset }) => {
+    timerIndex.stored(draft, offset)
+    hold.arrived(draft.topic, draft.queueId, queueOffset + 1)
+    pop.popHold.arrived(draft.topic, draft.queueId)
+  }
+  const pop = new PopServices(common)
+  let unique = 0
+  const configuration = {
+    text: 'a=b\n',
+    version: { counter: 1, stateVersion: 0, timestamp: 2 },
+    update: () => ({}),
+  }
+  const runtime = {
+    bootTimestampMs: clock.nowMs() - 90_061_000,
+    nowMs: clock.nowMs(),
+    commitLogMinOffset: 0,
+    commitLogMaxOffset: 5_000,
+    flushedOffset: 1_000,
+    dispatchedOffset: 4_000,
+    earliestMessageTimestampMs: -1,
+    disks: {
+      log: { totalBytes: 4 * 1_024 ** 3, freeBytes: 3 * 1_024 ** 3 },
+      data: { totalBytes: 1_024 ** 3, freeBytes: 1_024 ** 3 / 2 },
+    },
+    followers: [],
+    lossTerm: 0,
+    more: { 'raftmq.nodeId': 'n0' },
+  }
+  const routes = brokerRoutes({
+    ...needsFrom({ tables, clients: clientServices, timed, pop }),
+    stats,
+    rotten,
+    warnings: new RateLimitedLogger({ clock, log: given.log ?? silentLog }),
+    clients,
+    autoCreate,
+    admission,
+    recover: () => false,
+    topicQueues: new TopicQueues({
+      client: { invoke: () => Promise.reject(new Error('no name server')) },
+      namesrvs: () => [],
+      topics,
+      brokerName: identity.brokerName,
+      clock,
+    }),
+    dropExpired: () => Promise.resolve(void dropped.push(clock.nowMs())),
+    proposals,
+    leadership,
+    answers,
+    store,
+    identity,
+    random,
+    uniqueId: () => `BROKERMADE${unique++}`,
+    clock,
+    log: given.log ?? silentLog,
+    relay,
+    configuration,
+    nodeRuntime: () => Promise.resolve(runtime),
+    changeMode: () => Promise.resolve(),
+    transferLeadership: () => Promise.reject(new Error('a group of one')),
+    acceptDoubt: () => {},
+    members: {
+      list: () => ({ term: 1, isChanging: false, members: [], removed: [] }),
+      change: () => Promise.reject(new Error('a group of one')),
+      followerFor: (told) => told,
+    },
+    slaves: { join: () => Promise.reject(new Error('no slaves here')) },
+    slaveAcks: given.slaveAcks,
+    options,
+  })
+  const router = new Router({ routes, errors: errorReplies, log: given.log ?? silentLog })
+  const origin = new FakeOrigin()
+
+  /** Sends a request; `replies` fills when it is answered. */
+  function send(
+    code: number,
+    fields: Readonly<Record<string, string | number | boolean | undefined>> = {},
+    body: Buffer | string = '',
+    asking: Asking = {},
+  ): TestReply[] {
+    const replies: TestReply[] = []
+    const texts: Record<string, string> = {}
+    for (const [name, value] of Object.entries(fields)) if (value !== undefined) texts[name] = String(value)
+    const call: Call = {
+      code,
+      version: asking.version ?? 479,
+      language: asking.language ?? LanguageCode.JAVA,
+      fields: Fields.ofRecord(texts),
+      body: Buffer.isBuffer(body) ? body : Buffer.from(body),
+      oneway: asking.oneway ?? false,
+      connection: asking.origin ?? origin,
+      hold: () => undefined,
+      letGo: () => asking.letGo?.(),
+      respond(reply) {
+        if (replies.length > 0) throw new Error('answered twice')
+        const parts = reply.body === undefined ? [] : Buffer.isBuffer(reply.body) ? [reply.body] : [...reply.body]
+        replies.push({ ...reply, fields: reply.header ?? {}, bytes: Buffer.concat(parts) })
+      },
+    }
+    router.dispatch(call)
+    return replies
+  }
+
+  async function ask(...request: Parameters<typeof send>): Promise<TestReply> {
+    const replies = send(...request)
+    for (let turns = 0; turns < 50 && replies.length === 0; turns++) await turn()
+    const reply = replies[0]
+    if (reply === undefined) throw new Error(`no answer to ${request[0]}`)
+    return reply
+  }
+
+  /** Lets promises and the turn's end run, so many times. */
+  async function turn(times = 1): Promise<void> {
+    for (let turns = 0; turns < times; turns++) {
+      await new Promise<void>((resolve) => setImmediate(resolve))
+      clock.advance(0)
+    }
+  }
+
+  return {
+    clock,
+    log,
+    access,
+    cutQueues,
+    proposals,
+    checkpoints,
+    requestModes,
+    pop,
+    dropped,
+    store,
+    leadership,
+    answers,
+    offsets,
+    locks,
+    topics,
+    groups,
+    commits,
+    hold,
+    stats,
+    peers,
+    rotten,
+    clients,
+    relay,
+    sessions,
+    admission,
+    autoCreate,
+    delayLevels: timed.levels,
+    delayOffsets,
+    halves,
+    timerIndex,
+    timed,
+    timers: timed.timers,
+    claims: timed.claims,
+    transactions: timed.transactions,
+    options,
+    routes,
+    origin,
+    send,
+    ask,
+    turn,
+    /** As if this node led from now on. */
+    elected: () => clientServices.roleChanged(),
+  }
+}

@@ -1,0 +1,66 @@
+/** Messages that have as many properties as the broker takes: none of what it adds to them later may find no room. */
+import { describe, expect, test } from 'vitest'
+import { DelaySchedule } from '../../../../src/broker/schedule/delay-schedule.ts'
+import { TransactionChecks } from '../../../../src/broker/transaction/transaction-checks.ts'
+import { silentLog } from '../../../../src/lib/log.ts'
+import { PROPERTIES_BYTES_MAX } from '../../../../src/message/record.ts'
+import { FakeOrigin, type Harness, identity, sendHeader } from './harness.ts'
+import { wait, withTopic } from './topic-harness.ts'
+
+const HALF = 'RMQ_SYS_TRANS_HALF_TOPIC'
+const TIMER = 'rmq_sys_wheel_timer'
+
+/** Sends `large` with the longest property that is taken beside these, then `small` without it. */
+async function sendBoth(harness: Harness, properties: string): Promise<void> {
+  const bornTimestamp = harness.clock.nowMs()
+  const codeOf = async (body: string, more: string): Promise<number> =>
+    (await harness.ask(10, sendHeader('T', { bornTimestamp, properties: `${properties}${more}` }), body)).code
+  let bytes = PROPERTIES_BYTES_MAX
+  while ((await codeOf('large', `UNIQ_KEY\u0001U1\u0002x\u0001${'x'.repeat(bytes)}\u0002`)) !== 0) bytes--
+  expect(bytes).toBeGreaterThan(PROPERTIES_BYTES_MAX - 1_000)
+  expect(await codeOf('small', 'UNIQ_KEY\u0001U2\u0002')).toBe(0)
+}
+
+const texts = (harness: Harness, topic: string): string[] =>
+  harness.log.messages(topic, 0).map(({ body }) => body.toString())
+
+describe('a message with as many properties as are taken', () => {
+  test('that waits for its time is delivered, and keeps no other waiting', async () => {
+    const harness = withTopic(1)
+    await sendBoth(harness, 'TIMER_DELAY_MS\u00011000\u0002')
+    await wait(harness, 1_500)
+    expect(texts(harness, 'T')).toEqual(['large', 'small'])
+  })
+
+  test('that waits for its time is stored again before retention drops it', async () => {
+    const harness = withTopic(1)
+    await sendBoth(harness, 'TIMER_DELAY_SEC\u00013600\u0002')
+    const last = harness.log.messages(TIMER, 0).at(-1)?.offset ?? 0
+    expect(await harness.timers.keepBefore(last + 1)).toBe(Infinity)
+    expect(texts(harness, TIMER)).toEqual(['large', 'small', 'large', 'small'])
+  })
+
+  test('that waits at a delay level is stored again before retention drops it', async () => {
+    const harness = withTopic(1)
+    const { delayOffsets: offsets, delayLevels: levels } = harness
+    const schedule = new DelaySchedule({ ...harness, offsets, levels, proposals: harness.log, log: silentLog })
+    await sendBoth(harness, 'DELAY\u000118\u0002')
+    await wait(harness, 200)
+    await schedule.keepBefore(Infinity)
+    schedule.close()
+    expect(texts(harness, TIMER)).toEqual(['large', 'small'])
+  })
+
+  test('that is the half of a transaction is asked about, and so are all others', async () => {
+    const harness = withTopic(1)
+    const producer = new FakeOrigin('10.0.0.9')
+    const body = { clientID: 'p1', producerDataSet: [{ groupName: 'PG' }], consumerDataSet: [] }
+    await harness.ask(34, {}, JSON.stringify(body), { origin: producer })
+    const checks = new TransactionChecks({ ...harness, brokerName: identity.brokerName, log: silentLog })
+    await sendBoth(harness, 'TRAN_MSG\u0001true\u0002PGROUP\u0001PG\u0002')
+    await wait(harness, 31_000)
+    checks.close()
+    expect(producer.received.filter(({ code }) => code === 39)).toHaveLength(2)
+    expect(texts(harness, HALF)).toEqual(['large', 'small', 'large', 'small'])
+  })
+})

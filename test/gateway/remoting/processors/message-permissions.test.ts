@@ -1,0 +1,72 @@
+/** Requests that name a message by its place in the log are held against what lies there. */
+import { expect, test } from 'vitest'
+import { decodeOffsetMessageId, encodeOffsetMessageId } from '../../../../src/message/message-id.ts'
+import { RequestCode } from '../../../../src/remoting/codes.ts'
+import { createHarness, identity, sendHeader } from './harness.ts'
+
+const by = { AccessKey: 'app' }
+
+/** A message of each topic, and a user with rights to `mine` and to the group G. */
+function world() {
+  const harness = createHarness({ options: { authorizationEnabled: true } })
+  const { ask, access } = harness
+  const { users, acls } = access
+  users.apply('create', [{ username: 'app', password: 'p', userType: 'Normal', userStatus: 'enable' }, true])
+  const allowed = { actions: ['Pub', 'Sub', 'Get'], sourceIps: [], decision: 'Allow' }
+  const entries = ['Topic:mine', 'Group:G'].map((resource) => ({ resource, ...allowed }))
+  acls.apply('update', ['app', [{ policyType: 'Custom', entries }]])
+  const send = async (topic: string, properties = ''): Promise<number> => {
+    const { fields } = await ask(RequestCode.SEND_MESSAGE, sendHeader(topic, { properties }), 'x')
+    return decodeOffsetMessageId(String(fields['msgId'])).offset
+  }
+  return { ...harness, send }
+}
+
+const theirs = 'User:app has no permission to access Topic:theirs from 10.0.0.7, no matched policies.'
+
+test('a message is shown to whoever may look at its topic, whatever the request says of it', async () => {
+  const { ask, send } = world()
+  const [mine, other] = [await send('mine'), await send('theirs')]
+  const delayed = await send('theirs', 'DELAY\u00013\u0002')
+  const view = (offset: number) => ask(RequestCode.VIEW_MESSAGE_BY_ID, { ...by, topic: 'mine', offset })
+  expect(await view(mine)).toMatchObject({ code: 0 })
+  expect(await view(other)).toMatchObject({ code: 16, remark: theirs })
+  expect(await view(delayed)).toMatchObject({ code: 16, remark: theirs })
+})
+
+test('a message comes again to the group of whoever may consume its topic, and is handed to no other consumer', async () => {
+  const { ask, send } = world()
+  const [mine, other] = [await send('mine'), await send('theirs')]
+  const back = (offset: number) =>
+    ask(RequestCode.CONSUMER_SEND_MSG_BACK, { ...by, group: 'G', offset, delayLevel: -1, originTopic: 'mine' })
+  expect(await back(mine)).toMatchObject({ code: 0 })
+  expect(await back(other)).toMatchObject({ code: 16, remark: theirs })
+  const again = await send('%RETRY%G')
+  expect(await back(again)).toMatchObject({ code: 0 })
+  const msgId = encodeOffsetMessageId(identity.storeHost, other)
+  const directly = await ask(RequestCode.CONSUME_MESSAGE_DIRECTLY, { ...by, consumerGroup: 'G', msgId })
+  expect(directly).toMatchObject({ code: 16, remark: theirs })
+})
+
+test('a message that comes again to a group is handed to none whose name that one begins with', async () => {
+  const { ask, send } = world()
+  const back = (offset: number) =>
+    ask(RequestCode.CONSUMER_SEND_MSG_BACK, { ...by, group: 'G', offset, delayLevel: -1 })
+  expect(await back(await send('%RETRY%G_2', 'RETRY_TOPIC\u0001theirs\u0002'))).toMatchObject({
+    code: 16,
+    remark: theirs,
+  })
+  expect(await back(await send('%RETRY%G', 'RETRY_TOPIC\u0001mine\u0002'))).toMatchObject({ code: 0 })
+})
+
+test('a transaction is ended by whoever may send to its topic, whatever the request says of it', async () => {
+  const { ask, send } = world()
+  const half = 'TRAN_MSG\u0001true\u0002PGROUP\u0001P\u0002'
+  const end = (commitLogOffset: number, tranStateTableOffset: number) => {
+    const header = { ...by, producerGroup: 'P', tranStateTableOffset, commitLogOffset, commitOrRollback: 8 }
+    return ask(RequestCode.END_TRANSACTION, header)
+  }
+  const [mine, other] = [await send('mine', half), await send('theirs', half)]
+  expect(await end(mine, 0)).toMatchObject({ code: 0 })
+  expect(await end(other, 1)).toMatchObject({ code: 16, remark: theirs })
+})

@@ -1,0 +1,274 @@
+import { describe, expect, test } from 'vitest'
+import { decodeRecords } from '../../../../src/message/record.ts'
+import { subscriptionGroup } from '../../../../src/broker/metadata/subscription-groups.ts'
+import { emptyResult } from '../../../../src/store/consumequeue/consume-queue-pull.ts'
+import { type Harness, sendHeader, type TestReply } from './harness.ts'
+import { withTopic } from './topic-harness.ts'
+
+type Given = Readonly<Record<string, string | number | boolean>>
+
+async function withMessages(count: number): Promise<Harness> {
+  const harness = withTopic(1)
+  harness.groups.apply('create', [subscriptionGroup('CG')], { timestampMs: 1 })
+  for (let at = 0; at < count; at++) await harness.ask(10, sendHeader('T'), `m${at}`)
+  return harness
+}
+
+const ask = { consumerGroup: 'CG', topic: 'T', queueId: -1, bornTime: 0 }
+
+const popHeader = (given: Given = {}): Given => ({
+  ...ask,
+  maxMsgNums: 32,
+  invisibleTime: 10_000,
+  pollTime: 0,
+  initMode: 0,
+  ...given,
+})
+
+const bodies = (reply: TestReply | undefined): string[] =>
+  decodeRecords(reply?.bytes ?? Buffer.alloc(0)).map(({ body }) => body.toString())
+
+/** The time of what was popped goes by, and what is due comes again. */
+async function comeAgain(harness: Harness): Promise<void> {
+  harness.clock.advance(10_000)
+  await harness.turn(10)
+  harness.clock.advance(200)
+  await harness.turn(10)
+}
+
+test('a pop takes one message of a queue while the answers to others wait for the network', async () => {
+  const harness = await withMessages(3)
+  harness.answers.isBackedUp = true
+  expect(bodies(await harness.ask(200_050, popHeader()))).toEqual(['m0'])
+})
+
+test('a pop takes no more than an answer may hold, from however many queues: clients read no frame above 16 MiB', async () => {
+  const harness = withTopic(4)
+  harness.groups.apply('create', [subscriptionGroup('CG')], { timestampMs: 1 })
+  const sizes = [1_500_000, 1_500_000, 1_500_000, 4_194_304]
+  for (const [queueId, size] of sizes.entries()) await harness.ask(10, sendHeader('T', { queueId }), Buffer.alloc(size))
+  const large: number[][] = []
+  const popped: number[] = []
+  for (let pops = 0; pops < 4; pops++) {
+    const { bytes } = await harness.ask(200_050, popHeader())
+    const lengths = bytes.length === 0 ? [] : decodeRecords(bytes).map(({ body }) => body.length)
+    popped.push(...lengths)
+    if (bytes.length > 4_194_304) large.push(lengths)
+  }
+  expect(popped.sort((a, b) => a - b)).toEqual(sizes)
+  expect(large).toEqual([[4_194_304]])
+})
+
+describe('a pop that waits', () => {
+  test('is given what comes while another one takes from the queue', async () => {
+    const harness = await withMessages(0)
+    // The group keeps where it begins.
+    expect((await harness.ask(200_050, popHeader())).code).toBe(210)
+    const replies = [1, 2].map(() => harness.send(200_050, popHeader({ pollTime: 15_000 })))
+    await harness.turn()
+    // The second message comes before it is decided who has the first.
+    for (const body of ['one', 'two']) harness.send(10, sendHeader('T'), body)
+    await harness.turn(10)
+    expect(replies.map(([reply]) => bodies(reply))).toEqual([['one'], ['two']])
+  })
+
+  test('is given what a notification was told of before', async () => {
+    const harness = await withMessages(0)
+    const notices = harness.send(200_054, { ...ask, pollTime: 15_000 })
+    const replies = harness.send(200_050, popHeader({ pollTime: 15_000 }))
+    await harness.turn(10)
+    harness.send(10, sendHeader('T'), 'one')
+    await harness.turn(10)
+    expect(notices[0]?.fields).toMatchObject({ hasMsg: true })
+    expect(bodies(replies[0])).toEqual(['one'])
+  })
+
+  test('for what lies far behind messages that its filter does not want looks on, whether more comes or not', async () => {
+    const harness = await withMessages(100)
+    await harness.ask(10, sendHeader('T', { properties: 'TAGS\u0001B\u0002' }), 'wanted')
+    const pull = harness.store.pull.bind(harness.store)
+    // A read looks at so many messages, and says where it stands.
+    harness.store.pull = (request) =>
+      request.queueOffset < 100 ? emptyResult('noMatched', request.queueOffset + 1, 0, 101) : pull(request)
+    const replies = harness.send(200_050, popHeader({ exp: 'B', expType: 'TAG', pollTime: 15_000 }))
+    for (let sweep = 0; sweep < 8; sweep++) {
+      for (let round = 0; round < 10; round++) await harness.turn(10)
+      harness.clock.advance(250)
+    }
+    expect(bodies(replies[0])).toEqual(['wanted'])
+  })
+
+  test('because too much is in flight is given more with the next acknowledgement', async () => {
+    const harness = await withMessages(11)
+    const { popTime } = (await harness.ask(200_050, popHeader({ maxMsgNums: 10 }))).fields
+    const replies = harness.send(200_050, popHeader({ pollTime: 5_000 }))
+    await harness.turn(10)
+    expect(replies).toEqual([])
+    const extraInfo = `0 ${String(popTime)} 10000 0 0 broker-a 0 0`
+    expect((await harness.ask(200_051, { ...ask, queueId: 0, offset: 0, extraInfo })).code).toBe(0)
+    await harness.turn(10)
+    expect(bodies(replies[0])).toEqual(['m10'])
+  })
+
+  test('in order is told at once of what it was given itself and did not hear of', async () => {
+    const harness = await withMessages(1)
+    await harness.ask(200_050, popHeader({ order: true, attemptId: 'a' }))
+    const hasMsg = async (attemptId: string): Promise<unknown> =>
+      (await harness.ask(200_054, { ...ask, order: true, pollTime: 0, attemptId })).fields['hasMsg']
+    expect([await hasMsg('a'), await hasMsg('b')]).toEqual([true, false])
+  })
+
+  test('in order is given what was not acknowledged once its time is over', async () => {
+    const harness = await withMessages(2)
+    await harness.ask(200_050, popHeader({ order: true }))
+    const replies = harness.send(200_050, popHeader({ order: true, pollTime: 60_000 }))
+    const notices = harness.send(200_054, { ...ask, order: true, pollTime: 60_000 })
+    await harness.turn(10)
+    harness.clock.advance(9_900)
+    await harness.turn(10)
+    expect([replies, notices]).toEqual([[], []])
+    harness.clock.advance(400)
+    expect(notices[0]?.fields).toMatchObject({ hasMsg: true })
+    await harness.turn(10)
+    expect(bodies(replies[0])).toEqual(['m0', 'm1'])
+  })
+
+  test('in order does not wait longer than a message that is made visible sooner', async () => {
+    const harness = await withMessages(1)
+    const { popTime } = (await harness.ask(200_050, popHeader({ order: true }))).fields
+    const replies = harness.send(200_050, popHeader({ order: true, pollTime: 60_000 }))
+    await harness.turn(10)
+    const extraInfo = `0 ${String(popTime)} 10000 999 0 broker-a 0 0`
+    const changed = await harness.ask(200_053, { ...ask, queueId: 0, offset: 0, extraInfo, invisibleTime: 1_000 })
+    expect(changed.code).toBe(0)
+    await harness.turn(10)
+    expect(replies).toEqual([])
+    harness.clock.advance(1_250)
+    await harness.turn(10)
+    expect(bodies(replies[0])).toEqual(['m0'])
+  })
+})
+
+test('a group that popped before anything came is given all that came while its consumers were away', async () => {
+  const harness = await withMessages(0)
+  expect((await harness.ask(200_050, popHeader({ initMode: 1 }))).code).toBe(210)
+  for (const body of ['one', 'two']) await harness.ask(10, sendHeader('T'), body)
+  harness.store.isOld = true
+  expect(bodies(await harness.ask(200_050, popHeader({ initMode: 1 })))).toEqual(['one', 'two'])
+})
+
+test('a popped message whose properties leave room for no more comes again, and keeps back none behind it', async () => {
+  const harness = await withMessages(0)
+  const properties = `UNIQ_KEY\u0001U1\u0002own\u0001${'x'.repeat(32_660)}\u0002`
+  expect((await harness.ask(10, sendHeader('T', { properties }), 'full')).code).toBe(0)
+  await harness.ask(10, sendHeader('T'), 'behind')
+  expect(bodies(await harness.ask(200_050, popHeader()))).toEqual(['full', 'behind'])
+  await comeAgain(harness)
+  expect(bodies(await harness.ask(200_050, popHeader()))).toEqual(['full', 'behind'])
+})
+
+/** Of the first message, as it was popped at `popTime`. */
+const receipt = (popTime: unknown): Given => ({
+  ...ask,
+  queueId: 0,
+  offset: 0,
+  extraInfo: `0 ${String(popTime)} 1 0 0 broker-a 0 0`,
+})
+
+test('a popped message whose time is changed by two requests at once is acknowledged by either answer', async () => {
+  const harness = await withMessages(1)
+  const { popTime } = (await harness.ask(200_050, popHeader())).fields
+  harness.clock.advance(1_000)
+  harness.log.isHolding = true
+  const first = harness.send(200_053, { ...receipt(popTime), invisibleTime: 60_000 })
+  await harness.turn()
+  harness.clock.advance(1_000)
+  const second = harness.send(200_053, { ...receipt(popTime), invisibleTime: 60_000 })
+  await harness.turn()
+  harness.log.isHolding = false
+  harness.log.release()
+  await harness.turn(10)
+  expect(second[0]?.fields).toEqual(first[0]?.fields)
+  expect((await harness.ask(200_051, receipt(second[0]?.fields['popTime']))).code).toBe(0)
+  expect([...harness.checkpoints.all()]).toEqual([])
+})
+
+test('what was acknowledged while its leader stood still does not come again: that is read first', async () => {
+  const harness = await withMessages(2)
+  await harness.ask(200_050, popHeader({ maxMsgNums: 1 }))
+  await comeAgain(harness)
+  const { popTime } = (await harness.ask(200_050, popHeader())).fields
+  harness.clock.stall(60_000)
+  for (let step = 0; step < 50; step++) await Promise.resolve()
+  const extraInfo = `1 ${String(popTime)} 10000 0 0 broker-a 0 1`
+  const replies = harness.send(200_051, { ...ask, queueId: 0, offset: 1, extraInfo })
+  await harness.turn(10)
+  expect(replies[0]?.code).toBe(0)
+  expect(harness.log.messages('%RETRY%CG_T', 0).map(({ body }) => body.toString())).toEqual(['m0', 'm0'])
+})
+
+test.each([
+  [365 * 86_400_000, 0],
+  [8 * 3_600_000, 0],
+  [60_000, 0],
+  [0, 8 * 3_600_000],
+  [0, -8 * 3_600_000],
+  [-8 * 3_600_000, 0],
+])('a message popped with the clock off by %i ms, then by %i ms, is redelivered on time', async (duringMs, afterMs) => {
+  const harness = await withMessages(1)
+  harness.clock.jumpWall(duringMs)
+  await harness.ask(200_050, popHeader())
+  harness.clock.advance(200)
+  await harness.turn(10)
+  harness.clock.jumpWall(afterMs - duringMs)
+  harness.clock.advance(9_000)
+  await harness.turn(10)
+  expect(harness.log.messages('%RETRY%CG_T', 0)).toEqual([])
+  await comeAgain(harness)
+  expect(harness.log.messages('%RETRY%CG_T', 0)).toHaveLength(1)
+})
+
+test('a queue that was popped in order by such a clock is closed for as long, and gives it again then', async () => {
+  const harness = await withMessages(1)
+  harness.clock.jumpWall(365 * 86_400_000)
+  await harness.ask(200_050, popHeader({ order: true }))
+  harness.clock.jumpWall(-365 * 86_400_000)
+  const replies = harness.send(200_050, popHeader({ order: true, pollTime: 60_000 }))
+  harness.clock.advance(9_000)
+  await harness.turn(10)
+  expect(replies).toEqual([])
+  await comeAgain(harness)
+  expect(bodies(replies[0])).toEqual(['m0'])
+})
+
+test('a topic that is deleted takes with it what was popped of it and would come again', async () => {
+  const harness = await withMessages(1)
+  await harness.ask(200_050, popHeader())
+  await comeAgain(harness)
+  expect(harness.topics.has('%RETRY%CG_T')).toBe(true)
+  expect((await harness.ask(215, { topic: 'T' })).code).toBe(0)
+  expect(harness.topics.has('%RETRY%CG_T')).toBe(false)
+})
+
+test('a topic that is deleted leaves what a group gave back whose name is that of both', async () => {
+  const harness = await withMessages(1)
+  await harness.ask(200_050, popHeader())
+  await comeAgain(harness)
+  harness.groups.apply('create', [subscriptionGroup('CG_T')], { timestampMs: 1 })
+  await harness.ask(215, { topic: 'T' })
+  expect(harness.topics.has('%RETRY%CG_T')).toBe(true)
+})
+
+test.each([true, false])(
+  'a group that is deleted takes with it what would come again, with its offsets: %s',
+  async (cleanOffset) => {
+    const harness = await withMessages(1)
+    await harness.ask(200_050, popHeader())
+    await comeAgain(harness)
+    await harness.ask(10, sendHeader('%RETRY%CG'), 'given back')
+    const left = (): boolean[] => ['%RETRY%CG', '%RETRY%CG_T'].map((topic) => harness.topics.has(topic))
+    expect(left()).toEqual([true, true])
+    expect((await harness.ask(207, { groupName: 'CG', cleanOffset })).code).toBe(0)
+    expect(left()).toEqual([!cleanOffset, !cleanOffset])
+  },
+)

@@ -1,0 +1,40 @@
+import { expect, test } from 'vitest'
+import { subscriptionGroup } from '../../../../src/broker/metadata/subscription-groups.ts'
+import { type Harness, pullHeader, sendHeader } from './harness.ts'
+import { withTopic } from './topic-harness.ts'
+
+const group = { consumerGroup: 'CG', topic: 'T', queueId: 0 }
+
+/** A queue of two messages; logs in doubt elected its leader. */
+async function ofTwo(): Promise<Harness> {
+  const harness = withTopic(1)
+  harness.groups.apply('create', [subscriptionGroup('CG')], { timestampMs: 1 })
+  for (const body of ['m0', 'm1']) await harness.ask(10, sendHeader('T', { queueId: 0 }), body)
+  return harness
+}
+
+const pull = (harness: Harness, queueOffset: number) => harness.ask(11, pullHeader('T', { queueOffset }))
+const commit = (harness: Harness, commitOffset: number) =>
+  harness.ask(15, { ...group, commitOffset }, '', { oneway: true })
+const acknowledge = (harness: Harness, offset: number) =>
+  harness.ask(200_051, { ...group, offset, extraInfo: `0 1 10000 0 0 broker-a 0 ${offset}` })
+
+test.each([
+  ['pulls from', pull, 7],
+  ['commits', commit, 7],
+  ['acknowledges', acknowledge, 6],
+])('a queue is named that ends before what a consumer %s', async (_what, show, place) => {
+  const harness = await ofTwo()
+  await show(harness, 1)
+  expect(harness.cutQueues.all).toEqual([])
+  await show(harness, place)
+  expect(harness.cutQueues.all).toEqual([{ topic: 'T', queueId: 0, readTo: 7, end: 2 }])
+})
+
+test('it is named once, with the furthest place that anybody has seen', async () => {
+  const harness = await ofTwo()
+  await commit(harness, 7)
+  await pull(harness, 9)
+  await acknowledge(harness, 3)
+  expect(harness.cutQueues.all).toEqual([{ topic: 'T', queueId: 0, readTo: 9, end: 2 }])
+})

@@ -1,0 +1,14 @@
+import { readFileSync } from 'node:fs'
+import { expect, test } from 'vitest'
+import { openFilesMax } from '../../src/host/open-files.ts'
+
+const limits = (open: string): string => `Limit                     Soft Limit           Hard Limit           Units
+Max processes             1024                 1024                 processes
+Max open files            ${open.padEnd(20)} 524288               files
+`
+
+test('how many files may be open is what the system says, if it does', () => {
+  expect(openFilesMax(() => limits('4096'))).toBe(4_096)
+  expect(openFilesMax(() => limits('unlimited'))).toBeUndefined()
+  expect(openFilesMax(() => readFileSync('/nowhere/limits', 'utf8'))).toBeUndefined()
+})

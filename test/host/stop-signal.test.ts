@@ -1,0 +1,42 @@
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { stopSignal } from '../../src/host/stop-signal.ts'
+import { ManualClock } from '../support/manual-clock.ts'
+
+const names = ['SIGTERM', 'SIGINT', 'SIGHUP'] as const
+
+function takeAwayItsListeners(): void {
+  const others = new Set(names.flatMap((name) => process.listeners(name)))
+  onTestFinished(() => {
+    for (const name of names) {
+      for (const listener of process.listeners(name)) if (!others.has(listener)) process.off(name, listener)
+    }
+  })
+}
+
+test('a signal that comes twice, as npx passes it on, asks for one clean stop; a later one forces it', async () => {
+  const exit = vi.spyOn(process, 'exit').mockImplementation((code) => {
+    throw new Error(`ended with ${code}`)
+  })
+  onTestFinished(() => exit.mockRestore())
+  takeAwayItsListeners()
+  const clock = new ManualClock()
+  const signal = stopSignal({ clock })
+  process.emit('SIGTERM', 'SIGTERM')
+  clock.advance(20)
+  process.emit('SIGTERM', 'SIGTERM')
+  expect(await signal.asked).toBe('SIGTERM')
+  clock.advance(2_000)
+  expect(() => process.emit('SIGINT', 'SIGINT')).toThrow('ended with 130')
+})
+
+test.each([
+  ['ends a server cleanly that the terminal shows', { isOnTerminal: true }, 'SIGHUP'],
+  ['ends none whose log goes elsewhere, as by nohup', { isOnTerminal: false }, 'SIGTERM'],
+  ['is left to the supervisor of a node', { isOnTerminal: true, ignoreInterrupt: true }, 'SIGTERM'],
+])('a terminal that closes %s', async (_, options, endedBy) => {
+  takeAwayItsListeners()
+  const signal = stopSignal({ ...options, clock: new ManualClock() })
+  expect(process.emit('SIGHUP', 'SIGHUP')).toBe(true)
+  process.emit('SIGTERM', 'SIGTERM')
+  expect(await signal.asked).toBe(endedBy)
+})

@@ -1,0 +1,87 @@
+import { expect, test } from 'vitest'
+import { present } from '../../../src/lib/assert.ts'
+import { type Log, silentLog } from '../../../src/lib/log.ts'
+import { raftConfig } from '../../../src/raft/protocol/config.ts'
+import type { EntryBytes } from '../../../src/raft/protocol/ports.ts'
+import { EntrySender } from '../../../src/raft/driver/entry-sender.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
+import { only, OneCore } from '../one-core.ts'
+
+test('a state that a leader cannot open for a follower, as on a disk that stays full, is warned of once', async () => {
+  const node = new OneCore({ log: [1, 1, 1] })
+  node.elect()
+  node.core.logStartMoved({ index: 3, term: 1 })
+  const leader = present(node.core.leading, 'a leader')
+  for (const beat of only(node.wait(100), 'heartbeat')) node.answer(beat.to, beat, { stuckAt: 1 })
+  const warnings: string[] = []
+  let opened = 0
+  const shipper = new EntrySender({
+    core: node.core,
+    config: raftConfig(),
+    clock: new ManualClock(),
+    log: { ...silentLog, warn: (_fields, text) => warnings.push(text) },
+    store: {
+      byteLength: () => 0,
+      read: () => undefined,
+      openReset() {
+        opened++
+        return Promise.reject(new Error('no space left on device'))
+      },
+      state: () => ({ start: { index: 3, term: 1 }, runs: [], memberships: [] }),
+    },
+    send() {},
+    later: (work) => work(),
+  })
+  for (let nowMs = 0; nowMs < 60_000; nowMs += 100) {
+    shipper.ship(leader)
+    for (let turn = 0; turn < 10; turn++) await Promise.resolve()
+    shipper.tick(nowMs)
+  }
+  expect(opened).toBeGreaterThan(50)
+  // Of each of the two.
+  expect(warnings).toEqual(['a reset could not be read', 'a reset could not be read'])
+})
+
+test('entries that a leader cannot read for a follower are tried again and again, and warned of once', async () => {
+  const node = new OneCore({ log: [1] })
+  node.elect()
+  node.ack('b', 1)
+  const leader = present(node.core.leading, 'a leader')
+  const warnings: string[] = []
+  const log: Log = { ...silentLog, warn: (_fields, text) => warnings.push(text) }
+  let reads = 0
+  let found: Promise<EntryBytes | undefined> = Promise.reject(new Error('entry 2 is damaged'))
+  const shipper = new EntrySender({
+    core: node.core,
+    config: raftConfig(),
+    clock: new ManualClock(),
+    log,
+    store: {
+      byteLength: () => 0,
+      read() {
+        reads++
+        return found
+      },
+      openReset: () => Promise.reject(new Error('not asked for')),
+      state: () => ({ start: { index: 0, term: 0 }, runs: [], memberships: [] }),
+    },
+    send() {},
+    later: (work) => work(),
+  })
+  const tryFor = async (ticks: number): Promise<void> => {
+    for (let tick = 0; tick < ticks; tick++) {
+      shipper.ship(leader)
+      for (let turn = 0; turn < 10; turn++) await Promise.resolve()
+      shipper.tick(tick)
+    }
+  }
+  await tryFor(100)
+  expect([reads, warnings.length]).toEqual([100, 1])
+  // A peer had it, and then another one is damaged.
+  const damaged = found
+  found = Promise.resolve(undefined)
+  await tryFor(1)
+  found = damaged
+  await tryFor(100)
+  expect(warnings).toHaveLength(2)
+})

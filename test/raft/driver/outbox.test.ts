@@ -1,0 +1,97 @@
+/** The outbox by itself: what it keeps, and how it ends. What leaves when is in the scripts. */
+import { expect, test } from 'vitest'
+import { deferred, type Deferred } from '../../../src/lib/deferred.ts'
+import type { AppendReply, Message } from '../../../src/raft/protocol/message.ts'
+import { Outbox } from '../../../src/raft/driver/outbox.ts'
+
+interface Opened {
+  readonly outbox: Outbox
+  readonly save: Deferred<void>
+  readonly sync: Deferred<void>
+  readonly fatal: unknown[]
+  readonly sent: Message[]
+  /** What was said to be stable. */
+  readonly stable: number[]
+}
+
+/** With one save and one sync under way. */
+function busy(): Opened {
+  const save = deferred<void>()
+  const sync = deferred<void>()
+  const fatal: unknown[] = []
+  const sent: Message[] = []
+  const stable: number[] = []
+  const outbox = new Outbox({
+    stableStore: {
+      load: () => ({ term: 0, vote: null, filled: false, trusted: true, clusterId: null }),
+      save: () => save.promise,
+    },
+    syncLog: () => sync.promise,
+    send: (message) => sent.push(message),
+    stable: (index) => stable.push(index),
+    released: () => undefined,
+    fatal: (error) => fatal.push(error),
+  })
+  const hardState = { term: 1, vote: null, filled: true, trusted: true, clusterId: null }
+  outbox.put({ hardState, messages: [], afterStable: [], lastIndex: 1 }, true)
+  return { outbox, save, sync, fatal, sent, stable }
+}
+
+test('closing waits for what is under way, and is not held up by its failure', async () => {
+  const { outbox, save, sync, fatal } = busy()
+  let isClosed = false
+  const closed = outbox.close().then(() => (isClosed = true))
+  save.reject(new Error('no save'))
+  await Promise.resolve()
+  await Promise.resolve()
+  expect(isClosed).toBe(false)
+  sync.reject(new Error('no sync'))
+  await closed
+  expect(fatal.map(String)).toEqual(['Error: no save', 'Error: no sync'])
+})
+
+test('a disk that takes nothing for days lets nothing add up: of the acks that wait for it the last one leaves', async () => {
+  const { outbox, save, sync, sent, stable } = busy()
+  save.resolve()
+  await turns()
+  const to = { from: 'a', to: 'b', term: 1, session: 1 }
+  const commit = { type: 'commit', commit: 1, ...to } as const
+  const ack = (match: number): AppendReply => {
+    return { type: 'appendReply', match, end: match, durable: match, filling: 0, ...to }
+  }
+  for (let round = 1; round <= 1_000; round++) {
+    const afterStable = round % 10 === 0 ? [ack(round)] : []
+    outbox.put({ hardState: undefined, messages: [commit], afterStable, lastIndex: 1 }, false)
+  }
+  expect(sent).toHaveLength(1_000)
+  expect(stable).toEqual([])
+  sync.resolve()
+  await turns()
+  expect(sent.slice(1_000)).toEqual([ack(1_000)])
+  expect(stable).toEqual([1])
+})
+
+test('nor does one that hangs while it saves a vote: of what was to be said meanwhile the last is said, and acks as above', async () => {
+  const { outbox, save, sync, sent, stable } = busy()
+  sync.resolve()
+  const to = { from: 'a', to: 'b', term: 1, session: 1 }
+  for (let round = 1; round <= 10_000; round++) {
+    const afterStable = [{ type: 'appendReply', match: 1, end: 1, durable: 1, filling: 0, ...to } as const]
+    outbox.put(
+      { hardState: undefined, messages: [{ type: 'commit', commit: round, ...to }], afterStable, lastIndex: 1 },
+      false,
+    )
+  }
+  await turns()
+  expect([sent, stable]).toEqual([[], []])
+  save.resolve()
+  await turns()
+  expect(sent.length).toBeLessThan(1_100)
+  expect(sent.findLast(({ type }) => type === 'commit')).toMatchObject({ commit: 10_000 })
+  expect(sent.at(-1)).toMatchObject({ type: 'appendReply', match: 1 })
+  expect(stable).toEqual([1])
+})
+
+async function turns(): Promise<void> {
+  for (let turn = 0; turn < 10; turn++) await Promise.resolve()
+}

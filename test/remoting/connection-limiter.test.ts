@@ -1,0 +1,93 @@
+/** Who takes all that there is, and what is left to others. */
+import { Duplex } from 'node:stream'
+import { expect, onTestFinished, test } from 'vitest'
+import { systemClock } from '../../src/lib/clock.ts'
+import { ConnectionLimiter } from '../../src/remoting/connection-limiter.ts'
+import { encodeFrame } from '../../src/remoting/frame-writer.ts'
+import { EmptyHeader } from '../../src/remoting/header.ts'
+import { route, Router } from '../../src/remoting/route.ts'
+import { RemotingServer, type ServerDeps } from '../../src/remoting/server.ts'
+import { nodeSockets, type StreamSocket } from '../../src/remoting/sockets.ts'
+import { RecordedLog } from '../support/recorded-log.ts'
+
+const MANY_BYTES = 9_000
+
+/** The server's end of a connection whose client reads nothing. */
+function socketFrom(remoteAddress: string): StreamSocket {
+  const ends = { remoteAddress, remotePort: 40_000, localAddress: '10.0.0.1', localPort: 10_911 }
+  const stream = new Duplex({ read: () => undefined, write: () => undefined })
+  return Object.assign(stream, ends, { setNoDelay: () => undefined })
+}
+
+/** A server whose clients come from wherever they like. */
+async function start(more: Partial<ServerDeps>) {
+  const log = new RecordedLog()
+  const body = Buffer.alloc(1_000_000)
+  const routes = [route({ code: MANY_BYTES, request: EmptyHeader, handle: () => ({ code: 0, body }) })]
+  const accepting: ((socket: StreamSocket) => void)[] = []
+  const server = new RemotingServer({
+    host: '10.0.0.1',
+    port: 10_911,
+    router: new Router({ routes, log }),
+    clock: systemClock,
+    log,
+    sockets: {
+      ...nodeSockets,
+      listen({ port, accept }) {
+        accepting.push(accept)
+        return Promise.resolve({ port, close: () => Promise.resolve() })
+      },
+    },
+    ...more,
+  })
+  await server.listen()
+  onTestFinished(() => server.close())
+  const connect = (host: string): StreamSocket => {
+    const socket = socketFrom(host)
+    for (const accept of accepting) accept(socket)
+    return socket
+  }
+  return { server, log, connect }
+}
+
+test('an address that takes all connections it can get leaves a tenth of them to others, and so does each of those', () => {
+  const crowd = new ConnectionLimiter()
+  const fill = (host: string): number => {
+    while (crowd.hasRoom(host, 10_000)) crowd.add({}, host)
+    return crowd.from(host)
+  }
+  expect(['10.0.0.7', '10.0.0.8', '10.0.0.9'].map(fill)).toEqual([9_000, 900, 90])
+  expect(crowd.hasRoom('10.0.0.10', 10_000)).toBe(true)
+})
+
+test('who has not come in yet counts with the others of its address', () => {
+  const [crowd, arriving] = [new ConnectionLimiter(), new ConnectionLimiter()]
+  const who = {}
+  arriving.add(who, '10.0.0.7')
+  expect([crowd.hasRoom('10.0.0.7', 1, arriving), crowd.hasRoom('10.0.0.8', 2, arriving)]).toEqual([false, true])
+  for (let times = 0; times < 2; times++) arriving.delete(who)
+  expect([arriving.size, arriving.from('10.0.0.7'), crowd.hasRoom('10.0.0.7', 1, arriving)]).toEqual([0, 0, true])
+})
+
+test('a server that one machine fills with connections takes those of others, and says whose they are', async () => {
+  const { server, log, connect } = await start({ connectionsMax: 20 })
+  const taken = Array.from({ length: 25 }, () => connect('10.0.0.7')).filter(({ destroyed }) => !destroyed)
+  expect(taken).toHaveLength(18)
+  expect(log.warnings).toEqual([
+    { message: 'connection refused: too many', fields: { peer: '10.0.0.7', ofPeer: 18, connections: 18 } },
+  ])
+  expect(connect('10.0.0.8').destroyed).toBe(false)
+  taken[0]?.destroy()
+  await expect.poll(() => server.connections.size).toBe(18)
+  expect(connect('10.0.0.7').destroyed).toBe(false)
+})
+
+test('a server says that its answers back up, until they are read or their client is gone', async () => {
+  const { server, connect } = await start({ bufferBytesMax: 10_000_000 })
+  const ask = encodeFrame({ form: 0, code: MANY_BYTES, language: 0, version: 0, opaque: 1, flag: 0 }, {})
+  const sockets = ['10.0.0.7', '10.0.0.8', '10.0.0.9'].map(connect)
+  for (const socket of sockets) socket.push(Buffer.concat([ask, ask, ask]))
+  await expect.poll(() => server.isBackedUp).toBe(true)
+  for (const socket of sockets.slice(1)) socket.destroy()
+  await expect.poll(() => server.isBackedUp).toBe(false)
+})

@@ -1,0 +1,154 @@
+/** What a server takes for its certificate, at its start and later. */
+import { copyFileSync, mkdtempSync, renameSync, rmSync, symlinkSync, utimesSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { connect, type TLSSocket } from 'node:tls'
+import { once } from 'node:events'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { nodeSockets, type StreamSocket } from '../../../src/remoting/sockets.ts'
+import { CertificateFiles, type CertificatePaths } from '../../../src/remoting/tls/certificate-files.ts'
+import { clientCheck } from '../../../src/remoting/tls/checks.ts'
+import { listeningByTls } from '../../../src/remoting/tls/listener.ts'
+import { certificatePath, nodePaths, pem } from '../../support/certificates.ts'
+import { RecordedLog } from '../../support/recorded-log.ts'
+import { StandingClock } from '../../support/standing-clock.ts'
+
+function folder(): string {
+  const dir = mkdtempSync(join(tmpdir(), 'raftmq-test-'))
+  onTestFinished(() => rmSync(dir, { recursive: true, force: true }))
+  return dir
+}
+
+const read = (paths: Partial<CertificatePaths>): CertificateFiles =>
+  new CertificateFiles({ paths: { ...nodePaths, ...paths }, clock: new StandingClock(), log: new RecordedLog() })
+
+describe('files that cannot be used', () => {
+  const here = certificatePath('make.sh')
+  const encrypted = certificatePath('node-encrypted.key')
+  test.for<readonly [string, Partial<CertificatePaths>, string]>([
+    ['a certificate that is not there', { certPath: `${here}.pem` }, `${here}.pem cannot be used for TLS: ENOENT`],
+    ['a certificate that is something else', { certPath: here }, `${here} cannot be used for TLS: `],
+    ['a key that is something else', { keyPath: here }, `${here} cannot be used for TLS: `],
+    [
+      'the key of another certificate',
+      { keyPath: certificatePath('client.key') },
+      `${certificatePath('client.key')} cannot be used for TLS: it is not the key of ${nodePaths.certPath}`,
+    ],
+    ['an encrypted key without its password', { keyPath: encrypted }, `${encrypted} cannot be used for TLS: `],
+    ['a wrong password', { keyPath: encrypted, keyPassword: 'x' }, `${encrypted} cannot be used for TLS: bad decrypt`],
+    ['authorities that are something else', { trustCertPath: here }, `${here} cannot be used for TLS: `],
+  ])('as %s are named', (row) => {
+    const [, paths, message] = row
+    expect(() => read(paths)).toThrow(expect.objectContaining({ code: 'REMOTING_TLS_FILE' }))
+    expect(() => read(paths)).toThrow(message)
+  })
+})
+
+test('a key may be encrypted', () => {
+  const files = read({ keyPath: certificatePath('node-encrypted.key'), keyPassword: 'secret' })
+  expect(files.current.passphrase).toBe('secret')
+})
+
+test('a certificate that nobody renews is warned of before it ends, and from then on, once a day', () => {
+  const day = 86_400_000
+  const [clock, log] = [new StandingClock(), new RecordedLog()]
+  const endMs = Date.parse('2086-01-01T00:00:00Z')
+  let nowMs = endMs - 15 * day
+  clock.nowMs = () => nowMs
+  const files = new CertificateFiles({ paths: nodePaths, clock, log })
+  const pass = (days: number): void => {
+    nowMs += days * day
+    for (const ms of [days * day, 1_000]) {
+      clock.advance(ms)
+      expect(files.current.cert).toEqual(pem('node.pem'))
+    }
+  }
+  expect(log.texts).toEqual([])
+  pass(2)
+  expect(log.texts).toEqual(['the certificate for TLS ends soon'])
+  pass(14)
+  expect(log.texts.slice(1)).toEqual(['the certificate for TLS is not valid now'])
+})
+
+describe('renewed files', () => {
+  test('that cannot even be looked at change nothing', () => {
+    const dir = folder()
+    const certPath = join(dir, 'tls.pem')
+    copyFileSync(certificatePath('node.pem'), certPath)
+    const [clock, log] = [new StandingClock(), new RecordedLog()]
+    const files = new CertificateFiles({ paths: { ...nodePaths, certPath }, clock, log })
+    const { current } = files
+    rmSync(certPath)
+    symlinkSync(certPath, certPath)
+    clock.advance(1_000)
+    expect(files.current).toBe(current)
+    expect(log.texts).toEqual(['renewed TLS files cannot be used: connections go on with the former ones'])
+  })
+
+  test('that could not be read are tried again, though they look the same', () => {
+    const certPath = join(folder(), 'tls.pem')
+    copyFileSync(certificatePath('node.pem'), certPath)
+    const [clock, log] = [new StandingClock(), new RecordedLog()]
+    const files = new CertificateFiles({ paths: { ...nodePaths, certPath }, clock, log })
+    const former = files.current
+    const write = (bytes: Buffer): void => {
+      writeFileSync(certPath, bytes)
+      utimesSync(certPath, 1, 1)
+      clock.advance(1_000)
+    }
+    const renewed = pem('node.pem')
+    write(Buffer.alloc(renewed.length))
+    expect(files.current).toBe(former)
+    clock.advance(1_000)
+    expect(files.current).toBe(former)
+    expect(log.warnings).toHaveLength(1)
+    write(renewed)
+    expect(files.current).not.toBe(former)
+  })
+
+  test('are for new connections, once they fit each other, and leave those that are there', async () => {
+    const dir = folder()
+    const paths = { ...nodePaths, certPath: join(dir, 'tls.pem'), keyPath: join(dir, 'tls.key') }
+    copyFileSync(certificatePath('node.pem'), paths.certPath)
+    copyFileSync(certificatePath('node.key'), paths.keyPath)
+    const [clock, log] = [new StandingClock(), new RecordedLog()]
+    const accepted: StreamSocket[] = []
+    const listen = listeningByTls({
+      sockets: nodeSockets,
+      files: new CertificateFiles({ paths, clock, log }),
+      isPlainTaken: false,
+      check: clientCheck({ auth: 'none', isVerified: false }),
+      clock,
+      log,
+    })
+    const accept = (socket: StreamSocket): unknown => accepted.push(socket.on('error', () => undefined))
+    const listener = await listen({ host: '127.0.0.1', port: 0, accept, failed() {} })
+    const dial = async (): Promise<TLSSocket> => {
+      const socket = connect({ port: listener.port, host: '127.0.0.1', ca: pem('authority.pem') })
+      onTestFinished(() => void socket.destroy())
+      await once(socket, 'secureConnect')
+      return socket
+    }
+    const nameNow = async (): Promise<unknown> => (await dial()).getPeerCertificate().subject.CN
+    const replace = (file: string, by: Buffer): void => {
+      writeFileSync(`${file}.new`, by)
+      renameSync(`${file}.new`, file)
+      clock.advance(1_000)
+    }
+
+    const first = await dial()
+    expect(first.getPeerCertificate().subject.CN).toBe('node')
+    replace(paths.certPath, pem('renewed.pem'))
+    expect(await nameNow()).toBe('node')
+    expect(log.texts).toEqual(['renewed TLS files cannot be used: connections go on with the former ones'])
+    replace(paths.keyPath, pem('renewed.key'))
+    expect(await nameNow()).toBe('renewed')
+    expect(log.warnings).toHaveLength(1)
+
+    await vi.waitFor(() => expect(accepted).toHaveLength(3))
+    accepted[0]?.write('still here')
+    expect(String(await once(first, 'data'))).toBe('still here')
+    for (const socket of accepted) socket.destroy()
+    await listener.close()
+  })
+})

@@ -1,0 +1,14 @@
+import { expect, test } from 'vitest'
+import { raftConfigOf } from '../../src/server/core-options.ts'
+import { readBrokerOptions } from '../../src/broker/config/options.ts'
+import { parseProperties } from '../../src/lib/properties.ts'
+import { machine } from '../support/machine.ts'
+
+test.each([
+  ['', 20],
+  ['raftSpareDelayMs=0', 0],
+  ['raftSpareDelayMs=50', 50],
+])('where a file says "%s", entries wait %i ms for a spare voter', (said, spareDelayMs) => {
+  const { options } = readBrokerOptions(parseProperties(`brokerName=broker-a\n${said}\n`, 'broker.conf'), machine)
+  expect(raftConfigOf(options)).toMatchObject({ spareDelayMs })
+})

@@ -1,0 +1,82 @@
+/** A machine with one node, whose disk outlives the processes that open it. */
+import { openFolder, openNodeState, type NodeState } from '../../src/server/node-state.ts'
+import { NodeTables } from '../../src/broker/replication/node-tables.ts'
+import type { BrokerParts } from '../../src/server/running-broker.ts'
+import { QueueLocks } from '../../src/broker/metadata/queue-locks.ts'
+import { TimerRemovals } from '../../src/broker/schedule/timer-removals.ts'
+import { silentLog } from '../../src/lib/log.ts'
+import { seededRandom } from '../../src/lib/prng.ts'
+import type { OpenDatabase } from '../../src/store/metadata/database.ts'
+import { memoryBoundsOf, nodeConfiguration, RESERVED_HOURS } from '../../sim/node/node-options.ts'
+import { SimulatedDatabase } from '../../sim/node/simulated-database.ts'
+import { pumped } from '../store/commitlog/log-support.ts'
+import { FaultyFileSystem } from '../support/faulty-file-system.ts'
+import { ManualClock } from '../support/manual-clock.ts'
+
+const host = '10.0.0.1'
+/** Of its node. */
+export const { options } = nodeConfiguration(
+  { id: 'n0', host, group: [{ id: 'n0', host }] },
+  { flush: 'async', replication: 'sync', reservedHours: RESERVED_HOURS, memory: memoryBoundsOf(false) },
+)
+
+function fatal(error: Error): never {
+  throw error
+}
+
+export class Machine {
+  readonly clock = new ManualClock()
+  readonly disk = new FaultyFileSystem()
+  readonly #databases = new Map<string, SimulatedDatabase>()
+  #boots = 1
+  /** Before the rows of a database are read. */
+  reading: () => Promise<void> = () => Promise.resolve()
+
+  /** What was not synced is gone, in files and databases; of files a part is not, with `keep` as its chance. */
+  losePower(keep = 0): void {
+    this.#boots++
+    this.disk.crash(seededRandom(1), keep)
+    for (const database of this.#databases.values()) database.crash({ next: () => 0, integer: (low) => low })
+  }
+
+  /** Something else takes all that is left. */
+  async fillUp(): Promise<void> {
+    const { totalBytes, freeBytes } = await this.disk.space()
+    this.disk.capacityBytes = totalBytes - freeBytes
+  }
+
+  /** Of a new process. */
+  process(): BrokerParts {
+    return {
+      log: silentLog,
+      clock: this.clock,
+      random: seededRandom(1),
+      pid: 1,
+      fileSystem: this.disk,
+      openDatabase: this.#openDatabase,
+      bootId: () => `boot ${this.#boots}`,
+    }
+  }
+
+  async open(): Promise<{ readonly state: NodeState; readonly tables: NodeTables }> {
+    const { clock } = this
+    const parts = this.process()
+    this.disk.locks.clear()
+    const proposals = { commandWithRecords: () => Promise.reject(new Error('nobody leads')) }
+    const tables = new NodeTables({
+      locks: new QueueLocks({ proposals, clock, leaseMs: 60_000 }),
+      timers: new TimerRemovals(() => undefined),
+      topicGoes() {},
+      topicDeleted() {},
+    })
+    const deps = { options, parts, tables, fatal, onDiskFull() {}, onRot() {} }
+    const folder = await pumped(clock, openFolder(options, parts))
+    return { state: await openNodeState(folder, deps), tables }
+  }
+
+  readonly #openDatabase: OpenDatabase = (folder) => {
+    const database = this.#databases.get(folder) ?? new SimulatedDatabase()
+    this.#databases.set(folder, database)
+    return Promise.resolve(database.view((isWrite) => (isWrite ? Promise.resolve() : this.reading())))
+  }
+}

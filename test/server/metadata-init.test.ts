@@ -1,0 +1,28 @@
+import { expect, test } from 'vitest'
+import { MetadataInit } from '../../src/server/metadata-init.ts'
+import { readBrokerOptions } from '../../src/broker/config/options.ts'
+import { silentLog } from '../../src/lib/log.ts'
+import { parseProperties } from '../../src/lib/properties.ts'
+import { createHarness } from '../gateway/remoting/processors/harness.ts'
+import { machine } from '../support/machine.ts'
+
+test('a group that is older than its file has the topics as that says now, from the next leader on', async () => {
+  const { topics, access, log, clock, leadership, turn } = createHarness()
+  expect(topics.get('TBW102')).toMatchObject({ readQueueNums: 8, writeQueueNums: 8, perm: 7 })
+  const said = 'brokerName=broker-a\ndefaultTopicQueueNums=3\nclusterTopicEnable=false\n'
+  const { options } = readBrokerOptions(parseProperties(said, 'broker.conf'), machine)
+  const lead = async (): Promise<boolean> => {
+    const tables = { topics, access }
+    const deps = { tables, proposals: log, leadership, clock, log: silentLog, options, done: () => undefined }
+    const founding = new MetadataInit(deps)
+    founding.roleChanged()
+    await turn()
+    return founding.isDone
+  }
+  expect(await lead()).toBe(true)
+  expect(topics.get('TBW102')).toMatchObject({ readQueueNums: 3, writeQueueNums: 3, perm: 7 })
+  expect(topics.get('DefaultCluster')?.perm).toBe(1)
+  const { counter } = topics.version
+  expect(await lead()).toBe(true)
+  expect(topics.version.counter).toBe(counter)
+})

@@ -1,0 +1,286 @@
+import { expect, test } from 'vitest'
+import { NamesrvRegistration } from '../../src/server/namesrv-registration.ts'
+import { type TopicConfig, topicConfig } from '../../src/broker/metadata/topics.ts'
+import { silentLog } from '../../src/lib/log.ts'
+import { RequestCode, ResponseCode, SerializeType } from '../../src/remoting/codes.ts'
+import { RemotingCommand } from '../../src/remoting/command.ts'
+import type { Request } from '../../src/remoting/connection.ts'
+import { remotingErrors } from '../../src/remoting/errors.ts'
+import { Fields, noFields } from '../../src/remoting/fields.ts'
+import { ManualClock } from '../support/manual-clock.ts'
+
+const NAMESRV = '127.0.0.1:9876'
+const self = {
+  clusterName: 'c',
+  brokerName: 'b',
+  address: 'h:10911',
+  haAddress: '',
+  followerId: 1,
+  isSlave: false,
+  permission: 6,
+}
+const head = { form: SerializeType.JSON, language: 0, version: 0, opaque: 0, flag: 1, remark: undefined }
+const taken = new RemotingCommand({ ...head, code: ResponseCode.SUCCESS, fields: noFields, body: Buffer.alloc(0) })
+
+function registrationOf(
+  clock: ManualClock,
+  asked: (request: Request) => void,
+  {
+    isSlave,
+    topics = [],
+    ...at
+  }: {
+    readonly isSlave: boolean
+    readonly isReady: boolean
+    readonly leads?: () => void
+    readonly topics?: readonly TopicConfig[]
+  },
+  leadership = { isReady: at.isReady, term: 1 },
+): NamesrvRegistration {
+  return new NamesrvRegistration({
+    client: {
+      invoke: (_address, request) => {
+        asked(request)
+        return Promise.resolve(taken)
+      },
+      disconnect: () => {},
+    },
+    clock,
+    log: silentLog,
+    self: { ...self, isSlave },
+    namesrvs: () => [NAMESRV],
+    leadership,
+    isWhole: () => true,
+    logId: () => 'log',
+    controlsAccess: false,
+    topics: { all: () => topics, get: () => undefined, version: { timestampMs: 0, counter: 1 } },
+    changed: () => {},
+    leads: at.leads ?? (() => {}),
+    options: { periodMs: 30_000, timeoutMs: 1000, retryMs: 500 },
+  })
+}
+
+async function turns(clock: ManualClock): Promise<void> {
+  clock.turn()
+  for (let at = 0; at < 10; at++) await Promise.resolve()
+}
+
+test.each([
+  { who: 'a slave', isSlave: true, said: false },
+  { who: 'a follower of a group', isSlave: false, said: undefined },
+])('$who registers so that its topics are taken while nobody leads: $isSlave', async ({ isSlave, said }) => {
+  const clock = new ManualClock()
+  const headers: unknown[] = []
+  const registration = registrationOf(clock, (request) => headers.push(request.header), { isSlave, isReady: false })
+  registration.roleChanged()
+  await turns(clock)
+  expect(headers).toHaveLength(1)
+  expect(headers[0]).toHaveProperty('brokerId', 1)
+  expect(Reflect.get(Object(headers[0]), 'enableActingMaster')).toBe(said)
+})
+
+test('a topic has a route whatever it is called', async () => {
+  const clock = new ManualClock()
+  const bodies: string[] = []
+  const topics = ['__proto__', 'constructor'].map((name) => topicConfig(name))
+  const at = { isSlave: false, isReady: true, topics }
+  registrationOf(clock, ({ body }) => bodies.push(String(body)), at).roleChanged()
+  await turns(clock)
+  for (const { topicName } of topics) expect(bodies[0]).toContain(`"${topicName}":{"topicName":"${topicName}"`)
+})
+
+test('a broker whose connection to a name server ends registers again at once: it may be forgotten there', async () => {
+  const clock = new ManualClock()
+  const asked: number[] = []
+  const registration = registrationOf(clock, ({ code }) => asked.push(code), { isSlave: false, isReady: true })
+  registration.roleChanged()
+  await turns(clock)
+  expect(asked).toEqual([RequestCode.REGISTER_BROKER])
+  expect(registration.isConfirmed).toBe(true)
+  clock.advance(1000)
+  await turns(clock)
+  expect(asked).toHaveLength(1)
+  registration.connectionLost('127.0.0.1:1')
+  await turns(clock)
+  expect(asked).toHaveLength(1)
+  registration.connectionLost(NAMESRV)
+  expect(registration.isConfirmed).toBe(false)
+  await turns(clock)
+  expect(asked).toHaveLength(2)
+  expect(registration.isConfirmed).toBe(true)
+})
+
+test('a leader hears once in a term that a name server sends clients to it', async () => {
+  const clock = new ManualClock()
+  const leadership = { isReady: false, term: 1 }
+  const terms: number[] = []
+  const leads = (): number => terms.push(leadership.term)
+  const registration = registrationOf(clock, () => {}, { isSlave: false, isReady: false, leads }, leadership)
+  const register = async (): Promise<void> => {
+    registration.roleChanged()
+    await turns(clock)
+  }
+  await register()
+  expect(terms).toEqual([])
+  leadership.isReady = true
+  await register()
+  await register()
+  expect(terms).toEqual([1])
+  leadership.term = 3
+  await register()
+  expect(terms).toEqual([1, 3])
+})
+
+test('a topic that is made while a name server is told everything reaches that one, too', async () => {
+  const clock = new ManualClock()
+  const heard: string[] = []
+  const version = { timestampMs: 0, counter: 0 }
+  const topics = new Map<string, TopicConfig>()
+  const answers: (() => void)[] = []
+  const registration = new NamesrvRegistration({
+    client: {
+      invoke(address, { body }) {
+        if (String(body).includes('"topicName":"new"')) heard.push(address)
+        if (address === 'quick') return Promise.resolve(taken)
+        return new Promise((resolve) => answers.push(() => resolve(taken)))
+      },
+      disconnect: () => {},
+    },
+    clock,
+    log: silentLog,
+    self,
+    namesrvs: () => ['quick', 'slow'],
+    leadership: { isReady: true, term: 1 },
+    isWhole: () => true,
+    logId: () => 'log',
+    controlsAccess: false,
+    topics: { all: () => topics.values(), get: (name) => topics.get(name), version },
+    changed: () => {},
+    leads: () => {},
+    options: { periodMs: 30_000, timeoutMs: 1000, retryMs: 500 },
+  })
+  registration.roleChanged()
+  await turns(clock)
+  version.counter++
+  topics.set('new', topicConfig('new'))
+  registration.topicChanged(['new'])
+  await turns(clock)
+  expect(heard).toEqual(['quick'])
+  answers.shift()?.()
+  await turns(clock)
+  expect(heard).toEqual(['quick', 'slow'])
+})
+
+test('a name server that does not answer is dialled anew, and keeps no node from stopping for longer than 3 s', async () => {
+  const clock = new ManualClock()
+  const timeoutsMs: number[] = []
+  const cut: string[] = []
+  const registration = new NamesrvRegistration({
+    client: {
+      invoke(_address, _request, timeoutMs) {
+        timeoutsMs.push(timeoutMs)
+        return Promise.reject(remotingErrors.create('REMOTING_TIMEOUT', 'no answer in time'))
+      },
+      disconnect: (address) => cut.push(address),
+    },
+    clock,
+    log: silentLog,
+    self,
+    namesrvs: () => [NAMESRV],
+    leadership: { isReady: true, term: 1 },
+    isWhole: () => true,
+    logId: () => 'log',
+    controlsAccess: false,
+    topics: { all: () => [], get: () => undefined, version: { timestampMs: 0, counter: 0 } },
+    changed: () => {},
+    leads: () => {},
+    options: { periodMs: 30_000, timeoutMs: 24_000, retryMs: 500 },
+  })
+  registration.roleChanged()
+  await turns(clock)
+  expect(cut).toEqual([NAMESRV])
+  await registration.close()
+  expect(timeoutsMs).toEqual([24_000, 3_000])
+})
+
+test('what its group allows is in the routes at once, when it changes while the broker runs', async () => {
+  const clock = new ManualClock()
+  const told: { readonly perm: readonly number[]; readonly version: string }[] = []
+  const own = { ...self }
+  // 1: topics are made after its pattern.
+  const topics = [topicConfig('T', { perm: 7 }), topicConfig('Read', { perm: 4 })]
+  const registration = new NamesrvRegistration({
+    client: {
+      invoke(_address, { body }) {
+        const { topicConfigTable: table, dataVersion } = JSON.parse(String(body)).topicConfigSerializeWrapper
+        told.push({ perm: [table.T.perm, table.Read.perm], version: JSON.stringify(dataVersion) })
+        return Promise.resolve(taken)
+      },
+      disconnect: () => {},
+    },
+    clock,
+    log: silentLog,
+    self: own,
+    namesrvs: () => [NAMESRV],
+    leadership: { isReady: true, term: 1 },
+    isWhole: () => true,
+    logId: () => 'log',
+    controlsAccess: false,
+    topics: { all: () => topics, get: () => undefined, version: { timestampMs: 0, counter: 1 } },
+    changed: () => {},
+    leads: () => {},
+    options: { periodMs: 30_000, timeoutMs: 1000, retryMs: 500 },
+  })
+  registration.roleChanged()
+  await turns(clock)
+  for (const permission of [4, 2, 6]) {
+    own.permission = permission
+    clock.advance(500)
+    await turns(clock)
+  }
+  expect(told.map(({ perm }) => perm)).toEqual([
+    [7, 4],
+    [4, 4],
+    [2, 0],
+    [7, 4],
+  ])
+  // A name server looks at topics only where their version is another one.
+  expect(new Set(told.map(({ version }) => version)).size).toBe(3)
+})
+
+test.each([
+  { how: 'refuses it', code: ResponseCode.NO_PERMISSION, reason: 'no identity' },
+  { how: 'silently ignores it, as a stock one does', code: ResponseCode.SUCCESS, reason: 'does not keep it' },
+])('a leader reports a name server that $how', async ({ code, reason }) => {
+  const clock = new ManualClock()
+  const errors: unknown[] = []
+  const fields = Fields.ofRecord({ changed: 'true' })
+  let answer = new RemotingCommand({ ...head, code, remark: 'no identity', fields, body: Buffer.alloc(0) })
+  const registration = new NamesrvRegistration({
+    client: { invoke: () => Promise.resolve(answer), disconnect: () => {} },
+    clock,
+    log: { ...silentLog, error: (said) => void errors.push(said) },
+    self,
+    namesrvs: () => [NAMESRV],
+    leadership: { isReady: true, term: 1 },
+    isWhole: () => true,
+    logId: () => 'log',
+    controlsAccess: false,
+    topics: { all: () => [], get: () => undefined, version: { timestampMs: 0, counter: 0 } },
+    changed: () => {},
+    leads: () => {},
+    options: { periodMs: 30_000, timeoutMs: 1000, retryMs: 500 },
+  })
+  const pass = async (ms: number): Promise<void> => {
+    for (let left = ms; left > 0; left -= 500) {
+      clock.advance(500)
+      await turns(clock)
+    }
+  }
+  await pass(20_000)
+  expect(registration.rejections).toEqual([{ namesrv: NAMESRV, reason: expect.stringContaining(reason) }])
+  expect(errors).toEqual(registration.rejections)
+  answer = taken
+  await pass(6_000)
+  expect([registration.rejections, registration.isConfirmed]).toEqual([[], true])
+})

@@ -1,0 +1,112 @@
+import { expect, test } from 'vitest'
+import { encodeMembership } from '../../src/broker/replication/raft-log.ts'
+import type { ResetSource } from '../../src/raft/protocol/ports.ts'
+import { openFolder } from '../../src/server/node-state.ts'
+import { draftOf } from '../store/commitlog/log-support.ts'
+import { Machine, options } from './machine.ts'
+
+async function turns(): Promise<void> {
+  for (let i = 0; i < 1000; i++) await Promise.resolve()
+}
+
+test('tables that take long to load stand where they stood, though a checkpoint is due meanwhile', async () => {
+  const machine = new Machine()
+  const before = await machine.open()
+  before.tables.begin({ index: 7, term: 1 })
+  await before.state.close()
+  await before.state.folder.close()
+  machine.reading = async () => {
+    machine.clock.advance(20_000)
+    await turns()
+  }
+  const { state, tables } = await machine.open()
+  expect(tables.standsAt).toBe(7)
+  await state.abandon()
+})
+
+const membership = { voters: ['n0', 'n1'], outgoing: [], learners: [] }
+
+/** Of a leader that has let go of its first segment. */
+async function withoutFront(): ReturnType<Machine['open']> {
+  const opened = await new Machine().open()
+  const { log } = opened.state
+  log.appendMembership({ index: 1, term: 1 }, encodeMembership(membership))
+  while (log.segments().length < 3) log.append({ index: log.end.index + 1, term: 1 }, draftOf(1, 10_000))
+  await log.flush()
+  await log.dropBefore(log.segments()[0]?.endOffset ?? 0)
+  opened.tables.begin(log.end)
+  return opened
+}
+
+async function* piecesOf(source: ResetSource): AsyncGenerator<Uint8Array> {
+  for (let position = 0; position < source.meta.byteLength; position += 100) yield await source.read(position, 100)
+}
+
+test('what a node acknowledged early is set aside before a leader’s state takes the place of all that it has', async () => {
+  const leader = await withoutFront()
+  await leader.state.store.checkpoint()
+  const { state } = await new Machine().open()
+  await state.early.save({ term: 3, all: true })
+  for (const index of [1, 2]) state.log.append({ index, term: 3 }, draftOf(index))
+  await state.log.stable()
+  const source = await leader.state.openReset()
+  await state.replace(source.meta, piecesOf(source))
+  expect(state.log.end.index).toBe(source.meta.start.index)
+  await state.lost.settle(() => true)
+  expect(await state.lost.count(3)).toMatchObject({ messages: 2 })
+  await state.abandon()
+  await leader.state.abandon()
+})
+
+test('what the tables show that a follower is sent is on the medium here, in async flush too', async () => {
+  const { state, tables } = await withoutFront()
+  const { log } = state
+  state.setDurable(false)
+  await turns()
+  log.append({ index: log.end.index + 1, term: 1 }, draftOf(2))
+  await log.stable()
+  tables.begin(log.end)
+  expect(log.durableIndex).toBeLessThan(tables.standsAt)
+  const reset = await state.openReset()
+  expect(reset.meta).toMatchObject({ start: { index: log.start.index, term: 1 }, membership: { index: 1, membership } })
+  expect(log.durableIndex).toBe(tables.standsAt)
+  reset.close()
+  await state.abandon()
+})
+
+test('what a leader acknowledged early and lost with its power is told by its bound, for nobody can count it', async () => {
+  const machine = new Machine()
+  const { state } = await machine.open()
+  await state.early.save({ term: 3, all: true })
+  state.setDurable(false)
+  await turns()
+  state.log.appendEmpty({ index: 1, term: 3 })
+  await state.log.stable()
+  machine.losePower()
+  const after = await machine.open()
+  expect(after.state.log.end.index).toBe(0)
+  expect(after.state.early.value).toEqual({ term: 3, all: true, rotten: [0, options.maxUnflushedBytes] })
+  await after.state.abandon()
+})
+
+test('a node starts on a disk that is full to the last byte, in the room that it kept back, and takes no sends there', async () => {
+  const machine = new Machine()
+  const { state } = await machine.open()
+  await state.reserve.grow()
+  await state.abandon()
+  await machine.fillUp()
+  const after = await machine.open()
+  expect(after.state.reserve.isGiven).toBe(true)
+  await after.state.abandon()
+})
+
+test('whoever finds another node at work in the folder leaves it the room that it keeps back', async () => {
+  const machine = new Machine()
+  const { state } = await machine.open()
+  await state.reserve.grow()
+  await machine.fillUp()
+  const kept = machine.disk.content('/store/commitlog/reserve').length
+  await expect(openFolder(options, machine.process())).rejects.toMatchObject({ code: 'STORE_LOCKED' })
+  expect(machine.disk.content('/store/commitlog/reserve')).toHaveLength(kept)
+  await state.abandon()
+})

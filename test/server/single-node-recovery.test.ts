@@ -1,0 +1,229 @@
+/** A group goes on with the last copy of its log: what is refused, and what a crash at any step leaves. */
+import { describe, expect, test } from 'vitest'
+import { entryReader, withGivenUp } from '../../src/broker/replication/applied-entries.ts'
+import { Loan } from '../../src/lib/buffer-pool.ts'
+import { decodeMembership, encodeMembership } from '../../src/broker/replication/raft-log.ts'
+import { SingleNodeRecovery } from '../../src/server/single-node-recovery.ts'
+import type { NodeState } from '../../src/server/node-state.ts'
+import { isRemoved } from '../../src/raft/membership/memberships.ts'
+import { emptyHardState, type HardState, type Membership } from '../../src/raft/protocol/types.ts'
+import type { PullResult } from '../../src/store/consumequeue/consume-queue-pull.ts'
+import { draftOf, pumped } from '../store/commitlog/log-support.ts'
+import { Machine, options } from './machine.ts'
+
+const SEGMENT = '/store/commitlog/00000000000000000000'
+const ENTRIES = 6
+const three: Membership = {
+  voters: ['n0', 'n1', 'n2'],
+  outgoing: [],
+  learners: ['n4'],
+  removed: ['n3'],
+  places: { n0: '10.0.0.1:1', n1: '10.0.0.2:1' },
+  clusterId: 'c',
+}
+const alone: Membership = {
+  voters: ['n0'],
+  outgoing: [],
+  learners: [],
+  removed: [[1, 4]],
+  clusterId: 'c',
+}
+
+interface Left {
+  readonly hard?: Partial<HardState>
+  readonly membership?: Membership
+  /** Whether its node had applied all of its log. */
+  readonly isApplied?: boolean
+}
+
+/** The machine of a node that was stopped in order. */
+async function stopped({ hard, membership = three, isApplied = true }: Left = {}): Promise<Machine> {
+  const machine = new Machine()
+  const { state, tables } = await machine.open()
+  const { log, store } = state
+  await state.stableStore.save({ ...emptyHardState, term: 3, vote: 'n1', filled: true, clusterId: 'c', ...hard })
+  log.appendMembership({ index: 1, term: 1 }, encodeMembership(membership))
+  for (let index = 2; index <= ENTRIES; index++)
+    log.append({ index, term: 3 }, { ...draftOf(index), queueOffsets: [index - 2] })
+  await log.flush()
+  if (isApplied) {
+    for (const { id, frame } of await entryReader(log, machine.clock)(1, ENTRIES, 2 ** 20, new Loan())) {
+      tables.begin(id)
+      store.apply(frame)
+    }
+  }
+  await pumped(machine.clock, state.close())
+  await state.folder.close()
+  return machine
+}
+
+const copyOn = (machine: Machine, as = options): Promise<SingleNodeRecovery> =>
+  pumped(machine.clock, SingleNodeRecovery.open(as, machine.process()))
+
+interface Group {
+  readonly membership: Membership
+  readonly entries: number
+  readonly hard: HardState
+}
+
+/** What the next start finds. */
+async function groupOn(machine: Machine): Promise<Group> {
+  const { state } = await machine.open()
+  const { runs, memberships } = state.log.state()
+  const found = {
+    membership: decodeMembership(memberships.at(-1)?.bytes ?? Buffer.alloc(0)),
+    entries: runs.at(-1)?.last ?? 0,
+    hard: state.stableStore.load(),
+  }
+  await state.abandon()
+  return found
+}
+
+test('its node votes alone from the next start on, in a term that nobody had, and all others are out for good', async () => {
+  const machine = await stopped()
+  const copy = await copyOn(machine)
+  expect([copy.flaws, copy.others]).toEqual([[], ['n1', 'n2', 'n4']])
+  expect(copy.end).toMatchObject({ index: ENTRIES, term: 3 })
+  await copy.goOnAlone()
+  expect(copy.end).toMatchObject({ index: ENTRIES + 1, term: 1_000_003 })
+  await pumped(machine.clock, copy.close())
+  const { membership, entries, hard } = await groupOn(machine)
+  expect([membership, entries]).toEqual([alone, ENTRIES + 1])
+  expect(hard).toMatchObject({ filled: true, trusted: false, survivor: true })
+  await expect(copyOn(machine)).rejects.toThrow('n0 is the only voter of its group already: start it')
+})
+
+test('whoever only looks changes nothing', async () => {
+  const machine = await stopped()
+  const before = await groupOn(machine)
+  await pumped(machine.clock, (await copyOn(machine)).close())
+  expect(await groupOn(machine)).toEqual(before)
+})
+
+test.each([0, 0.5, 1])(
+  'a loss of power at any step leaves the old group or the new one (%d of what was not synced stays)',
+  async (keep) => {
+    const left = new Set<string>()
+    for (let step = 0; !left.has('done'); step++) {
+      const machine = await stopped()
+      const copy = await copyOn(machine)
+      machine.disk.crashAfter(step)
+      const end = await Promise.race([copy.goOnAlone().then(() => 'done'), machine.disk.whenDown.then(() => 'down')])
+      machine.losePower(keep)
+      const { membership, entries, hard } = await groupOn(machine)
+      const isNew = membership.voters.length === 1
+      expect([membership, entries]).toEqual(isNew ? [alone, ENTRIES + 1] : [three, ENTRIES])
+      // Whoever leads with it says that something may be lost.
+      if (isNew) expect(hard).toMatchObject({ trusted: false, survivor: true })
+      if (end === 'done') expect(isNew).toBe(true)
+      left.add(end).add(isNew ? 'new' : 'old')
+    }
+    expect(left).toEqual(new Set(['down', 'old', 'new', 'done']))
+  },
+)
+
+describe('better than nothing, and said to be no more, is a copy', () => {
+  test.each<[string, Left]>([
+    ['it was being filled', { hard: { filled: false } }],
+    ['it is in doubt', { hard: { trusted: false } }],
+    ['its node was removed', { membership: { ...three, voters: ['n1', 'n2'], removed: ['n0'] } }],
+  ])('of which is known: %s', async (flaw, how) => {
+    const machine = await stopped(how)
+    const copy = await copyOn(machine)
+    expect(copy.flaws).toEqual([expect.stringContaining(flaw)])
+    await copy.goOnAlone()
+    await pumped(machine.clock, copy.close())
+    const { membership, hard } = await groupOn(machine)
+    expect(membership.voters).toEqual(['n0'])
+    expect(isRemoved(membership, 'n0')).toBe(false)
+    expect(hard.filled).toBe(true)
+  })
+
+  test('with entries that have rotted and were applied', async () => {
+    const machine = await stopped()
+    machine.disk.flip(SEGMENT, 400, 1)
+    machine.disk.remove(`${SEGMENT}.index`)
+    const copy = await copyOn(machine)
+    expect(copy.flaws).toEqual([expect.stringContaining('have rotted')])
+    await pumped(machine.clock, copy.close())
+  })
+})
+
+async function damaged(membership: Membership): Promise<Machine> {
+  const machine = await stopped({ membership, isApplied: false })
+  machine.disk.flip(SEGMENT, 400, 1)
+  return machine
+}
+
+/** Starts the node that is alone now, and lets it apply all it has. */
+async function started(machine: Machine): Promise<NodeState> {
+  const { state, tables } = await machine.open()
+  const { log, givenUp, store } = state
+  const entries = withGivenUp(log, givenUp)
+  for (let next = 1; next <= log.end.index; ) {
+    for (const { id, frame } of await entryReader(entries, machine.clock)(next, log.end.index, 2 ** 20, new Loan())) {
+      tables.begin(id)
+      store.apply(frame)
+      next = id.index + 1
+    }
+  }
+  return state
+}
+
+describe('entries that have rotted before its node applied them', () => {
+  test('are given up: all others are applied, and the queues lead to what is lost', async () => {
+    const machine = await damaged(three)
+    const copy = await copyOn(machine)
+    expect(copy.flaws).toEqual([expect.stringContaining('have rotted')])
+    expect(copy.lacks).toMatchObject([{ first: 3, last: 3 }])
+    await copy.goOnAlone()
+    await pumped(machine.clock, copy.close())
+    const { store, early } = await started(machine)
+    expect(store.queueBounds('orders', 0)).toEqual({ min: 0, max: ENTRIES - 1 })
+    const pullFrom = (queueOffset: number): Promise<PullResult> =>
+      Promise.resolve(store.pull({ topic: 'orders', queueId: 0, queueOffset, maxCount: 32, maxBytes: 2 ** 20 }))
+    expect(await pullFrom(0)).toMatchObject({ count: 1, nextQueueOffset: 1 })
+    await expect(pullFrom(1)).rejects.toMatchObject({ code: 'STORE_ROT' })
+    expect(await pullFrom(2)).toMatchObject({ count: 3, nextQueueOffset: ENTRIES - 1 })
+    // What its next leader tells.
+    const [offset = 0, end = 0] = early.value.rotten ?? []
+    expect(end - offset).toBe(copy.lackedBytes)
+  })
+
+  test('keep a node that is by itself already from starting no more, and nothing else of it changes', async () => {
+    const machine = await damaged({ voters: ['n0'], outgoing: [], learners: ['n1'], clusterId: 'c' })
+    const before = await groupOn(machine)
+    const copy = await copyOn(machine)
+    expect([copy.isAlone, copy.others]).toEqual([true, []])
+    await copy.goOnAlone()
+    await pumped(machine.clock, copy.close())
+    expect(await groupOn(machine)).toEqual(before)
+    await expect(copyOn(machine)).rejects.toThrow('n0 is the only voter of its group already: start it')
+    expect((await started(machine)).store.appliedIndex).toBe(ENTRIES)
+  })
+})
+
+describe('a folder is refused', () => {
+  test('that no node has its data in', async () => {
+    await expect(copyOn(new Machine())).rejects.toMatchObject({ code: 'STORE_NO_FOLDER' })
+  })
+
+  test('whose node never had the log of its group', async () => {
+    const machine = new Machine()
+    const { state } = await machine.open()
+    await pumped(machine.clock, state.close())
+    await state.folder.close()
+    await expect(copyOn(machine)).rejects.toThrow('n0 never had the log of its group')
+  })
+
+  test('of a slave, whose file has to say that it may lead', async () => {
+    const machine = await stopped()
+    const slave = {
+      ...options,
+      role: 'slave',
+      nodeId: '',
+      peers: [{ id: '', host: '10.0.0.1', port: 10_912 }],
+    } as const
+    await expect(copyOn(machine, slave)).rejects.toThrow('dLegerSelfId=n0 and dLegerPeers=n0-10.0.0.1:10912')
+  })
+})

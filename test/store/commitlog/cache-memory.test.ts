@@ -1,0 +1,43 @@
+import { expect, test } from 'vitest'
+import { FrameKind, FRAME_HEADER_BYTES, writePlainEntry } from '../../../src/message/entry-frame.ts'
+import { TailCache } from '../../../src/store/segment/tail-cache.ts'
+import { collectGarbage } from '../../support/collect-garbage.ts'
+import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { draftOf, openNode } from './log-support.ts'
+
+function frame(index: number): Buffer {
+  const bytes = Buffer.allocUnsafeSlow(FRAME_HEADER_BYTES)
+  const place = {
+    index,
+    term: 1,
+    offset: (index - 1) * FRAME_HEADER_BYTES,
+    timestampMs: 1,
+    previousCrc: 0,
+    endsSegment: false,
+  }
+  writePlainEntry(FrameKind.empty, undefined, bytes, 0, place)
+  return bytes
+}
+
+test('a frame that the tail cache let go is not held in memory until many more have come', async () => {
+  const cache = new TailCache(FRAME_HEADER_BYTES * 20)
+  const held: WeakRef<Buffer>[] = []
+  for (let index = 1; index <= 100; index++) {
+    held.push(new WeakRef(cache.push(FRAME_HEADER_BYTES, (bytes) => bytes.set(frame(index)))))
+    cache.evict(index * FRAME_HEADER_BYTES)
+  }
+  await collectGarbage()
+  expect(held.filter((reference) => reference.deref() !== undefined)).toHaveLength(cache.frameCount)
+})
+
+test('what was read of segments that are dropped is not held in memory until much more is read', async () => {
+  const { log } = await openNode(new FaultyFileSystem(), { options: { readCacheBytes: 1e6 } })
+  for (let index = 1; index <= 100; index++) log.append({ index, term: 1 }, draftOf(index))
+  await log.stable()
+  const middle = log.end.offset / 2
+  const read = await Promise.all([0, middle].map(async (offset) => new WeakRef((await log.frameAt(offset)) ?? {})))
+  await log.dropBefore(middle)
+  await collectGarbage()
+  expect(read.map((reference) => reference.deref() !== undefined)).toEqual([false, true])
+  expect(log.frameInMemory(middle)).toBeDefined()
+})

@@ -1,0 +1,104 @@
+/** What happens to the log while somebody waits for its disk. */
+import { expect, test } from 'vitest'
+import { present } from '../../../src/lib/assert.ts'
+import { Loan } from '../../../src/lib/buffer-pool.ts'
+import { deferred } from '../../../src/lib/deferred.ts'
+import { frameTerm } from '../../../src/message/entry-frame.ts'
+import type { CommitLog } from '../../../src/store/commitlog/commit-log.ts'
+import type { CommitLogOptions } from '../../../src/store/recovery/open-log.ts'
+import { codeOf } from '../../support/error-code.ts'
+import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { closeNode, draftOf, openNode } from './log-support.ts'
+
+const FIRST_SEGMENT = 'data/commitlog/00000000000000000000'
+
+function append(log: CommitLog, count: number, term: number, bodyBytes?: number): void {
+  for (let left = count; left > 0; left--) {
+    const index = log.end.index + 1
+    log.append({ index, term }, draftOf(index, bodyBytes))
+  }
+}
+
+/** A log of term 1 of which nothing is in memory, and no file open for reading. */
+async function coldLog(options: Partial<CommitLogOptions> = {}, bodyBytes?: number) {
+  const disk = new FaultyFileSystem()
+  const before = await openNode(disk, { options })
+  append(before.log, 100, 1, bodyBytes)
+  await before.log.stable()
+  await closeNode(before)
+  return { disk, ...(await openNode(disk, { options })) }
+}
+
+/** Holds back the next such operation on a file, a segment unless another is named. */
+function holdNext(disk: FaultyFileSystem, wanted: string, file = /\d{20}$/) {
+  const [asked, released] = [deferred<void>(), deferred<void>()]
+  disk.before = (operation, path) => {
+    if (operation !== wanted || !file.test(path)) return undefined
+    disk.before = undefined
+    asked.resolve()
+    return released.promise
+  }
+  return { asked: asked.promise, release: () => released.resolve() }
+}
+
+async function entry(log: CommitLog, index: number, loan?: Loan): Promise<Buffer> {
+  return present((await log.read(index, index, 1, loan))?.bytes[0], 'an entry')
+}
+
+test('what the disk gives from behind a cut that has not reached it yet is not kept for later readers', async () => {
+  const { disk, log } = await coldLog()
+  const read = holdNext(disk, 'pread')
+  const reading = entry(log, 1)
+  await read.asked
+  log.truncateAfter(2)
+  append(log, 1, 2)
+  read.release()
+  expect(frameTerm(await reading, 0)).toBe(1)
+  append(log, 50, 2)
+  await log.stable()
+  expect(frameTerm(await entry(log, 3), 0)).toBe(2)
+})
+
+test.each(['open', 'pread'])('an entry that is dropped while its reader waits for %s is not there', async (step) => {
+  const { disk, log } = await coldLog()
+  const held = holdNext(disk, step)
+  const reading = log.read(1, 1, 1)
+  await held.asked
+  await log.dropBefore(log.end.offset / 2)
+  held.release()
+  expect(await reading).toBeUndefined()
+})
+
+test('a segment that somebody else removed is an error, and not taken for one that was dropped', async () => {
+  const { disk, log } = await coldLog()
+  disk.remove(FIRST_SEGMENT)
+  expect(await codeOf(() => entry(log, 1))).toBe('ENOENT')
+})
+
+test('damage that two readers meet together is told once', async () => {
+  const { disk, log, rot } = await coldLog()
+  disk.flip(FIRST_SEGMENT, 100, 1)
+  const codes = await Promise.all([codeOf(() => entry(log, 1)), codeOf(() => entry(log, 1))])
+  expect(codes).toEqual(['STORE_ROT', 'STORE_ROT'])
+  expect(rot).toMatchObject([{ first: 1, last: 1 }])
+})
+
+test('a frame that another reader brought while this one waited for the index stays as it is while it is lent', async () => {
+  const { disk, log } = await coldLog({ segmentBytes: 500_000, readCacheBytes: 512 * 1024 }, 20_000)
+  const readAndGiveBack = async (first: number, last: number): Promise<void> => {
+    for (let index = first; index <= last; index++) {
+      const loan = new Loan()
+      await entry(log, index, loan)
+      loan.end()
+    }
+  }
+  const index = holdNext(disk, 'open', /\.index$/)
+  const reading = entry(log, 1, new Loan())
+  await index.asked
+  await readAndGiveBack(1, 1)
+  index.release()
+  const frame = await reading
+  const copy = Buffer.from(frame)
+  await readAndGiveBack(2, 100)
+  expect(frame.equals(copy)).toBe(true)
+})

@@ -1,0 +1,90 @@
+/** A node that never had some entries, as they are lost, has the queues that all others have. */
+import { beforeAll, expect, test } from 'vitest'
+import { present } from '../../../src/lib/assert.ts'
+import { frameCrc, frameIndex, frameOffset, framePreviousCrc } from '../../../src/message/entry-frame.ts'
+import type { UnitPlace } from '../../../src/store/consumequeue/consume-queue-reader.ts'
+import { lostFrames } from '../../../src/store/commitlog/lost-frames.ts'
+import { codeOf } from '../../support/error-code.ts'
+import { CrashDisk } from './crash-disk.ts'
+import { MemoryLog } from './memory-log.ts'
+import { SMALL, World } from './world.ts'
+
+/** Every message of one, and the last one of another queue, is in them. */
+const LOST = [1, 2, 700, 701, 1199, 1200]
+const QUEUES = [
+  ['a', 0],
+  ['a', 1],
+  ['b', 0],
+] as const
+
+let before: World
+let log: MemoryLog
+
+async function unitsOf({ store }: World): Promise<readonly (readonly UnitPlace[])[]> {
+  return Promise.all(QUEUES.map(([topic, queueId]) => store.units(topic, queueId, { from: 0, count: 10_000 })))
+}
+
+beforeAll(async () => {
+  before = await World.create(1, { ...SMALL, tailBytes: 0 })
+  for (let index = 1; index <= 1_200; index++) {
+    const isRare = index === 2 || index === 1_200
+    before.send({ topic: isRare ? 'b' : 'a', queueId: isRare ? 0 : index % 2, tag: index % 3 === 0 ? 'red' : 'blue' })
+  }
+  log = new MemoryLog()
+  log.endOffset = before.log.endOffset
+  log.frames = [...before.log.frames]
+  for (const index of LOST) {
+    const frame = present(log.frame(index), 'a frame')
+    const offset = frameOffset(frame, 0)
+    const range = { offset, end: offset + frame.length, first: index, last: index }
+    const around = {
+      previousCrc: framePreviousCrc(frame, 0),
+      crc: frameCrc(frame, 0),
+      timestampMs: log.timestampMs,
+      segmentCrc: () => undefined,
+      termAt: () => 1,
+    }
+    const [lost] = present(lostFrames(range, await before.store.messagesIn(range), around), 'all is known')
+    log.frames[index - 1] = present(lost, 'a frame for it')
+  }
+})
+
+const filled = (): Promise<World> => World.over(before, new CrashDisk(), log)
+
+test('each message of a lost entry has its place, tags and size, in queues made from the log and in pages made again', async () => {
+  const world = await filled()
+  expect(log.frames.map((frame) => frameIndex(frame, 0))).toEqual(
+    before.log.frames.map((frame) => frameIndex(frame, 0)),
+  )
+  expect(await unitsOf(world)).toEqual(await unitsOf(before))
+  await world.restart()
+  for (const path of world.disk.paths()) if (path.endsWith('.pages')) world.disk.bytesOf(path)?.fill(0)
+  expect(await unitsOf(world)).toEqual(await unitsOf(before))
+  expect((await world.store.stats()).repairedPages).toBeGreaterThan(0)
+})
+
+test('who comes to one of them is told that it is lost, whether it was read lately or not, and gets all others', async () => {
+  const world = await filled()
+  for (const coldBelow of [0, log.endOffset]) {
+    log.coldBelow = coldBelow
+    const lost: number[] = []
+    for (let queueOffset = 0; queueOffset < world.store.nextQueueOffset('a', 0); ) {
+      const pull = { topic: 'a', queueId: 0, queueOffset, maxCount: 32, maxBytes: 100_000 }
+      const found = await codeOf(async () => {
+        queueOffset = (await world.store.pull(pull)).nextQueueOffset
+      })
+      if (found === undefined) continue
+      expect(found).toBe('STORE_LOST')
+      lost.push(queueOffset++)
+    }
+    expect(lost).toEqual([348])
+    const [place] = await world.store.units('b', 0, { from: 1, count: 1 })
+    expect(await codeOf(() => world.store.recordAt(place?.offset ?? 0))).toBe('STORE_LOST')
+  }
+})
+
+test('a queue goes on behind them', async () => {
+  const world = await filled()
+  expect(world.store.nextQueueOffset('b', 0)).toBe(2)
+  expect(await world.store.timeOfQueueOffset('b', 0, 0)).toBeGreaterThan(0)
+})

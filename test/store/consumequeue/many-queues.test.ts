@@ -1,0 +1,92 @@
+import { test } from '@fast-check/vitest'
+import { describe, expect } from 'vitest'
+import { PAGE_BYTES, UNITS_PER_PAGE } from '../../../src/store/pages/page-layout.ts'
+import { expectEqualToModel } from './compare.ts'
+import { World } from './world.ts'
+
+describe('40,000 queues', () => {
+  test('cost few megabytes and few open files, survive a crash, and are served', async () => {
+    const world = await World.create(1, {
+      checkpointBytes: 1e9,
+      dirtyBytes: 1e9,
+      maxOpenFiles: 4,
+      tailBytes: 2 * 1024 * 1024,
+    })
+    const queues = 40_000
+    for (let round = 0; round < 2; round++) {
+      for (let queue = 0; queue < queues; queue += 100) {
+        world.send(
+          ...Array.from({ length: 100 }, (_, i) => ({
+            topic: `t${(queue + i) % 10}`,
+            queueId: Math.floor((queue + i) / 10),
+            bodyBytes: 0,
+          })),
+        )
+      }
+      expect((await world.store.stats()).memoryBytes).toBeLessThan(queues * 4 * 64)
+      await world.store.checkpoint()
+      expect((await world.store.stats()).memoryBytes).toBeLessThanOrEqual(queues * 64)
+    }
+    expect((await world.store.stats()).queues).toBe(queues)
+    await world.crash(0)
+    expect((await world.store.stats()).queues).toBe(queues)
+    expect(world.disk.mostOpenFiles).toBeLessThan(20)
+    for (let queue = 0; queue < queues; queue += 777) {
+      const at = {
+        topic: `t${queue % 10}`,
+        queueId: Math.floor(queue / 10),
+        queueOffset: 0,
+        maxCount: 8,
+        maxBytes: 1e6,
+      }
+      expect((await world.store.pull(at)).count).toBe(2)
+    }
+  }, 120_000)
+})
+
+describe('a checkpoint', () => {
+  test('writes pages that are full, and what is left of thousands of queues into its own file', async () => {
+    const world = await World.create(1, { checkpointBytes: 1e9, dirtyBytes: 1e9 })
+    const queues = 2_000
+    for (let round = 0; round < 3; round++) {
+      for (let n = 0; n < queues; n++) world.send({ topic: 'T', queueId: n, bodyBytes: 0 })
+      await world.store.checkpoint()
+    }
+    expect((await world.store.stats()).pageBytes).toBe(0)
+    for (let n = 0; n < UNITS_PER_PAGE; n++) world.send({ topic: 'T', queueId: 7, bodyBytes: 0 })
+    await world.store.checkpoint()
+    expect((await world.store.stats()).pageBytes).toBe(PAGE_BYTES)
+    await world.crash(0)
+    await expectEqualToModel(world)
+  })
+
+  test('leaves the memory of the pages that it wrote to those that fill meanwhile, and afterwards', async () => {
+    const world = await World.create(1, { checkpointBytes: 1e9, dirtyBytes: 1e9, cacheBytes: 2 * PAGE_BYTES })
+    const fillPage = (queueId: number): void =>
+      world.send(...Array.from({ length: UNITS_PER_PAGE + 3 }, () => ({ topic: 'a', queueId, bodyBytes: 0 })))
+    for (let round = 0; round < 4; round++) {
+      for (let page = 0; page < 8; page++) fillPage(page % 2)
+      const written = world.store.checkpoint()
+      for (let page = 0; page < 12; page++) {
+        await Promise.resolve()
+        fillPage(page % 2)
+      }
+      await written
+    }
+    await expectEqualToModel(world)
+    // What is damaged would be made again from the log, and nobody would notice.
+    expect((await world.store.stats()).repairedPages).toBe(0)
+    await world.restart()
+    await expectEqualToModel(world)
+    expect((await world.store.stats()).repairedPages).toBe(0)
+  }, 60_000)
+
+  test('is synced on its way, so that the log need not wait for all of it', async () => {
+    const world = await World.create(1, { checkpointBytes: 1e9, dirtyBytes: 1e9, tailBytes: 0 })
+    for (let n = 0; n < 5_000; n++) world.send({ topic: 'T', queueId: n, bodyBytes: 0 })
+    const before = world.disk.syncs
+    await world.store.checkpoint()
+    // 5,000 pages in three pieces; then keys and the checkpoint itself.
+    expect(world.disk.syncs - before).toBeGreaterThanOrEqual(4)
+  })
+})

@@ -1,0 +1,13 @@
+import fs from 'node:fs'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { usedRatio } from '../../../src/store/fs/file-system.ts'
+import { nodeFileSystem } from '../../../src/store/fs/node-file-system.ts'
+
+test('a disk of which much is kept for others is as full as df says: no message has to go for what nobody uses', async () => {
+  const figures = { type: 0, bsize: 4_096, blocks: 1_000, bfree: 900, bavail: 300, files: 0, ffree: 0 }
+  const asked = vi.spyOn(fs.promises, 'statfs').mockResolvedValue(figures)
+  onTestFinished(() => asked.mockRestore())
+  const space = await nodeFileSystem.space('anywhere')
+  expect(space).toEqual({ totalBytes: 400 * 4_096, freeBytes: 300 * 4_096 })
+  expect(usedRatio(space)).toBe(0.25)
+})

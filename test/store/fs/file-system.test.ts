@@ -1,0 +1,165 @@
+import fs from 'node:fs'
+import { join } from 'node:path'
+import { runInNewContext } from 'node:vm'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { seededRandom } from '../../../src/lib/prng.ts'
+import { readFile } from '../../../src/store/fs/file-system.ts'
+import { nodeFileSystem } from '../../../src/store/fs/node-file-system.ts'
+import { fileSystemSuite } from '../../suites/file-system.ts'
+import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { temporaryFolder } from '../../support/temporary-folder.ts'
+
+fileSystemSuite('the disk of this machine', async () => {
+  const folder = temporaryFolder()
+  return { fileSystem: nodeFileSystem, folder }
+})
+
+fileSystemSuite('the faulty disk, while nothing goes wrong', async () => {
+  const fileSystem = new FaultyFileSystem()
+  await fileSystem.mkdir('data')
+  return { fileSystem, folder: 'data' }
+})
+
+test.runIf(process.platform === 'linux')(
+  'a durable write is on its way to the medium before anything else that its turn has to do',
+  async () => {
+    const folder = temporaryFolder()
+    const file = await nodeFileSystem.open(join(folder, 'a'), 'create')
+    const write = vi.spyOn(fs, 'write')
+    try {
+      await file.writevDurable([Buffer.from('a')], 0)
+      write.mockClear()
+      const second = file.writevDurable([Buffer.from('b')], 1)
+      expect(write).toHaveBeenCalledOnce()
+      await second
+    } finally {
+      write.mockRestore()
+      await file.close()
+    }
+  },
+)
+
+test('a durable write that could not open its file once can the next time: a lack of descriptors passes', async () => {
+  const folder = temporaryFolder()
+  const [path, away] = [join(folder, 'a'), join(folder, 'b')]
+  const file = await nodeFileSystem.open(path, 'create')
+  await nodeFileSystem.rename(path, away)
+  // Where the system has no flag for it the file is not opened again.
+  await file.writevDurable([Buffer.from('a')], 0).catch(() => undefined)
+  await nodeFileSystem.rename(away, path)
+  await file.writevDurable([Buffer.from('b')], 0)
+  expect((await readFile(nodeFileSystem, path))?.toString()).toBe('b')
+  await file.close()
+})
+
+test('what the system says counts by its code, also in Jest, to whose modules the errors of Node are none', async () => {
+  const gone: unknown = runInNewContext("Object.assign(new Error('gone'), { code: 'ENOENT' })")
+  expect(gone).not.toBeInstanceOf(Error)
+  const unlink = vi.spyOn(fs.promises, 'unlink').mockRejectedValueOnce(gone)
+  onTestFinished(() => unlink.mockRestore())
+  await nodeFileSystem.unlink('a')
+})
+
+async function disk(): Promise<FaultyFileSystem> {
+  const fileSystem = new FaultyFileSystem()
+  await fileSystem.mkdir('d')
+  return fileSystem
+}
+
+describe('the faulty disk', () => {
+  test('loses at a crash what was not synced and keeps what was', async () => {
+    const fileSystem = await disk()
+    const file = await fileSystem.open('d/a', 'create')
+    await file.writev([Buffer.from('kept')], 0)
+    await file.fdatasync()
+    await fileSystem.fsyncFolder('d')
+    await file.writev([Buffer.from('lost')], 4)
+    fileSystem.crash(seededRandom(1), 0)
+    expect(fileSystem.content('d/a').toString()).toBe('kept')
+  })
+
+  test('keeps of durable and plain writes the durable ones', async () => {
+    const fileSystem = await disk()
+    const file = await fileSystem.open('d/a', 'create')
+    await fileSystem.fsyncFolder('d')
+    await file.writev([Buffer.from('aaaa')], 0)
+    await file.writevDurable([Buffer.from('bb')], 4)
+    fileSystem.crash(seededRandom(1), 0)
+    expect(fileSystem.content('d/a')).toEqual(Buffer.from([0, 0, 0, 0, 98, 98]))
+  })
+
+  test('loses a file whose name was not synced', async () => {
+    const fileSystem = await disk()
+    const file = await fileSystem.open('d/a', 'create')
+    await file.fdatasync()
+    fileSystem.crash(seededRandom(1), 0)
+    expect(fileSystem.paths()).toEqual([])
+  })
+
+  test('keeps what was written when only the process dies', async () => {
+    const fileSystem = await disk()
+    const file = await fileSystem.open('d/a', 'create')
+    await file.writev([Buffer.from('abc')], 0)
+    fileSystem.kill()
+    expect((await readFile(fileSystem, 'd/a'))?.toString()).toBe('abc')
+  })
+
+  test('tears a long write at sectors, and may keep a later one without an earlier one', async () => {
+    const seen = new Set<string>()
+    for (let seed = 0; seed < 40; seed++) {
+      const fileSystem = await disk()
+      const file = await fileSystem.open('d/a', 'create')
+      await fileSystem.fsyncFolder('d')
+      await file.writev([Buffer.alloc(512, 1)], 0)
+      await file.writev([Buffer.alloc(1024, 2)], 512)
+      fileSystem.crash(seededRandom(seed), 0.5)
+      const content = fileSystem.content('d/a')
+      seen.add([content[0], content[512], content[1024]].map((byte) => byte ?? '-').join(''))
+    }
+    expect(seen).toContain('02-')
+    expect(seen).toContain('1--')
+    expect(seen).toContain('002')
+    expect(seen).toContain('122')
+  })
+
+  test('shows after a failed sync what the medium will never get', async () => {
+    const fileSystem = await disk()
+    const file = await fileSystem.open('d/a', 'create')
+    await fileSystem.fsyncFolder('d')
+    await file.writev([Buffer.from('abc')], 0)
+    fileSystem.fail('fdatasync', 'EIO')
+    await expect(file.fdatasync()).rejects.toMatchObject({ code: 'EIO' })
+    expect((await readFile(fileSystem, 'd/a'))?.toString()).toBe('abc')
+    fileSystem.crash(seededRandom(1), 1)
+    expect(fileSystem.content('d/a').length).toBe(0)
+  })
+
+  test('is full at its capacity, after a part of the write', async () => {
+    const fileSystem = await disk()
+    fileSystem.capacityBytes = 5
+    const file = await fileSystem.open('d/a', 'create')
+    await expect(file.writev([Buffer.from('abcdefgh')], 0)).rejects.toMatchObject({ code: 'ENOSPC' })
+    expect(await file.size()).toBe(5)
+  })
+
+  test('hangs for ever after the change that was ordered to be the last', async () => {
+    const fileSystem = await disk()
+    const file = await fileSystem.open('d/a', 'create')
+    fileSystem.crashAfter(1)
+    await file.writev([Buffer.from('a')], 0)
+    let isDone = false
+    void Promise.resolve(file.writev([Buffer.from('b')], 1)).then(() => (isDone = true))
+    await fileSystem.whenDown
+    await Promise.resolve()
+    expect(isDone).toBe(false)
+    expect(fileSystem.content('d/a').toString()).toBe('a')
+  })
+})
+
+test('a name is a link also where that leads nowhere', async () => {
+  const folder = temporaryFolder()
+  fs.symlinkSync(join(folder, 'elsewhere'), join(folder, 'a'))
+  fs.mkdirSync(join(folder, 'b'))
+  const names = ['a', 'b', 'c'].map((name) => nodeFileSystem.isLink(join(folder, name)))
+  expect(await Promise.all(names)).toEqual([true, false, false])
+})

@@ -1,0 +1,85 @@
+import { deflateSync } from 'node:zlib'
+import { beforeEach, expect, test } from 'vitest'
+import { readFile } from '../../../src/store/fs/file-system.ts'
+import { SpaceReserve } from '../../../src/store/fs/space-reserve.ts'
+import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+
+const MIB = 2 ** 20
+
+let disk: FaultyFileSystem
+let reserve: SpaceReserve
+
+beforeEach(async () => {
+  disk = new FaultyFileSystem()
+  await disk.mkdir('log')
+  reserve = new SpaceReserve({ fileSystem: disk, folder: 'log', bytes: 3 * MIB })
+})
+
+const sizeOf = async (): Promise<number | undefined> => (await disk.stat('log/reserve'))?.size
+
+async function grown(steps: number): Promise<number | undefined> {
+  for (let i = 0; i < steps; i++) await reserve.grow()
+  return sizeOf()
+}
+
+test('room is kept back in steps, and taken up by the next process', async () => {
+  const whole = { fileSystem: disk, folder: 'log', bytes: 20 * MIB }
+  reserve = new SpaceReserve(whole)
+  expect(await grown(1)).toBe(16 * MIB)
+  reserve = new SpaceReserve(whole)
+  expect(await grown(2)).toBe(20 * MIB)
+})
+
+test('it takes its room also where the file system compresses', async () => {
+  await grown(1)
+  const kept = await readFile(disk, 'log/reserve')
+  expect(deflateSync(kept ?? Buffer.alloc(0), { level: 1 }).length).toBeGreaterThanOrEqual(3 * MIB)
+})
+
+test('while segments are let go of the log takes no entries, also where that fails', async () => {
+  const seen: boolean[] = []
+  await reserve.lend(() => Promise.resolve(void seen.push(reserve.isLent)))
+  await reserve.lend(() => Promise.reject(new Error('no'))).catch(() => undefined)
+  expect([seen, reserve.isLent]).toEqual([[true], false])
+})
+
+test('none is taken from a disk that has little else', async () => {
+  disk.capacityBytes = 4 * MIB
+  expect(await grown(3)).toBeUndefined()
+  expect([await reserve.give(), reserve.isGiven]).toEqual([false, false])
+})
+
+test('what is given away is not kept back again before there is other room, and counts as given till then', async () => {
+  await grown(3)
+  disk.capacityBytes = 3 * MIB
+  expect(await reserve.give()).toBe(true)
+  expect(await grown(3)).toBe(0)
+  expect([reserve.isGiven, await reserve.give()]).toEqual([true, false])
+  // So does the next process, which would take sends else.
+  reserve = new SpaceReserve({ fileSystem: disk, folder: 'log', bytes: 3 * MIB })
+  await reserve.open()
+  expect(reserve.isGiven).toBe(true)
+  disk.capacityBytes = 5 * MIB
+  expect(await grown(1)).toBeGreaterThan(0)
+  expect(reserve.isGiven).toBe(false)
+})
+
+test('a disk that fills up meanwhile is no fault of it; any other error is its owner’s', async () => {
+  disk.fail('writev', 'ENOSPC')
+  expect(await grown(1)).toBe(0)
+  disk.fail('writev', 'EIO')
+  await expect(reserve.grow()).rejects.toMatchObject({ code: 'EIO' })
+})
+
+test('a start finds room in it where the disk has none, and takes it up where there is some', async () => {
+  await grown(3)
+  for (const [freeBytes, size] of [
+    [MIB, 3 * MIB],
+    [0, 0],
+  ] as const) {
+    disk.capacityBytes = 3 * MIB + freeBytes
+    reserve = new SpaceReserve({ fileSystem: disk, folder: 'log', bytes: 3 * MIB })
+    await reserve.open()
+    expect([await sizeOf(), reserve.isGiven]).toEqual([size, size === 0])
+  }
+})

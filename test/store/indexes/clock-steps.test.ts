@@ -1,0 +1,142 @@
+import { fc, test } from '@fast-check/vitest'
+import { describe, expect } from 'vitest'
+import { CheckpointReader, encodeCheckpoint } from '../../../src/store/checkpoint/checkpoint-codec.ts'
+import { EMPTY_CLOCK_HISTORY, UNKNOWN_CLOCK_HISTORY, withEntry } from '../../../src/store/indexes/clock-steps.ts'
+import { datedSegments, RetentionClock } from '../../../src/store/commitlog/retention.ts'
+import { World } from '../consumequeue/world.ts'
+
+const HOUR_MS = 3_600_000
+const YEAR_MS = 365 * 24 * HOUR_MS
+
+/** Sends `count` messages a minute after the last ones, by a clock that is off by `errorMs`. Returns a time just before. */
+function send(world: World, errorMs: number, count = 1): number {
+  world.clock.stall(60_000)
+  world.log.timestampMs = world.clock.nowMs() + errorMs - 3
+  world.send(...Array.from({ length: count }, () => ({ topic: 'a', queueId: 0, keys: ['k'] })))
+  return world.clock.nowMs() - 10
+}
+
+const search = (world: World, timestampMs: number): Promise<number> =>
+  world.store.queueOffsetByTime('a', 0, timestampMs, 'lower')
+
+async function countByKey(world: World, beginMs: number): Promise<number> {
+  const query = { topic: 'a', key: 'k', maxCount: 64, beginMs, endMs: world.clock.nowMs() }
+  return (await world.store.byKey(query)).records.length
+}
+
+const lives = ['running', 'restart', 'rebuild'] as const
+
+describe.each(lives)('queries by time (%s)', (life) => {
+  const settle = async (world: World): Promise<void> => (life === 'running' ? undefined : world[life]())
+
+  test.each([8 * HOUR_MS, YEAR_MS, -8 * HOUR_MS, -YEAR_MS])(
+    'are not misled by an outlier of %i ms',
+    async (errorMs) => {
+      const world = await World.create()
+      const times = [
+        send(world, 0, 300),
+        send(world, 0),
+        send(world, errorMs, 600),
+        send(world, 0),
+        send(world, 0, 300),
+      ]
+      await settle(world)
+      const found = await Promise.all([...times, world.clock.nowMs() + 1].map((time) => search(world, time)))
+      // Messages stamped in the future may have been stored up to the correction; those in the past count as old.
+      const around = errorMs > 0 ? 301 : 901
+      expect(found).toEqual([0, 300, around, around, 902, 1_202])
+      expect(await world.store.queueOffsetByTime('a', 0, (times[4] ?? 0) - 1, 'upper')).toBe(901)
+    },
+  )
+
+  test.each([YEAR_MS, -YEAR_MS])('find keys on both sides of an outlier of %i ms', async (errorMs) => {
+    const world = await World.create()
+    const beforeMs = send(world, 0)
+    send(world, errorMs)
+    send(world, 0)
+    const lastMs = send(world, 0)
+    await settle(world)
+    expect(await countByKey(world, beforeMs)).toBe(errorMs > 0 ? 4 : 3)
+    expect(await countByKey(world, lastMs)).toBe(1)
+  })
+
+  test('tell now from 30 s ago when the outlier is the last entry', async () => {
+    const world = await World.create()
+    send(world, 0)
+    send(world, YEAR_MS)
+    await settle(world)
+    world.clock.stall(100)
+    expect(await search(world, world.clock.nowMs() - 20)).toBe(2)
+    expect(await search(world, world.clock.nowMs() - 30_000)).toBe(1)
+    expect(await countByKey(world, world.clock.nowMs() - 30_000)).toBe(1)
+  })
+})
+
+test('timestamps are taken literally while the local clock is behind the time asked for', async () => {
+  const world = await World.create()
+  send(world, 0)
+  const secondMs = send(world, 0)
+  world.clock.jumpWall(-8 * HOUR_MS)
+  send(world, 0)
+  expect(await search(world, secondMs)).toBe(1)
+})
+
+const burst = fc.tuple(fc.constantFrom(0, 0, 0, -90_000, -YEAR_MS, 90_000, YEAR_MS), fc.integer({ min: 1, max: 200 }))
+
+test.prop([fc.array(burst, { minLength: 1, maxLength: 10 })], { numRuns: 25 })(
+  'a search skips no message with a plausible later timestamp, and starts at none with an earlier one',
+  async (bursts) => {
+    const world = await World.create()
+    const times = bursts.map(([errorMs, count]) => send(world, errorMs, count))
+    await world.restart()
+    const stamps = world.modelQueue('a', 0).messages.map(({ timestampMs }) => timestampMs)
+    for (const time of times) {
+      const found = await search(world, time)
+      expect(stamps.slice(0, found).filter((stamp) => stamp >= time && stamp <= world.clock.nowMs())).toEqual([])
+      expect(stamps[found] ?? time).toBeGreaterThanOrEqual(time)
+    }
+  },
+  60_000,
+)
+
+test('a checkpoint without a clock history is read, and the next entry ends its sorted run', () => {
+  const meta = { index: 7, endOffset: 900, logStart: 0, nextQueueNumber: 1, clockHistory: EMPTY_CLOCK_HISTORY }
+  const draft = { isWhole: true, meta, removed: [], queues: [], keyPart: Buffer.alloc(0), queueCount: 0, unitBytes: 0 }
+  const bytes = encodeCheckpoint(draft)
+  const reader = new CheckpointReader()
+  expect(reader.add(Buffer.concat([Buffer.of(1), bytes.subarray(1, 29), bytes.subarray(41)]))).toBe(true)
+  expect(reader.image()).toMatchObject({ ...meta, clockHistory: UNKNOWN_CLOCK_HISTORY })
+  expect(withEntry(UNKNOWN_CLOCK_HISTORY, 900, 5).steps).toMatchObject([{ offset: 900, toMs: 5 }])
+})
+
+test('a flapping clock leaves a bounded history that keeps the largest steps', () => {
+  let history = withEntry(withEntry(EMPTY_CLOCK_HISTORY, 0, YEAR_MS), 1, HOUR_MS)
+  for (let offset = 2; offset < 2_000; offset++) history = withEntry(history, offset, HOUR_MS + (offset % 2) * 2_000)
+  expect(history.steps).toHaveLength(256)
+  expect(history.steps[0]?.offset).toBe(1)
+})
+
+describe('retention', () => {
+  const nowMs = 2 * YEAR_MS
+  const dates = (times: readonly number[], step: { offset: number; fromMs: number; toMs: number }): number[] => {
+    const segments = times.map((lastTimestampMs, at) => ({ endOffset: (at + 1) * 100, lastTimestampMs }))
+    return datedSegments(segments, [step], nowMs).map(({ lastTimestampMs }) => nowMs - lastTimestampMs)
+  }
+
+  test('is not blocked by a segment that ends with a timestamp in the future', () => {
+    const step = { offset: 100, fromMs: nowMs + YEAR_MS, toMs: nowMs - 900 }
+    expect(dates([nowMs + YEAR_MS, nowMs - 500, nowMs - 100], step)).toEqual([500, 500, 100])
+  })
+
+  test('does not expire a fresh segment that ends with a timestamp in the past', () => {
+    const step = { offset: 90, fromMs: nowMs - 900, toMs: nowMs - YEAR_MS }
+    expect(dates([nowMs - YEAR_MS, nowMs - 500, nowMs - 100], step)).toEqual([500, 500, 100])
+    expect(dates([nowMs - YEAR_MS, nowMs - YEAR_MS], step)).toEqual([0, 0])
+  })
+
+  test('distrusts a clock at start-up by which the whole log has expired', () => {
+    const now = { wallMs: nowMs, monotonicMs: 0 }
+    expect(RetentionClock.atStart(now, nowMs - YEAR_MS, 72 * HOUR_MS).nowMs(now)).toBe(nowMs - YEAR_MS)
+    expect(RetentionClock.atStart(now, nowMs - 48 * HOUR_MS, 72 * HOUR_MS).nowMs(now)).toBe(nowMs)
+  })
+})

@@ -1,0 +1,224 @@
+import { fc, test } from '@fast-check/vitest'
+import { describe, expect } from 'vitest'
+import { errorMessage } from '../../../src/lib/errors.ts'
+import { seededRandom } from '../../../src/lib/prng.ts'
+import { silentLog } from '../../../src/lib/log.ts'
+import { encodeProperties } from '../../../src/message/properties.ts'
+import type { OpenDatabase } from '../../../src/store/metadata/database.ts'
+import { openLevelDatabase } from '../../../src/store/metadata/level-database.ts'
+import { MessageStore } from '../../../src/store/message-store.ts'
+import { TimerIndex } from '../../../src/store/indexes/timer-index.ts'
+import { type PendingTimer, timerKeyHash } from '../../../src/store/metadata/timer-rows.ts'
+import { draft } from '../../message/drafts.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
+import { temporaryFolder } from '../../support/temporary-folder.ts'
+import { CrashDisk } from '../consumequeue/crash-disk.ts'
+import { MemoryLog } from '../consumequeue/memory-log.ts'
+
+const step = fc.oneof(
+  { weight: 6, arbitrary: fc.record({ do: fc.constant('add'), at: fc.nat(50) }) },
+  { weight: 4, arbitrary: fc.record({ do: fc.constant('remove'), at: fc.nat(1000) }) },
+  { weight: 2, arbitrary: fc.record({ do: fc.constant('write'), at: fc.nat(1) }) },
+  { weight: 1, arbitrary: fc.record({ do: fc.constant('cutOnly'), at: fc.nat(1) }) },
+)
+
+const byDue = (a: PendingTimer, b: PendingTimer): number => a.dueMs - b.dueMs || a.offset - b.offset
+
+const oneOfMany = (at: number): PendingTimer => ({ dueMs: 5, offset: at * 100, keyHash: timerKeyHash(`key ${at}`) })
+
+const done = (): Promise<undefined> => Promise.resolve(undefined)
+
+function damagedRows(): never {
+  throw Object.assign(new Error('corrupted compressed block contents'), { code: 'LEVEL_CORRUPTION' })
+}
+
+describe('the index of timers', () => {
+  test.prop([fc.array(step, { maxLength: 60 })], { numRuns: 40 })(
+    'lists what waits, in order, whatever is in memory, being written, or on disk',
+    async (steps) => {
+      const index = await TimerIndex.open(temporaryFolder(), openLevelDatabase)
+      const model = new Map<number, PendingTimer>()
+      let offset = 0
+      for (const [entry, { do: what, at }] of steps.entries()) {
+        if (what === 'add') {
+          offset += 100
+          const timer = { dueMs: at, offset, keyHash: at % 2 === 0 ? 7 : 0xffff_ffff }
+          model.set(offset, timer)
+          index.add(timer)
+        } else if (what === 'remove') {
+          const [chosen] = [...model].slice(at % Math.max(1, model.size))
+          if (chosen === undefined) continue
+          model.delete(chosen[0])
+          index.remove(chosen[1])
+        } else if (what === 'write') await index.cut(entry)()
+        else index.cut(entry)
+        const all = [...model.values()]
+        expect(await index.due(25, 1000)).toEqual(all.filter(({ dueMs }) => dueMs <= 25).toSorted(byDue))
+        expect(await index.due(100, 3)).toEqual(all.toSorted(byDue).slice(0, 3))
+        const seven = { dueMs: 7, offset: 300, keyHash: 0xffff_ffff }
+        expect(await index.withHash(seven, 3)).toEqual(
+          all.filter(({ dueMs, offset: of }) => dueMs === 7 && of >= 300).slice(0, 3),
+        )
+        expect(await index.withHash({ ...seven, keyHash: 7 }, 3)).toEqual([])
+        const early = all.filter((timer) => timer.offset < 900).toSorted((a, b) => a.offset - b.offset)
+        expect(await index.before(900, 4)).toEqual(early.slice(0, 4))
+        await index.findEarliest()
+        expect(index.earliestMs).toBe(Math.min(Infinity, ...all.map(({ dueMs }) => dueMs)))
+      }
+      await index.close()
+    },
+  )
+
+  test('tells what is in memory alone, also what was cut and found no room on the disk', async () => {
+    const index = await TimerIndex.open(temporaryFolder(), openLevelDatabase)
+    for (let at = 0; at < 10; at++) index.add(oneOfMany(at))
+    const { waitingBytes } = index
+    index.cut(1)
+    expect(index.waitingBytes).toBe(waitingBytes)
+    await index.cut(2)()
+    expect(index.waitingBytes).toBe(0)
+    await index.close()
+  })
+
+  test('finds one of 70,000 that are due in one millisecond without looking at the others', async () => {
+    const folder = temporaryFolder()
+    let rows = 0
+    const counted: OpenDatabase = async (path) => {
+      const level = await openLevelDatabase(path)
+      return {
+        get: (key) => level.get(key),
+        async *rows(from, below) {
+          for await (const row of level.rows(from, below)) {
+            rows++
+            yield row
+          }
+        },
+        write: (changes) => level.write(changes),
+        clear: () => level.clear(),
+        close: () => level.close(),
+      }
+    }
+    let index = await TimerIndex.open(folder, counted)
+    for (let at = 0; at < 70_000; at++) index.add(oneOfMany(at))
+    expect(await index.withHash({ ...oneOfMany(69_999), offset: 0 }, 10)).toEqual([oneOfMany(69_999)])
+    await index.cut(1)()
+    await index.close()
+
+    index = await TimerIndex.open(folder, counted)
+    expect(await index.withHash({ ...oneOfMany(69_999), offset: 0 }, 10)).toEqual([oneOfMany(69_999)])
+    expect(rows).toBe(1)
+    index.remove(oneOfMany(69_999))
+    await index.cut(2)()
+    expect(await index.withHash({ ...oneOfMany(69_999), offset: 0 }, 10)).toEqual([])
+    expect(rows).toBe(1)
+    await index.close()
+  })
+
+  test('says how it is made anew where the disk damaged it: all that waits would wait for ever', async () => {
+    const folder = '/data/timers'
+    const index = await TimerIndex.open(folder, () =>
+      Promise.resolve({ get: done, rows: damagedRows, write: done, clear: done, close: done }),
+    )
+    const error = await index.due(9, 10).catch((thrown: unknown) => thrown)
+    expect(error).toMatchObject({ code: 'STORE_UNREADABLE' })
+    expect(errorMessage(error)).toContain(`the index of timers in ${folder} is damaged`)
+    expect(errorMessage(error)).toContain('remove that folder, and start it again')
+  })
+
+  test('knows what is due next also where the disk did not answer when it was asked', async () => {
+    let isOpen = true
+    const failing: OpenDatabase = async (path) => {
+      const level = await openLevelDatabase(path)
+      return {
+        get: (key) => level.get(key),
+        rows(from, below) {
+          if (isOpen) return level.rows(from, below)
+          throw new Error('Iterator is not open')
+        },
+        write: (changes) => level.write(changes),
+        clear: () => level.clear(),
+        close: () => level.close(),
+      }
+    }
+    const index = await TimerIndex.open(temporaryFolder(), failing)
+    index.add(oneOfMany(1))
+    await index.cut(1)()
+    isOpen = false
+    await expect(index.findEarliest()).rejects.toThrow('not open')
+    isOpen = true
+    index.add({ dueMs: 9, offset: 900, keyHash: 1 })
+    expect(index.earliestMs).toBeLessThanOrEqual(5)
+    expect((await index.due(9, 10)).map(({ dueMs }) => dueMs)).toEqual([5, 9])
+    await index.close()
+  })
+
+  test('tells who reads, waits and then acts what was removed meanwhile', async () => {
+    const index = await TimerIndex.open(temporaryFolder(), openLevelDatabase)
+    const timer = { dueMs: 1, offset: 100, keyHash: 3 }
+    index.add(timer)
+    const watch = index.watch()
+    expect(await index.due(5, 10)).toHaveLength(1)
+    index.remove(timer)
+    expect(watch.has(100)).toBe(true)
+    watch.end()
+    index.remove({ ...timer, offset: 200 })
+    expect(watch.has(200)).toBe(false)
+    await index.close()
+  })
+})
+
+const timerAt = (dueMs: number) =>
+  draft({ topic: 'rmq_sys_wheel_timer', properties: encodeProperties([['TIMER_OUT_MS', String(dueMs)]]) })
+
+function openStore(log: MemoryLog, disk: CrashDisk, timers: TimerIndex): Promise<MessageStore> {
+  const options = { checkpointBytes: 1e9, dirtyBytes: 1e9 }
+  const deps = { fileSystem: disk, folder: '/derived', log, clock: new ManualClock(), logger: silentLog, options }
+  return MessageStore.open({ ...deps, timers, fatal: (error) => expect(error).toBeUndefined() })
+}
+
+function replay(log: MemoryLog, store: MessageStore): void {
+  for (let index = store.appliedIndex + 1; index <= log.lastIndex; index++) {
+    const frame = log.frame(index)
+    if (frame !== undefined) store.apply(frame)
+  }
+}
+
+describe('the message store', () => {
+  test('finds what waits again after a crash, after a stop, and when the index is gone', async () => {
+    const log = new MemoryLog()
+    const disk = new CrashDisk()
+    const folder = temporaryFolder()
+    let timers = await TimerIndex.open(folder, openLevelDatabase)
+    let store = await openStore(log, disk, timers)
+    for (const [at, dueMs] of [30, 10, 20].entries()) log.append([timerAt(dueMs)], [at])
+    replay(log, store)
+    await store.checkpoint()
+    log.append([timerAt(5)], [3])
+    replay(log, store)
+    const due = async (): Promise<number[]> => (await timers.due(100, 10)).map(({ dueMs }) => dueMs)
+    expect(await due()).toEqual([5, 10, 20, 30])
+
+    disk.crash(seededRandom(1))
+    await store.abandon()
+    await timers.close()
+    timers = await TimerIndex.open(folder, openLevelDatabase)
+    expect(await due()).toEqual([10, 20, 30])
+    store = await openStore(log, disk, timers)
+    replay(log, store)
+    expect(await due()).toEqual([5, 10, 20, 30])
+
+    await store.close()
+    await timers.close()
+    timers = await TimerIndex.open(folder, openLevelDatabase)
+    expect(await due()).toEqual([5, 10, 20, 30])
+    await timers.close()
+
+    timers = await TimerIndex.open(temporaryFolder(), openLevelDatabase)
+    store = await openStore(log, disk, timers)
+    expect(store.appliedIndex).toBe(0)
+    replay(log, store)
+    expect(await due()).toEqual([5, 10, 20, 30])
+    await store.close()
+    await timers.close()
+  })
+})

@@ -1,0 +1,263 @@
+import { mkdtemp, open as openFile, readdir, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { fc, test } from '@fast-check/vitest'
+import { Level } from 'level'
+import { afterEach, describe, expect, vi } from 'vitest'
+import { systemClock } from '../../../src/lib/clock.ts'
+import { errorCode } from '../../../src/lib/errors.ts'
+import type { OpenDatabase } from '../../../src/store/metadata/database.ts'
+import { openLevelDatabase } from '../../../src/store/metadata/level-database.ts'
+import { nodeFileSystem } from '../../../src/store/fs/node-file-system.ts'
+import { renewedDatabase } from '../../../src/store/metadata/recoverable-database.ts'
+import { TableStore } from '../../../src/store/metadata/table-store.ts'
+import { PlainTable } from './tables.ts'
+
+const folders: string[] = []
+async function temporary(): Promise<string> {
+  const folder = await mkdtemp(join(tmpdir(), 'tables-'))
+  folders.push(folder)
+  return folder
+}
+
+afterEach(async () => {
+  for (const folder of folders.splice(0)) await rm(folder, { recursive: true, force: true })
+})
+
+const change = fc.record({
+  table: fc.nat(1),
+  key: fc.constantFrom('a', 'b', 'c/d', '0', '%RETRY%g', 'é'),
+  value: fc.oneof(fc.constant(undefined), fc.nat(), fc.record({ perm: fc.nat(7), name: fc.string() })),
+  isSaved: fc.boolean(),
+})
+
+describe('the snapshot of tables', () => {
+  test.prop([fc.array(change, { maxLength: 30 })], { numRuns: 25 })(
+    'is what the tables were at the last save, whatever was taken and not saved before',
+    async (changes) => {
+      const folder = await temporary()
+      const tables = [new PlainTable('topics'), new PlainTable('topics2')]
+      let store = await TableStore.open(folder, openLevelDatabase)
+      let index = 0
+      for (const { table, key, value, isSaved } of changes) {
+        index++
+        if (value === undefined) tables[table]?.delete(key)
+        else tables[table]?.set(key, value)
+        // A cut whose checkpoint failed is never written by itself.
+        const write = store.cut(index, tables)
+        if (isSaved) await write()
+      }
+      await store.cut(index, tables)()
+      await store.close()
+      store = await TableStore.open(folder, openLevelDatabase)
+      const loaded = [new PlainTable('topics'), new PlainTable('topics2')]
+      await store.load(loaded)
+      expect(store.appliedIndex).toBe(index)
+      expect(loaded.map((table) => [...table.rows()])).toEqual(tables.map((table) => [...table.rows()]))
+      await store.close()
+    },
+  )
+
+  test('holds values as they were when they were taken', async () => {
+    const store = await TableStore.open(await temporary(), openLevelDatabase)
+    const table = new PlainTable('t')
+    const row = { count: 1 }
+    table.set('k', row)
+    const write = store.cut(1, [table])
+    row.count = 2
+    await write()
+    const loaded = new PlainTable('t')
+    await store.load([loaded])
+    expect([...loaded.rows()]).toEqual([['k', { count: 1 }]])
+    await store.close()
+  })
+
+  test('is read as of one entry, and others write and have their turn meanwhile', async () => {
+    const store = await TableStore.open(await temporary(), openLevelDatabase)
+    const table = new PlainTable('t')
+    for (let i = 0; i < 20_000; i++) table.set(`k${i}`, 1)
+    await store.cut(5, [table])()
+    let turns = 0
+    const ticking = systemClock.every(1, () => turns++)
+    const read = await store.read(async ({ index, rows }) => {
+      for (let i = 0; i < 20_000; i++) table.set(`k${i}`, 2)
+      await store.cut(6, [table])()
+      turns = 0
+      let sum = 0
+      for await (const [, , value] of rows) sum += Number(value)
+      return { index, sum, turns }
+    })
+    ticking.cancel()
+    expect(read).toMatchObject({ index: 5, sum: 20_000 })
+    expect(read.turns).toBeGreaterThan(3)
+    expect(store.appliedIndex).toBe(6)
+    await store.close()
+  })
+
+  test('is replaced as a whole by a reset', async () => {
+    const store = await TableStore.open(await temporary(), openLevelDatabase)
+    const table = new PlainTable('t')
+    table.set('old', 1)
+    await store.cut(5, [table])()
+    table.set('never', 1)
+    store.cut(6, [table])
+    await store.replace(9, rows())
+    await store.cut(10, [])()
+    const loaded = new PlainTable('t')
+    await store.load([loaded])
+    expect([...loaded.rows()]).toEqual([['new', 2]])
+    expect(store.appliedIndex).toBe(10)
+    await store.close()
+  })
+})
+
+test('all of a reset is synced, batch by batch: LevelDB syncs but the last file of its own log, and many rows fill several', async () => {
+  const folder = await temporary()
+  const store = await TableStore.open(join(folder, 'tables'), openLevelDatabase)
+  const table = new PlainTable('t')
+  for (let i = 0; i < 5_000; i++) table.set(`old ${i}`, i)
+  await store.cut(5, [table])()
+  const batches = vi.spyOn(await prototypeOfBatches(join(folder, 'other')), 'write')
+  const clear = vi.spyOn(Level.prototype, 'clear')
+  await store.replace(9, rows(5_000))
+  expect(batches.mock.calls.map(([options]) => options)).toEqual(Array.from({ length: 4 }, () => ({ sync: true })))
+  expect(clear).not.toHaveBeenCalled()
+  vi.restoreAllMocks()
+  const loaded = new PlainTable('t')
+  await store.load([loaded])
+  expect([...loaded.rows()]).toHaveLength(5_000)
+  await store.close()
+})
+
+describe('a snapshot that could not be written', () => {
+  test('tells of a lack that passes by its code, and is written with the next one', async () => {
+    const folder = await temporary()
+    let store = await TableStore.open(folder, openLevelDatabase)
+    const table = new PlainTable('t')
+    table.set('a', 1)
+    const batch = vi.spyOn(Level.prototype, 'batch')
+    const failWith = (text: string): void => {
+      batch.mockImplementation(() => {
+        throw new Error(text)
+      })
+    }
+    failWith('IO error: 000005.log: No space left on device')
+    expect(await store.cut(1, [table])().catch(errorCode)).toBe('ENOSPC')
+    failWith('IO error: 000005.log: Too many open files')
+    expect(await store.cut(1, [table])().catch(errorCode)).toBe('EMFILE')
+    failWith('IO error: 000005.log: Input/output error')
+    expect(await store.cut(1, [table])().catch(errorCode)).toBe('STORE_WRITE_FAILED')
+    batch.mockRestore()
+    expect(store.appliedIndex).toBe(0)
+    table.set('b', 2)
+    await store.cut(2, [table])()
+    await store.close()
+    store = await TableStore.open(folder, openLevelDatabase)
+    const loaded = new PlainTable('t')
+    await store.load([loaded])
+    expect([...loaded.rows()]).toEqual([
+      ['a', 1],
+      ['b', 2],
+    ])
+    await store.close()
+  })
+})
+
+/** Of so many rows that they lie in files of their own; in the middle of one a sector has rotted. */
+async function damaged(): Promise<{
+  readonly folder: string
+  readonly open: OpenDatabase
+  readonly warnings: string[]
+}> {
+  const folder = join(await temporary(), 'tables')
+  let store = await TableStore.open(folder, openLevelDatabase)
+  const table = new PlainTable('t')
+  for (let i = 0; i < 20_000; i++) table.set(`k${i}`, { name: `row ${i}` })
+  await store.cut(5, [table])()
+  // LevelDB makes such a file of its log at the next start.
+  for (let starts = 0; starts < 2; starts++) {
+    await store.close()
+    store = await TableStore.open(folder, openLevelDatabase)
+  }
+  await store.close()
+  const names = await readdir(folder)
+  for (const name of names.filter((one) => one.endsWith('.ldb'))) {
+    const file = await openFile(join(folder, name), 'r+')
+    const { size } = await file.stat()
+    await file.write(Buffer.alloc(4_096, 0xff), 0, 4_096, Math.floor(size / 2))
+    await file.close()
+  }
+  const warnings: string[] = []
+  const log = { warn: (_fields: object, text: string) => void warnings.push(text) }
+  return { folder, open: renewedDatabase({ open: openLevelDatabase, fileSystem: nodeFileSystem, log }), warnings }
+}
+
+describe('a snapshot whose rows are damaged', () => {
+  test('is kept aside, and begun anew where the log has all that it holds', async () => {
+    const { folder, open, warnings } = await damaged()
+    const store = await TableStore.open(folder, open)
+    const table = new PlainTable('t')
+    await store.load([table], true)
+    expect([[...table.rows()], store.appliedIndex]).toEqual([[], 0])
+    expect(warnings).toEqual(['a damaged folder is set aside and made again from the log'])
+    table.set('a', 1)
+    await store.cut(7, [table])()
+    await store.close()
+    expect((await readdir(`${folder}.damaged`)).length).toBeGreaterThan(0)
+  })
+
+  test('is refused and left as it is where nothing else has that', async () => {
+    const { folder, open, warnings } = await damaged()
+    for (let starts = 0; starts < 2; starts++) {
+      const store = await TableStore.open(folder, open)
+      expect(store.appliedIndex).toBe(5)
+      await expect(store.load([new PlainTable('t')])).rejects.toMatchObject({ code: 'STORE_UNREADABLE' })
+      await store.close()
+    }
+    expect(warnings).toEqual([])
+  })
+})
+
+test('changes of which the database says nothing, as they are damaged in its own log, are warned of', async () => {
+  const folder = join(await temporary(), 'tables')
+  let store = await TableStore.open(folder, openLevelDatabase)
+  const table = new PlainTable('t')
+  for (let index = 1; index <= 5; index++) {
+    table.set('k', `value ${index}`)
+    await store.cut(index, [table])()
+  }
+  await store.close()
+  for (const name of (await readdir(folder)).filter((one) => one.endsWith('.log'))) {
+    const file = await openFile(join(folder, name), 'r+')
+    await file.write(Buffer.alloc(8, 0xff), 0, 8, 20)
+    await file.close()
+  }
+  const warnings: unknown[] = []
+  const log = { warn: (fields: object) => void warnings.push(fields) }
+  store = await TableStore.open(folder, renewedDatabase({ open: openLevelDatabase, fileSystem: nodeFileSystem, log }))
+  expect(warnings).toEqual([{ folder, reason: expect.stringContaining('dropping') }])
+  await store.close()
+})
+
+async function* rows(count = 1) {
+  await Promise.resolve()
+  for (let i = 0; i < count; i++) yield ['t', count === 1 ? 'new' : `new ${i}`, 2] as const
+}
+
+type Batch = ReturnType<Level['batch']>
+
+/** Of the class that the package does not export. */
+async function prototypeOfBatches(folder: string): Promise<Batch> {
+  const level = new Level(folder)
+  await level.open()
+  const batch = level.batch()
+  await batch.close()
+  await level.close()
+  const prototype: unknown = Object.getPrototypeOf(batch)
+  if (!isBatch(prototype)) throw new Error('a batch that cannot be written')
+  return prototype
+}
+
+function isBatch(value: unknown): value is Batch {
+  return value instanceof Object && 'write' in value
+}

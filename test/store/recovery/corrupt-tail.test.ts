@@ -1,0 +1,150 @@
+import { describe, expect, test } from 'vitest'
+import { seededRandom } from '../../../src/lib/prng.ts'
+import { frameOffset } from '../../../src/message/entry-frame.ts'
+import { PADDING_BYTE } from '../../../src/store/segment/padding.ts'
+import type { TailDamage } from '../../../src/store/recovery/tail-damage.ts'
+import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { draftOf, openNode, readAll } from '../commitlog/log-support.ts'
+
+const SECTOR_BYTES = 512
+const SEGMENT = 'data/commitlog/00000000000000000000'
+
+/** A process that died before the mark followed its last flushes. */
+async function killedBefore(paddingBytes: number): Promise<{ disk: FaultyFileSystem; frames: Buffer[] }> {
+  const disk = new FaultyFileSystem()
+  const node = await openNode(disk, { options: { indexEveryBytes: 100_000 } })
+  for (let index = 1; index <= 4; index++) node.log.append({ index, term: 1 }, draftOf(index, 300))
+  await node.log.stable()
+  const frames = await readAll(node.log)
+  disk.kill()
+  disk.put(SEGMENT, Buffer.concat([disk.content(SEGMENT), Buffer.alloc(paddingBytes, PADDING_BYTE)]))
+  return { disk, frames }
+}
+
+interface Told {
+  readonly damage: TailDamage | undefined
+  /** How long the file was then. */
+  readonly length: number | undefined
+  readonly lastIndex: number
+}
+
+/** What the log told of its end. */
+async function toldAt(disk: FaultyFileSystem): Promise<Told> {
+  let told: { readonly damage: TailDamage | undefined; readonly length: number | undefined } = nothing
+  const node = await openNode(disk, {
+    onDamagedTail(damage) {
+      told = { damage, length: disk.content(SEGMENT).length }
+      return Promise.resolve()
+    },
+  })
+  return { ...told, lastIndex: node.log.end.index }
+}
+
+const nothing = { damage: undefined, length: undefined } as const
+
+describe.each([
+  { where: 'where the file ends with the log', paddingBytes: 0, blank: 0 },
+  { where: 'where padding follows the log', paddingBytes: 3_000, blank: PADDING_BYTE },
+  { where: 'where padding was written with the last frames', paddingBytes: 3_000, blank: 0 },
+])('behind the mark, $where', ({ paddingBytes, blank }) => {
+  const killed = () => killedBefore(paddingBytes)
+
+  test.each([
+    ['the last frame', 4, 60],
+    ['the head of the last frame', 4, 1],
+    ['the length of the last frame', 4, 10],
+    ['a frame with a sound one behind it', 2, 60],
+    ['the length of a frame with a sound one behind it', 3, 8],
+  ] as const)('damage in %s is told before the end is cut off', async (_what, index, byte) => {
+    const { disk, frames } = await killed()
+    const { length } = disk.content(SEGMENT)
+    disk.flip(SEGMENT, frameOffset(frames[index - 1] ?? Buffer.alloc(0), 0) + byte, 0)
+    expect(await toldAt(disk)).toEqual({ damage: 'rot', length, lastIndex: index - 1 })
+  })
+
+  test('whatever sectors of a write a loss of power kept, it is not taken for rot', async () => {
+    const seen = new Set<string>()
+    for (let seed = 1; seed <= 300; seed++) {
+      const random = seededRandom(seed)
+      const { disk, frames } = await killed()
+      const whole = disk.content(SEGMENT)
+      const from = frameOffset(frames[random.integer(1, 3)] ?? Buffer.alloc(0), 0)
+      const torn = withoutSectors(whole, from, () => random.next() < 0.5, blank)
+      disk.put(SEGMENT, torn)
+      const { damage } = await toldAt(disk)
+      expect(damage, `seed ${seed}`).not.toBe('rot')
+      seen.add(String(damage))
+    }
+    expect([...seen].sort()).toEqual(['undefined', 'unwritten'])
+  })
+})
+
+describe('behind the mark', () => {
+  test('a write that was cut short anywhere is not taken for damage', async () => {
+    const { disk, frames } = await killedBefore(0)
+    const whole = disk.content(SEGMENT)
+    const last = frameOffset(frames[3] ?? Buffer.alloc(0), 0)
+    for (let length = last; length < whole.length; length++) {
+      const { disk: other } = await killedBefore(0)
+      other.put(SEGMENT, Buffer.from(whole.subarray(0, length)))
+      expect(await toldAt(other), `${length} bytes`).toEqual({ ...nothing, lastIndex: 3 })
+    }
+  })
+
+  test('padding is no damage, nor is a write over it that ended with any sector', async () => {
+    const { disk, frames } = await killedBefore(3_000)
+    const whole = disk.content(SEGMENT)
+    expect(await toldAt(disk)).toEqual({ ...nothing, lastIndex: 4 })
+    for (let length = SECTOR_BYTES; length < whole.length - 3_000; length += SECTOR_BYTES) {
+      const { disk: other } = await killedBefore(0)
+      other.put(SEGMENT, Buffer.from(whole).fill(PADDING_BYTE, length))
+      const lastIndex = frames.filter((frame) => frameOffset(frame, 0) + frame.length <= length).length
+      expect(await toldAt(other), `${length} bytes`).toEqual({ ...nothing, lastIndex })
+    }
+  })
+
+  test('a last frame that rotted to zeros is not taken for padding', async () => {
+    const { disk, frames } = await killedBefore(3_000)
+    const whole = disk.content(SEGMENT)
+    disk.put(SEGMENT, whole.fill(0, frameOffset(frames[3] ?? Buffer.alloc(0), 0), whole.length - 3_000))
+    expect(await toldAt(disk)).toMatchObject({ damage: 'unwritten', lastIndex: 3 })
+  })
+
+  test('a rotted frame whose last sector holds only a byte like padding is not taken for one that was cut short', async () => {
+    const disk = new FaultyFileSystem()
+    const node = await openNode(disk)
+    node.log.appendMembership({ index: 1, term: 1 }, Buffer.alloc(457, 1).fill(PADDING_BYTE, 456))
+    await node.log.stable()
+    expect(disk.content(SEGMENT)).toHaveLength(SECTOR_BYTES + 1)
+    disk.kill()
+    disk.flip(SEGMENT, 100, 0)
+    expect(await toldAt(disk)).toMatchObject({ damage: 'unwritten', lastIndex: 0 })
+  })
+
+  test.each([
+    ['its body', 57],
+    ['its length', 9],
+  ])('a frame whose own last bytes look like padding has rotted where %s is damaged', async (_what, byte) => {
+    const disk = new FaultyFileSystem()
+    const node = await openNode(disk)
+    node.log.appendMembership({ index: 1, term: 1 }, Buffer.from([1, 2, 3, PADDING_BYTE, PADDING_BYTE]))
+    await node.log.stable()
+    disk.kill()
+    disk.put(SEGMENT, Buffer.concat([disk.content(SEGMENT), Buffer.alloc(3_000, PADDING_BYTE)]))
+    disk.flip(SEGMENT, byte, 0)
+    expect(await toldAt(disk)).toMatchObject({ damage: 'rot', lastIndex: 0 })
+  })
+})
+
+/** Of a write at `from` some sectors are missing: as `blank` bytes, or from the end of the file. */
+function withoutSectors(whole: Buffer, from: number, isLost: () => boolean, blank: number): Buffer {
+  const torn = Buffer.from(whole)
+  let length = from
+  for (let at = from; at < whole.length; ) {
+    const next = Math.min(whole.length, (Math.floor(at / SECTOR_BYTES) + 1) * SECTOR_BYTES)
+    if (isLost()) torn.fill(blank, at, next)
+    else length = next
+    at = next
+  }
+  return torn.subarray(0, length)
+}

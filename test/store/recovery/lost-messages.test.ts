@@ -1,0 +1,119 @@
+import { expect, test } from 'vitest'
+import { seededRandom } from '../../../src/lib/prng.ts'
+import { LOG_ORIGIN } from '../../../src/store/common/log-position.ts'
+import { LOST_FILES_MAX, LostMessages } from '../../../src/store/recovery/lost-messages.ts'
+import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { draftOf, framesAfter, recordOf } from '../commitlog/log-support.ts'
+
+function draft(body: string, properties = ''): ReturnType<typeof draftOf> {
+  const record = { ...recordOf(Buffer.from(body)), properties: Buffer.from(properties) }
+  return { records: [record], queueOffsets: [0], command: undefined }
+}
+
+const bodies = async (lost: LostMessages): Promise<string[]> =>
+  (await lost.list()).flatMap(({ messages }) => messages.map(({ body }) => body.toString()))
+
+test('what is set aside is durable before the log is cut, and counts once it was', async () => {
+  const disk = new FaultyFileSystem()
+  const lost = new LostMessages(disk, 'data/lost')
+  await lost.setAside(0, framesAfter(LOG_ORIGIN, 3, [draft('one'), draft('two')]), { term: 3, all: true })
+  disk.crash(seededRandom(1), 0)
+  expect(await bodies(lost)).toEqual([])
+  await lost.settle(() => true)
+  expect(await bodies(lost)).toEqual(['one', 'two'])
+  const [file] = await lost.list()
+  expect(file).toMatchObject({ term: 3, resent: new Set() })
+})
+
+test('which messages were sent again is known one by one, also where a crash tore the last mark', async () => {
+  const disk = new FaultyFileSystem()
+  const lost = new LostMessages(disk, 'data/lost')
+  await lost.setAside(0, framesAfter(LOG_ORIGIN, 3, [draft('one'), draft('two'), draft('three')]), {
+    term: 3,
+    all: true,
+  })
+  await lost.settle(() => true)
+  const [file] = await lost.list()
+  const [one = 0, two = 0, three = 0] = file?.messages.map(({ offset }) => offset) ?? []
+  const name = file?.name ?? ''
+  await lost.markResent(name, one)
+  const marks = await disk.open(`data/lost/${name.replace('frames', 'resent')}`, 'write')
+  await marks.writev([Buffer.from('0000')], await marks.size())
+  await marks.close()
+  expect((await lost.list())[0]?.resent).toEqual(new Set([one]))
+  await lost.markResent(name, three)
+  disk.crash(seededRandom(1), 0)
+  await lost.settle(() => true)
+  expect((await lost.list())[0]?.resent).toEqual(new Set([one, three]))
+  expect(two).toBeGreaterThan(one)
+})
+
+test('records beside a command are not kept: they were acknowledged with its commit, and the next leader makes them', async () => {
+  const lost = new LostMessages(new FaultyFileSystem(), 'data/lost')
+  const delivered = { ...draft('delivered'), command: Buffer.from('how far') }
+  await lost.setAside(0, framesAfter(LOG_ORIGIN, 3, [delivered, draft('sent')]), { term: 3, all: true })
+  await lost.settle(() => true)
+  expect(await bodies(lost)).toEqual(['sent'])
+})
+
+test('what was not cut after all is not lost', async () => {
+  const disk = new FaultyFileSystem()
+  const lost = new LostMessages(disk, 'data/lost')
+  await lost.setAside(0, framesAfter(LOG_ORIGIN, 3, [draft('one')]), { term: 3, all: true })
+  const asked: number[][] = []
+  await lost.settle((index, term) => {
+    asked.push([index, term])
+    return false
+  })
+  expect(asked).toEqual([[1, 3]])
+  expect(await bodies(lost)).toEqual([])
+})
+
+test('what came back from a peer in part, and is cut again, takes nothing from what was set aside of it before', async () => {
+  const disk = new FaultyFileSystem()
+  const lost = new LostMessages(disk, 'data/lost')
+  const frames = framesAfter(LOG_ORIGIN, 3, [draft('one'), draft('two')])
+  for (const some of [frames.slice(0, 1), frames, frames.slice(0, 1)]) {
+    await lost.setAside(0, some, { term: 3, all: true })
+    await lost.settle(() => true)
+  }
+  expect(await bodies(lost)).toEqual(['one', 'two'])
+})
+
+test('only what this node may have acknowledged is kept: of its term, and of messages that do not wait those alone', async () => {
+  const disk = new FaultyFileSystem()
+  const lost = new LostMessages(disk, 'data/lost')
+  const drafts = [draft('waits'), draft('does not', 'WAIT\u0001false\u0002'), draft('does', 'WAIT\u0001true\u0002')]
+  await lost.setAside(0, framesAfter(LOG_ORIGIN, 3, drafts), { term: 2, all: true })
+  await lost.setAside(0, framesAfter(LOG_ORIGIN, 3, drafts), { term: 3, all: false })
+  await lost.settle(() => true)
+  expect(await bodies(lost)).toEqual(['does not'])
+})
+
+test('of many files the oldest go', async () => {
+  const disk = new FaultyFileSystem()
+  const lost = new LostMessages(disk, 'data/lost')
+  for (let at = 0; at < LOST_FILES_MAX + 3; at++) {
+    await lost.setAside(at, framesAfter(LOG_ORIGIN, 3, [draft(String(at))]), { term: 3, all: true })
+  }
+  await lost.settle(() => true)
+  expect((await bodies(lost))[0]).toBe('3')
+})
+
+test('what one term lost is counted without a look at what others did, however much that is', async () => {
+  const disk = new FaultyFileSystem()
+  const lost = new LostMessages(disk, 'data/lost')
+  for (const [offset, term] of [3, 4, 4].entries()) {
+    const frames = framesAfter(LOG_ORIGIN, term, [draft('one'), draft('two and more')])
+    await lost.setAside(offset, frames, { term, all: true })
+  }
+  await lost.settle(() => true)
+  const read: string[] = []
+  disk.before = (operation, path) => {
+    if (operation === 'pread') read.push(path)
+    return undefined
+  }
+  expect(await lost.count(4)).toEqual({ messages: 4, bytes: 30 })
+  expect(read.filter((path) => !path.includes('-4-'))).toEqual([])
+  expect(await lost.count(5)).toEqual({ messages: 0, bytes: 0 })
+})

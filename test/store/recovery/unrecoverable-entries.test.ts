@@ -1,0 +1,14 @@
+import { expect, test } from 'vitest'
+import { UnrecoverableEntries } from '../../../src/store/recovery/unrecoverable-entries.ts'
+import { seededRandom } from '../../../src/lib/prng.ts'
+import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+
+test('what is given up is known after a loss of power, also where it was the first', async () => {
+  const disk = new FaultyFileSystem()
+  await disk.mkdir('data')
+  const range = { offset: 100, end: 300, first: 4, last: 5 }
+  const givenUp = await UnrecoverableEntries.open(disk, 'data/given-up')
+  await givenUp.add([range])
+  disk.crash(seededRandom(1), 0)
+  expect((await UnrecoverableEntries.open(disk, 'data/given-up')).ranges).toEqual([range])
+})
