@@ -134,7 +134,7 @@ async function tailsOf(
 /** What logs in doubt lost was in no log: nobody finds it, and the bound is all that is said. */
 function mostMessages({ inDoubt, maxBytes, found }: LossStatus): number {
   if (inDoubt || found === null) return Math.floor(maxBytes / BODY_BYTES)
-  return found.messages + Math.ceil(found.rottenBytes / BODY_BYTES)
+  return found.messages + Math.ceil(found.unrecoverableBytes / BODY_BYTES)
 }
 
 const nameOf = ({ producer, sequence }: MessageName): string => `${producer}/${sequence}`

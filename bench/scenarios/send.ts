@@ -76,7 +76,7 @@ async function runOnce(bench: Bench, flush: 'async' | 'sync', dir: string): Prom
       p99: latency('p99'),
       p999: latency('p999'),
       longestGapMs: numberAt(stdout, 'longestGapMs'),
-      failed: numberAt(stdout, 'failed') + numberAt(stdout, 'undecided'),
+      failed: numberAt(stdout, 'failed') + numberAt(stdout, 'indeterminate'),
       cpuMicros: usage.perMessage(),
     }
   } finally {

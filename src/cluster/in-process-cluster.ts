@@ -51,7 +51,7 @@ export interface StartClusterOptions {
   /** Where nodes log, as `console` or a logger of pino; nothing is logged if nothing is said. */
   readonly log?: Log | undefined
   /** How long to wait until every group takes traffic; 30 s if nothing is said. */
-  readonly readyWithinMs?: number | undefined
+  readonly readyTimeoutMs?: number | undefined
 }
 
 export interface Cluster {
@@ -86,10 +86,10 @@ const keys = knownKeys<StartClusterOptions>({
   replication: true,
   properties: true,
   log: true,
-  readyWithinMs: true,
+  readyTimeoutMs: true,
 })
 
-const READY_WITHIN_MS = 30_000
+const READY_TIMEOUT_MS = 30_000
 /** Test suites start many clusters at once, and two processes may draw the same port before either listens there. */
 const TRIES_MAX = 5
 
@@ -177,7 +177,7 @@ class InProcessCluster implements Cluster {
   }
 
   async ready(): Promise<void> {
-    const { readyWithinMs = READY_WITHIN_MS } = this.#options
+    const { readyTimeoutMs = READY_TIMEOUT_MS } = this.#options
     const end = deferred<void>()
     const look = (): void => {
       if (this.#closing !== undefined) end.reject(clusterErrors.create('CLUSTER_NOT_READY', 'the cluster was closed'))
@@ -185,9 +185,9 @@ class InProcessCluster implements Cluster {
       const isLeft = ({ broker }: Member): boolean => up.some((other) => other.broker === broker)
       if (this.#members.every(isLeft) && isServing(up)) end.resolve()
     }
-    const overdue = systemClock.after(readyWithinMs, () => {
+    const overdue = systemClock.after(readyTimeoutMs, () => {
       const states = this.#members.map(({ broker, id, status }) => `${broker} ${id}: ${describe(status)}`).join(', ')
-      const message = `the cluster does not take traffic after ${readyWithinMs} ms (${states})`
+      const message = `the cluster does not take traffic after ${readyTimeoutMs} ms (${states})`
       end.reject(clusterErrors.create('CLUSTER_NOT_READY', message))
     })
     this.#changed.add(look)

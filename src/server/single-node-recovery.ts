@@ -1,6 +1,6 @@
 /**
  * The copy of its log that a group has left when all others are gone: the data folder of a node that does not run, and the one
- * entry by which that node goes on alone (`raftmq recover --alone`).
+ * entry by which that node goes on alone (`raftmq recover --force-single-node`).
  *
  *   1. The hard state says that the log is in doubt, and may lack anything. Beside others its node would count for nothing now.
  *   2. The membership is one frame of the log, which is there or is not: a crash leaves the old group or the new one.

@@ -23,7 +23,7 @@ const found = (term: number, messages: number): LossStatus => ({
   term,
   maxBytes: 1_000_000,
   inDoubt: false,
-  found: { messages, bytes: messages * BODY_BYTES, rottenBytes: 0, reports: [] },
+  found: { messages, bytes: messages * BODY_BYTES, unrecoverableBytes: 0, reports: [] },
 })
 
 const rounds: readonly RoundSeen[] = [

@@ -38,7 +38,7 @@ const root = (...words: readonly string[]): Promise<Outcome> => as('root', 'root
 test('users are made, changed, shown and deleted in every broker group', { timeout: 30_000 }, async () => {
   expect((await root('user', 'create', 'app')).error).toContain('--password')
   expect((await root('user', 'create', 'app', '--password', 'p')).notes).toBe('the user app is there\n')
-  expect((await root('user', 'set', 'app', '--disable', '--json')).out).toBe('{"done":"user set","user":"app"}\n')
+  expect((await root('user', 'set', 'app', '--disable', '--json')).out).toBe('{"command":"user set","user":"app"}\n')
   expect((await root('user', 'list')).out).toMatch(/app +Normal +disable\nroot +Super +enable/)
   expect((await root('user', 'list')).out).not.toContain('secret')
   const shown = (broker: string): Promise<Outcome> => root('user', 'show', 'app', '--json', '--broker', broker)

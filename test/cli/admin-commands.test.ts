@@ -68,7 +68,7 @@ describe('message', () => {
     expect(out).toMatch(/\n\nhello\n$/)
     expect(await json('message', 'show', offsetMessageId)).toMatchObject({ messageId, body: 'hello', tag: 'A' })
     const place = ['--broker', queue.brokerName, '--queue', `${queue.queueId}`, '--offset', `${queueOffset}`]
-    expect(await json('message', 'at', '-t', 'M', ...place)).toMatchObject({ messageId, keys: ['k1', 'k2'] })
+    expect(await json('message', 'get', '-t', 'M', ...place)).toMatchObject({ messageId, keys: ['k1', 'k2'] })
     expect(await lines('message', 'find', '-t', 'M', '-k', 'k2')).toMatchObject([{ messageId }])
     expect((await run('message', 'find', '-t', 'M', '-k', 'k2')).out).toContain(messageId)
     expect((await run('message', 'find', '-t', 'M', '-k', 'k3')).notes).toBe('no message has that key\n')
@@ -95,7 +95,7 @@ describe('message', () => {
     expect((await run('message', 'print', '-t', 'Nowhere')).error).toBe('the topic Nowhere does not exist')
     expect((await run('message', 'print', '-t', 'M', '--from', 'soon')).error).toContain('It must be an ISO time')
     const place = ['--broker', 'broker-a', '--queue', '0', '--offset', '4711']
-    expect((await run('message', 'at', '-t', 'M', ...place)).error).toBe(
+    expect((await run('message', 'get', '-t', 'M', ...place)).error).toBe(
       'there is no message at 4711 of M/0 at broker-a',
     )
   })
@@ -388,7 +388,7 @@ describe('producers and stats', () => {
       const rows = await json('stats', '-t', 'S')
       return JSON.stringify(rows).includes('readers')
     })
-    expect(await json('stats', '-t', 'S')).toMatchObject([{ topic: 'S', group: 'readers', behind: 0 }])
+    expect(await json('stats', '-t', 'S')).toMatchObject([{ topic: 'S', group: 'readers', lag: 0 }])
     expect((await run('stats')).out).toMatch(/ in 24 h +out 24 h\n(.*\n)*S +readers +0 /)
     expect((await run('stats', '-t', 'Nowhere')).error).toBe('the topic Nowhere does not exist')
     await producer.introduce('S')

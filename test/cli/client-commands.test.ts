@@ -144,7 +144,7 @@ describe('consume', () => {
     await until('a heartbeat', () => fake.clients.size > 0)
     at.interrupt.abort()
     const { notes } = await running
-    expect(notes).toBe('no messages came for group G\n')
+    expect(notes).toBe('0 messages consumed by group G\n')
   })
 })
 
@@ -383,7 +383,7 @@ describe('bench', () => {
     expect(full).toMatchObject({
       connections: 2,
       failed: 0,
-      undecided: 0,
+      indeterminate: 0,
       latencyMs: { p50: expect.any(Number), p999: expect.any(Number) },
     })
     expect(full.acksPerSecond).toBeGreaterThan(100)

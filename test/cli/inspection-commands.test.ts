@@ -47,7 +47,13 @@ describe('group clients', () => {
       clientId: consumer.clientId,
       properties: { PROP_CONSUME_ORDERLY: 'false' },
       queues: expect.arrayContaining([
-        expect.objectContaining({ topic: 'C', brokerName: 'broker-a', queueId: 0, waiting: 0, isPopped: false }),
+        expect.objectContaining({
+          topic: 'C',
+          brokerName: 'broker-a',
+          queueId: 0,
+          bufferedMessages: 0,
+          isPopped: false,
+        }),
       ]),
       subscriptions: expect.arrayContaining([{ topic: 'C', expression: 'A' }]),
     })
@@ -87,7 +93,7 @@ describe('group config and mode', () => {
     await run('topic', 'create', 'Popped', '--queues', '1')
     await run('group', 'create', 'popping')
     const words = ['group', 'mode', 'popping', '-t', 'Popped', '--mode']
-    expect((await run(...words, 'pop', '--sharers', '8')).notes).toBe('popping pops Popped at broker-a\n')
+    expect((await run(...words, 'pop', '--pop-share-queue-num', '8')).notes).toBe('popping pops Popped at broker-a\n')
     expect((await run(...words, 'pull')).notes).toBe('popping pulls Popped at broker-a\n')
   })
 
@@ -105,18 +111,20 @@ describe('group config and mode', () => {
   })
 })
 
-describe('group lags', () => {
+describe('group lag', () => {
   test('shows how far every group is, or only those that are far behind', async () => {
     await run('topic', 'create', 'L', '--queues', '1')
     for (let n = 0; n < 3; n++) await producer.send({ topic: 'L', body: `${n}` })
     await run('group', 'create', 'late')
     await run('group', 'reset', 'late', '-t', 'L', '--to', '1', ...at)
     const row = { group: 'late', topic: 'L', queueId: 0, consumerOffset: 1, brokerOffset: 3, lag: 2 }
-    const lags = ['group', 'lags', '--broker', 'broker-a']
+    const lags = ['group', 'lag', '--broker', 'broker-a']
     expect(await json(...lags)).toEqual(expect.arrayContaining([expect.objectContaining(row)]))
-    expect((await run(...lags, '--over', '1')).out).toMatch(/^late +L +0 +1 +3 +2 /m)
-    expect((await run(...lags, '--over', '1000')).notes).toBe('no group is more than 1000 behind at broker-a\n')
-    expect((await run('group', 'lags', '--broker', 'nope')).error).toBe('there is no broker group nope')
+    expect((await run(...lags, '--min-lag', '2')).out).toMatch(/^late +L +0 +1 +3 +2 /m)
+    expect((await run(...lags, '--min-lag', '1000')).notes).toBe(
+      'no consumer groups with a lag of at least 1000 on broker-a\n',
+    )
+    expect((await run('group', 'lag', '--broker', 'nope')).error).toBe('there is no broker group nope')
   })
 })
 
@@ -124,7 +132,7 @@ describe('topic', () => {
   test('is made of more than queues: what it takes, and how many are read and written', async () => {
     const words = ['--queues', '4', '--write-queues', '2', '--type', 'NORMAL', '--ordered']
     expect((await run('topic', 'create', 'Typed', ...words)).error).toBeUndefined()
-    expect(await json('topic', 'share', 'Typed', '--clients', 'a')).toMatchObject([{ queues: [{}, {}, {}, {}] }])
+    expect(await json('topic', 'allocate', 'Typed', '--clients', 'a')).toMatchObject([{ queues: [{}, {}, {}, {}] }])
     const written = await json('probe', '-t', 'Typed', '--count', '3')
     expect(written).toMatchObject([{ queueId: 0 }, { queueId: 1 }, { queueId: 0 }])
     const sending = producer.send({ topic: 'Typed', body: 'x', delayLevel: 1 })
@@ -133,7 +141,7 @@ describe('topic', () => {
 
   test('share shows how clients would share the queues', async () => {
     await run('topic', 'create', 'Shared', '--queues', '4')
-    expect(await json('topic', 'share', 'Shared', '--clients', 'a,b,c')).toEqual([
+    expect(await json('topic', 'allocate', 'Shared', '--clients', 'a,b,c')).toEqual([
       {
         clientId: 'a',
         queues: [0, 1].map((queueId) => ({ brokerName: 'broker-a', queueId })),
@@ -141,10 +149,12 @@ describe('topic', () => {
       { clientId: 'b', queues: [{ brokerName: 'broker-a', queueId: 2 }] },
       { clientId: 'c', queues: [{ brokerName: 'broker-a', queueId: 3 }] },
     ])
-    const words = ['topic', 'share', 'Shared', '--clients', 'a,b,c,d,e', '--strategy', 'byCircle']
+    const words = ['topic', 'allocate', 'Shared', '--clients', 'a,b,c,d,e', '--strategy', 'byCircle']
     expect((await run(...words)).out).toMatch(/^e +– +–$/m)
-    expect((await run('topic', 'share', 'Shared', '--clients', 'a,,b')).error).toContain('It is a list such as a,b,c.')
-    expect((await run('topic', 'share', 'Nowhere', '--clients', 'a')).error).toBe('the topic Nowhere does not exist')
+    expect((await run('topic', 'allocate', 'Shared', '--clients', 'a,,b')).error).toContain(
+      'It is a list such as a,b,c.',
+    )
+    expect((await run('topic', 'allocate', 'Nowhere', '--clients', 'a')).error).toBe('the topic Nowhere does not exist')
   })
 
   test('order keeps queues of a topic at the name servers', async () => {
@@ -291,7 +301,7 @@ describe('probe', () => {
 
 describe('clean', () => {
   test('has broker groups drop what has expired', async () => {
-    const told = { done: 'clean', brokers: ['broker-a'] }
+    const told = { command: 'clean', brokers: ['broker-a'] }
     expect((await run('clean', 'log')).notes).toBe('broker-a: what has expired is dropped\n')
     expect(await json('clean', 'queues', '--broker', 'broker-a')).toEqual({ ...told, what: 'queues' })
     expect(await json('clean', 'topics')).toEqual({ ...told, what: 'topics' })
@@ -329,9 +339,12 @@ describe('message trace', () => {
     const { messageId, recallHandle = '' } = await recalling.send({ topic: 'X', body: 'x', delayMs: 600_000 })
     await recalling.recall({ topic: 'X', recallHandle })
     await recalling.close()
-    expect(await told(committed.messageId)).toMatchObject([{ what: 'sent' }, { what: 'committed', group: 'tx' }])
-    expect(await told(rolledBack.messageId)).toMatchObject([{ what: 'sent' }, { what: 'rolled back', group: 'tx' }])
-    expect(await told(messageId)).toMatchObject([{ what: 'sent' }, { what: 'taken back', group: 'r', isSuccess: true }])
+    expect(await told(committed.messageId)).toMatchObject([{ event: 'sent' }, { event: 'committed', group: 'tx' }])
+    expect(await told(rolledBack.messageId)).toMatchObject([{ event: 'sent' }, { event: 'rolled back', group: 'tx' }])
+    expect(await told(messageId)).toMatchObject([
+      { event: 'sent' },
+      { event: 'taken back', group: 'r', isSuccess: true },
+    ])
   })
 
   test('tells of handlers of popped messages', async () => {
@@ -344,8 +357,8 @@ describe('message trace', () => {
     await until('the message', () => count === 1)
     await consumer.close()
     expect(await told(messageId)).toMatchObject([
-      { what: 'handler began', group: 'popped', redeliveries: 0 },
-      { what: 'handler ended', group: 'popped', isSuccess: true },
+      { event: 'handler began', group: 'popped', redeliveries: 0 },
+      { event: 'handler ended', group: 'popped', isSuccess: true },
     ])
   })
 })

@@ -41,7 +41,9 @@ test('member lists who takes part, adds a learner, and takes it out for good', {
 
   const removed = JSON.parse((await run('remove', '--id', 'n3', '--json')).out) as unknown
   expect(removed).toMatchObject({ broker: 'broker-a', isChanging: false, removed: ['n3'] })
-  expect(removed).toMatchObject({ members: [{ id: 'n0' }, { id: 'n1' }, { id: 'n2', role: 'voter', isFilled: true }] })
+  expect(removed).toMatchObject({
+    members: [{ id: 'n0' }, { id: 'n1' }, { id: 'n2', role: 'voter', isInitialSyncComplete: true }],
+  })
 })
 
 test('member move tells the others where a node is now, and nobody is started again', { timeout: 30_000 }, async () => {

@@ -64,7 +64,9 @@ test('nobody is told while those that answer are no majority: what they are told
   cluster.runtime = (node) => ({ ...all?.(node), 'raftmq.voters': 'n0,n1,n2,n3,n4,n5' })
   const { error } = await run('--confirm')
   expect(told).toEqual([])
-  expect(error).toContain('error: who answers (n0, n1, n2) is no majority of the voters (n0, n1, n2, n3, n4, n5)')
+  expect(error).toContain(
+    'error: the available voters (n0, n1, n2) are not a majority of the voters (n0, n1, n2, n3, n4, n5)',
+  )
 })
 
 test('an empty disk counts as one that is missing: it has no vote, and nobody is elected by what the others are told', async () => {
@@ -81,15 +83,17 @@ test('an empty disk counts as one that is missing: it has no vote, and nobody is
   for (const node of cluster.nodes.slice(1)) isFilled.set(node, false)
   const { error } = await run('--confirm')
   expect(told).toEqual([])
-  expect(error).toContain('who answers (n0) is no majority of the voters (n0, n1, n2)')
+  expect(error).toContain('the available voters (n0) are not a majority of the voters (n0, n1, n2)')
   expect(error).toContain('Without a vote, as the disk is empty: n1, n2')
 })
 
 test('it is said which way a group is to lead again, and of which node the data is', async () => {
   const neither = await command(['recover', '--unsafe', '--confirm', '-n', cluster.namesrv])
-  expect(neither.error).toBe('error: say which group: --broker, or --alone for the one node that is left\n')
-  expect((await run('--alone')).error).toContain("option '--alone' cannot be used with option '--broker <name>'")
-  const nameless = await command(['recover', '--alone', '--confirm'])
+  expect(neither.error).toBe('error: specify --broker, or --force-single-node if only one node survives\n')
+  expect((await run('--force-single-node')).error).toContain(
+    "option '--force-single-node' cannot be used with option '--broker <name>'",
+  )
+  const nameless = await command(['recover', '--force-single-node', '--confirm'])
   expect(nameless.error).toBe('error: say which node: -c with the .properties file that it is started with\n')
   expect(told).toEqual([])
 })

@@ -49,6 +49,6 @@ test('what a command changed is said as one JSON document, which begins with the
     const [noun = '', verb = ''] = words.split(' ')
     const { out, notes, error } = await commands([...words.split(' '), '-n', cluster.namesrv, '--json'])
     expect([error, notes], words).toEqual([undefined, ''])
-    expect(JSON.parse(out), words).toEqual({ done: `${noun} ${verb}`, ...told })
+    expect(JSON.parse(out), words).toEqual({ command: `${noun} ${verb}`, ...told })
   }
 })

@@ -1,4 +1,4 @@
-/** Most machines of a group are gone for good: it goes on with the one folder that is left (`raftmq recover --alone`). */
+/** Most machines of a group are gone for good: it goes on with the one folder that is left (`raftmq recover --force-single-node`). */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -31,7 +31,7 @@ function recoverAlone(dir: string, properties: Properties, ...words: string[]): 
   const file = join(dir, 'broker.properties')
   const lines = Object.entries(properties).map(([key, value]) => `${key}=${value}\n`)
   writeFileSync(file, lines.join(''))
-  return recover(['recover', '--alone', '-c', file, ...words])
+  return recover(['recover', '--force-single-node', '-c', file, ...words])
 }
 
 /** What the file of a cluster's node says of its folder. */

@@ -111,7 +111,7 @@ export class CorruptionRepair {
     this.#toldStuckAt = index
     const text =
       `entry ${index} is committed and has rotted, and no other node gives it now: this one applies nothing behind it. Where none ever ` +
-      'will, raftmq recover --alone goes on without it'
+      'will, raftmq recover --force-single-node goes on without it'
     this.#deps.logger.error({ index }, text)
   }
 

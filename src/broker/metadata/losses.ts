@@ -26,7 +26,7 @@ const NOTHING_FOUND = { messages: 0, bytes: 0, reports: [] }
 export interface Loss {
   /** The election's. */
   readonly term: number
-  /** Infinity: one node went on without all others, and nobody knows what it lacked (`raftmq recover --alone`). */
+  /** Infinity: one node went on without all others, and nobody knows what it lacked (`raftmq recover --force-single-node`). */
   readonly maxBytes: number
   /** Logs in doubt elected: what is lost was in no log, and is never found. */
   readonly inDoubt: boolean

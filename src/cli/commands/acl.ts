@@ -49,7 +49,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         const rights = resources.map((resource) => ({ resource, actions, sourceIps, decision }) as const)
         await new Access(at).setRights(user, rights, flags)
         const line = `${user} ${deny ? 'may not' : 'may'} ${actions.join(', ')}: ${resources.join(', ')}`
-        await tell(io, flags, line, { done: 'acl set', user, rights })
+        await tell(io, flags, line, { command: 'acl set', user, rights })
       }),
     )
   withWhich(command('delete <user> [resource]', 'forget what was said of one resource, or of all')).action(
@@ -57,7 +57,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       withConnection(flags, io, async (at) => {
         await new Access(at).deleteRights(user, resource, flags)
         const line = `nothing is said any more of ${user}${resource === undefined ? '' : ` and ${resource}`}`
-        await tell(io, flags, line, { done: 'acl delete', user, resource })
+        await tell(io, flags, line, { command: 'acl delete', user, resource })
       }),
   )
   command('copy [users...]', 'copy what users may do from one broker group to another, of all unless some are named')
@@ -67,7 +67,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       withConnection(flags, io, async (at) => {
         const users = await new Access(at).copyRights(names, from, to)
         const line = `what ${counted(users.length, 'user')} may do is copied to ${to}`
-        await tell(io, flags, line, { done: 'acl copy', users, from, to })
+        await tell(io, flags, line, { command: 'acl copy', users, from, to })
       }),
     )
 }

@@ -104,7 +104,9 @@ async function benchSend(flags: SendFlags, io: ClientIo): Promise<void> {
     await load.stop()
     await print(
       io,
-      json ? `${JSON.stringify({ topic, size, connections, inFlight, ...rounded(report) })}\n` : sendText(report),
+      json
+        ? `${JSON.stringify({ topic, size, connections, inFlight, ...rounded(sendJson(report)) })}\n`
+        : sendText(report),
     )
     const { failed, undecided } = report
     if (failed + undecided > 0) throw new Error(`${failed} sends failed and ${undecided} have an unknown outcome`)
@@ -166,7 +168,11 @@ function latencyText({ p50, p99, p999, max }: LatencySummary): string {
   return `p50 ${ms(p50)}, p99 ${ms(p99)}, p99.9 ${ms(p999)}, max ${ms(max)}`
 }
 
-function rounded(report: SendReport | ConsumeReport): object {
+function sendJson({ undecided: indeterminate, ...report }: SendReport): object {
+  return { ...report, indeterminate }
+}
+
+function rounded(report: object): object {
   return Object.fromEntries(
     Object.entries(report).map(([name, value]) => [
       name,

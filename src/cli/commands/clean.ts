@@ -34,7 +34,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .action((what: Cleaned, { broker, cluster, ...flags }: CleanFlags) =>
       withConnection(flags, io, async (at) => {
         const brokers = await clean(at, what, { broker, cluster })
-        await tell(io, flags, `${brokers.join(', ')}: ${done[what]}`, { done: 'clean', what, brokers })
+        await tell(io, flags, `${brokers.join(', ')}: ${done[what]}`, { command: 'clean', what, brokers })
       }),
     )
 }

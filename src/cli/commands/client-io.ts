@@ -95,7 +95,7 @@ export function jsonOption(): Option {
 
 /** What a command has changed: `done` is the command's words, the rest what it was about. */
 export interface Told extends Readonly<Record<string, unknown>> {
-  readonly done: string
+  readonly command: string
 }
 
 /** What every command says that changes something: a line for people, or with `--json` one document on standard output. */

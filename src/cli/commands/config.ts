@@ -61,7 +61,7 @@ function set(pairs: readonly Pair[], { broker, ...flags }: ConfigFlags, io: Clie
     if (broker !== undefined) await new Admin(at).updateConfig(broker, changes)
     else await new NameServers(at).updateConfig(pairs.map(([key, value]) => `${key}=${value}\n`).join(''))
     const line = `${broker ?? 'name servers'}: ${pairs.map(([key, value]) => `${key}=${value}`).join(', ')}`
-    await tell(io, flags, line, { done: 'config set', broker: broker ?? null, changes })
+    await tell(io, flags, line, { command: 'config set', broker: broker ?? null, changes })
     const untold = broker === undefined ? [] : await untoldMembers(at, broker, changes)
     if (untold.length === 0) return
     throw new Error(`not told, as no name server knows it now: ${untold.join(', ')}. Say it again when it is back`)

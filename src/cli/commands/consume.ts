@@ -1,6 +1,9 @@
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { InvalidArgumentError } from 'commander'
 import type { Command } from 'commander'
-import type { ConsumeFrom } from '../../client/consumer/group-options.ts'
+import type { ConsumeFrom, GroupOptions } from '../../client/consumer/group-options.ts'
 import { PushConsumer } from '../../client/consumer/push-consumer.ts'
 import { silentLog } from '../../lib/log.ts'
 import { integerArgument, parseTime } from '../support/arguments.ts'
@@ -11,23 +14,27 @@ import type { ClientIo } from './client-io.ts'
 interface ConsumeFlags {
   readonly namesrv: string
   readonly topic: string
-  readonly group: string
+  readonly group?: string
   readonly from: ConsumeFrom
   readonly filter: string
   readonly count?: number
   readonly json?: boolean
 }
 
+/** Brokers require a group name even if no offsets are committed. */
+const DEFAULT_GROUP = 'raftmq_consume'
 const LINE_END = Buffer.from('\n')
 
 export function register(program: Command, io: ClientIo = processIo()): void {
   program
     .command('consume')
     .summary('print messages of a topic')
-    .description('Prints the messages of a topic, one per line, and commits how far it came when it ends (Ctrl-C).')
+    .description(
+      'Print the messages of a topic, one per line, until Ctrl-C or --count is reached. With --group, the next run resumes from the committed offsets. Without it, no offsets are committed.',
+    )
     .addOption(namesrvOption())
     .requiredOption('-t, --topic <topic>', 'topic')
-    .requiredOption('-g, --group <group>', 'consumer group')
+    .option('-g, --group <group>', 'consumer group to join and commit offsets for')
     .option('--from <place>', 'where a group without offsets begins: first, last, or an ISO time', place, 'first')
     .option('--filter <tags>', "tags: 'A || B'", '*')
     .option('--count <n>', 'end after so many messages', integerArgument(1, Number.MAX_SAFE_INTEGER))
@@ -43,11 +50,32 @@ function place(text: string): ConsumeFrom {
 }
 
 async function consume(flags: ConsumeFlags, io: ClientIo): Promise<void> {
-  const { namesrv, topic, group, from, count = Number.POSITIVE_INFINITY, json = false } = flags
+  const { group } = flags
+  if (group !== undefined) {
+    const printed = await printMessages(flags, { group }, io)
+    return note(io, `${counted(printed, 'message')} consumed by group ${group}`)
+  }
+  // A broadcast consumer reads every queue and stores its offsets in a local file, which is discarded here.
+  const dir = await mkdtemp(join(tmpdir(), 'raftmq-consume-'))
+  try {
+    const membership = { group: DEFAULT_GROUP, model: 'broadcast', offsetFile: join(dir, 'offsets.json') } as const
+    note(io, `${counted(await printMessages(flags, membership, io), 'message')} consumed`)
+  } finally {
+    await rm(dir, { recursive: true, force: true })
+  }
+}
+
+/** Resolves with the number of messages printed. */
+async function printMessages(
+  flags: ConsumeFlags,
+  membership: Pick<GroupOptions, 'group' | 'model' | 'offsetFile'>,
+  io: ClientIo,
+): Promise<number> {
+  const { namesrv, topic, from, count = Number.POSITIVE_INFINITY, json = false } = flags
   const isThere = (await findTopic(flags, io)) !== undefined
   if (!isThere) note(io, `the topic ${topic} does not exist yet: waiting for it`)
   const log = isThere ? notingLog(io) : silentLog
-  const consumer = new PushConsumer({ namesrv, group, from, log, clock: io.clock, ...io.connecting })
+  const consumer = new PushConsumer({ namesrv, ...membership, from, log, clock: io.clock, ...io.connecting })
   consumer.subscribe(topic, flags.filter)
   const interrupted = io.interrupted()
   interrupted.addEventListener('abort', () => void consumer.close(), { once: true })
@@ -62,10 +90,5 @@ async function consume(flags: ConsumeFlags, io: ClientIo): Promise<void> {
   // Asking for one more settles the last one; what comes of it is not settled and stays for the next time.
   if (!interrupted.aborted) void messages.next()
   await consumer.close()
-  note(io, summary(printed, group))
-}
-
-function summary(printed: number, group: string): string {
-  if (printed === 0) return `no messages came for group ${group}`
-  return `${counted(printed, 'message')}; group ${group} begins after ${printed === 1 ? 'it' : 'them'} next time`
+  return printed
 }

@@ -104,7 +104,7 @@ function resend({ group, id, toTopic = false, ...flags }: ResendFlags, io: Clien
       const count = await letters.resend((message) => producer.send(message), options)
       const what = `${counted(count, 'message')} sent again`
       const line = `${what} to ${toTopic ? 'the topics they came from' : group}`
-      await tell(io, flags, line, { done: 'dlq resend', group, toTopic, count })
+      await tell(io, flags, line, { command: 'dlq resend', group, toTopic, count })
     } finally {
       await producer.close()
     }

@@ -18,7 +18,7 @@ interface ClientsFlags {
 interface LagsFlags {
   readonly namesrv: string
   readonly broker: string
-  readonly over: number
+  readonly minLag: number
   readonly ordered?: boolean
   readonly json?: boolean
 }
@@ -33,11 +33,11 @@ export function addGroupInspection(group: Command, io: ClientIo): void {
     .addOption(jsonOption())
     .action((name: string, flags: ClientsFlags) => clients(name, flags, io))
   group
-    .command('lags')
+    .command('lag')
     .description('show how far every group of a broker group is, queue by queue')
     .addOption(namesrvOption())
     .requiredOption('--broker <name>', 'broker group, for example broker-a')
-    .option('--over <n>', 'only queues with more messages behind', integerArgument(0, Number.MAX_SAFE_INTEGER), 0)
+    .option('--min-lag <n>', 'only queues with more messages behind', integerArgument(0, Number.MAX_SAFE_INTEGER), 0)
     .option('--ordered', 'only ordered topics')
     .addOption(jsonOption())
     .action((flags: LagsFlags) => lags(flags, io))
@@ -65,11 +65,12 @@ async function printClients(group: string, found: readonly ClientState[], io: Cl
   }
 }
 
-function clientJson({ member, properties, queues, ...state }: ClientState): object {
+function clientJson({ member, properties, queues, paces: rates, ...state }: ClientState): object {
   return {
     ...member,
     properties: Object.fromEntries(properties),
-    queues: queues.map(({ queue, ...held }) => ({ ...queue, ...held })),
+    queues: queues.map(({ queue, waiting: bufferedMessages, ...held }) => ({ ...queue, ...held, bufferedMessages })),
+    rates,
     ...state,
   }
 }
@@ -113,13 +114,13 @@ function paceTable({ paces }: ClientState): string {
   return table(['topic', 'pulled/s', 'pull ms', 'consumed/s', 'consume ms', 'failed/s', 'failed/h'], rows)
 }
 
-function lags({ broker, over, ordered = false, json = false, ...flags }: LagsFlags, io: ClientIo): Promise<void> {
+function lags({ broker, minLag, ordered = false, json = false, ...flags }: LagsFlags, io: ClientIo): Promise<void> {
   return withConnection(flags, io, async (at) => {
     const all = await brokerLags(at, broker, ordered)
-    const found = all.filter(({ lag }) => over === 0 || lag > over)
+    const found = all.filter(({ lag }) => lag >= minLag)
     if (json) return print(io, `${JSON.stringify(found.map(({ queue, ...row }) => ({ ...queue, ...row })))}\n`)
     if (found.length === 0)
-      return note(io, `no group is ${over === 0 ? 'known' : `more than ${over} behind`} at ${broker}`)
+      return note(io, `no consumer groups${minLag === 0 ? '' : ` with a lag of at least ${minLag}`} on ${broker}`)
     await print(io, table(['group', 'topic', 'queue', 'consumed', 'stored', 'behind', 'last'], found.map(lagRow)))
     const behind = found.reduce((sum, { lag }) => sum + lag, 0)
     note(io, `${counted(behind, 'message')} behind`)

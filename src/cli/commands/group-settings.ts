@@ -16,7 +16,7 @@ interface Flags {
 interface ModeFlags extends Flags {
   readonly topic: string
   readonly mode: 'pop' | 'pull'
-  readonly sharers: number
+  readonly popShareQueueNum: number
 }
 
 export function addGroupSettings(group: Command, io: ClientIo): void {
@@ -42,7 +42,12 @@ export function addGroupSettings(group: Command, io: ClientIo): void {
     .addOption(namesrvOption())
     .requiredOption('-t, --topic <topic>', 'topic')
     .addOption(new Option('--mode <mode>', 'how').choices(['pop', 'pull']).makeOptionMandatory())
-    .option('--sharers <n>', 'of pop: others that share the queues of one; 0: all of all', integerArgument(0, 1_024), 0)
+    .option(
+      '--pop-share-queue-num <n>',
+      'of pop: others that share the queues of one; 0: all of all',
+      integerArgument(0, 1_024),
+      0,
+    )
     .option('--broker <name>', 'only in this broker group')
     .addOption(jsonOption())
     .action((name: string, flags: ModeFlags) => mode(name, flags, io))
@@ -77,15 +82,19 @@ function set(group: string, changes: Changes, { broker, ...flags }: Flags, io: C
   return withConnection(flags, io, async (at) => {
     await new GroupSettings(at).change(group, changes, { broker })
     const words = Object.entries(changes).map(([key, value]) => `${key}=${value}`)
-    await tell(io, flags, `${group}: ${words.join(', ')}`, { done: 'group set', group, changes })
+    await tell(io, flags, `${group}: ${words.join(', ')}`, { command: 'group set', group, changes })
   })
 }
 
-function mode(group: string, { topic, mode: how, sharers, broker, ...flags }: ModeFlags, io: ClientIo): Promise<void> {
+function mode(
+  group: string,
+  { topic, mode: how, popShareQueueNum, broker, ...flags }: ModeFlags,
+  io: ClientIo,
+): Promise<void> {
   return withConnection(flags, io, async (at) => {
     const asked = how === 'pop' ? 'POP' : 'PULL'
-    const brokers = await setRequestMode(at, { group, topic, mode: asked, sharers, broker })
+    const brokers = await setRequestMode(at, { group, topic, mode: asked, sharers: popShareQueueNum, broker })
     const line = `${group} ${how === 'pop' ? 'pops' : 'pulls'} ${topic} at ${brokers.join(', ')}`
-    await tell(io, flags, line, { done: 'group mode', group, topic, mode: how, sharers, brokers })
+    await tell(io, flags, line, { command: 'group mode', group, topic, mode: how, popShareQueueNum, brokers })
   })
 }

@@ -39,7 +39,7 @@ interface ResetFlags {
 
 /** Groups that brokers know by themselves, and that of the tools. */
 const systemNames =
-  /^(?:TOOLS_CONSUMER|raftmq_dlq|FILTERSRV_CONSUMER|SELF_TEST_.*|CID_ONS.*|CID_RMQ_SYS_.*|CID_SYS_RMQ_TRANS|CLIENT_INNER_PRODUCER)$/
+  /^(?:TOOLS_CONSUMER|raftmq_dlq|raftmq_consume|FILTERSRV_CONSUMER|SELF_TEST_.*|CID_ONS.*|CID_RMQ_SYS_.*|CID_SYS_RMQ_TRANS|CLIENT_INNER_PRODUCER)$/
 
 export function register(program: Command, io: ClientIo = processIo()): void {
   const group = program
@@ -100,7 +100,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         await existing(new Admin(at), from)
         await new GroupOffsets(at).clone(from, to, flags.topic)
         const line = `${to} is where ${from} is${flags.topic === undefined ? '' : ` in ${flags.topic}`}`
-        await tell(io, flags, line, { done: 'group clone', from, to, topic: flags.topic ?? null })
+        await tell(io, flags, line, { command: 'group clone', from, to, topic: flags.topic ?? null })
       }),
     )
   addGroupInspection(group, io)
@@ -118,13 +118,13 @@ function place(text: string): ResetTo {
 async function create(at: AdminConnection, group: string, flags: GroupFlags, io: ClientIo): Promise<void> {
   const isMade = await new GroupSettings(at).create(group)
   const line = `${group}: ${isMade ? 'created' : 'is there already, and stays as it is'}`
-  await tell(io, flags, line, { done: 'group create', group })
+  await tell(io, flags, line, { command: 'group create', group })
 }
 
 async function remove(admin: Admin, group: string, flags: GroupFlags, io: ClientIo): Promise<void> {
   await existing(admin, group)
   await admin.deleteGroup(group)
-  await tell(io, flags, `${group}: deleted`, { done: 'group delete', group })
+  await tell(io, flags, `${group}: deleted`, { command: 'group delete', group })
 }
 
 async function reset(offsets: GroupOffsets, group: string, flags: ResetFlags, io: ClientIo): Promise<void> {

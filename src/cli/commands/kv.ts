@@ -37,7 +37,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .action((namespace: string, key: string, value: string, flags: KvFlags) =>
       withConnection(flags, io, async (at) => {
         await new NameServers(at).put(namespace, key, value)
-        await tell(io, flags, `${namespace}: ${key} is set`, { done: 'kv set', namespace, key, value })
+        await tell(io, flags, `${namespace}: ${key} is set`, { command: 'kv set', namespace, key, value })
       }),
     )
   command('delete <namespace> <key>', 'delete one, at all name servers')
@@ -45,7 +45,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .action((namespace: string, key: string, flags: KvFlags) =>
       withConnection(flags, io, async (at) => {
         await new NameServers(at).delete(namespace, key)
-        await tell(io, flags, `${namespace}: ${key} is deleted`, { done: 'kv delete', namespace, key })
+        await tell(io, flags, `${namespace}: ${key} is deleted`, { command: 'kv delete', namespace, key })
       }),
     )
 }

@@ -15,7 +15,7 @@ interface Count {
   readonly messages: number
   readonly bytes: number
   /** Of the log, at most: what could not be set aside, as it had rotted or gone with the power. */
-  readonly rottenBytes: number
+  readonly unrecoverableBytes: number
 }
 
 interface ReportOf {
@@ -28,8 +28,8 @@ interface ReportOf {
 export interface CutQueueStatus {
   readonly topic: string
   readonly queue: number
-  readonly readTo: number
-  readonly end: number
+  readonly consumedOffset: number
+  readonly maxOffset: number
 }
 
 /** `raftmq.cutQueues` of a node's runtime information. */
@@ -37,8 +37,8 @@ export function cutQueuesOf(text: string | null): CutQueueStatus[] {
   return listOf(text === null ? [] : parseBody(Buffer.from(text))).map((row) => ({
     topic: textOf(field(row, 'topic')) ?? '',
     queue: numberOf(row, 'queueId'),
-    readTo: numberOf(row, 'readTo'),
-    end: numberOf(row, 'end'),
+    consumedOffset: numberOf(row, 'readTo'),
+    maxOffset: numberOf(row, 'end'),
   }))
 }
 
@@ -46,10 +46,12 @@ export function cutQueuesOf(text: string | null): CutQueueStatus[] {
 const NAMED = 8
 
 /** A line that names the queues in which messages are gone that consumers have seen; who led then knows them. */
-export function cutQueuesText(nodes: readonly { readonly cutQueues: readonly CutQueueStatus[] }[]): string {
-  const queues = nodes.flatMap(({ cutQueues }) => cutQueues)
+export function cutQueuesText(nodes: readonly { readonly truncatedQueues: readonly CutQueueStatus[] }[]): string {
+  const queues = nodes.flatMap(({ truncatedQueues }) => truncatedQueues)
   if (queues.length === 0) return ''
-  const named = queues.slice(0, NAMED).map(({ topic, queue, end, readTo }) => `${topic}/${queue} ${end}–${readTo - 1}`)
+  const named = queues
+    .slice(0, NAMED)
+    .map(({ topic, queue, maxOffset, consumedOffset }) => `${topic}/${queue} ${maxOffset}–${consumedOffset - 1}`)
   const more = queues.length > NAMED ? ` and ${counted(queues.length - NAMED, 'queue')} more` : ''
   return `  lost after consumers had seen them, and others get their places: queueOffsets ${named.join(', ')}${more}\n`
 }
@@ -69,8 +71,8 @@ export function rottenOf(text: string | null): RottenStatus[] {
 }
 
 /** A line that says how many were passed over since the node was started; its log names each. */
-export function rottenText(nodes: readonly { readonly rotten: readonly RottenStatus[] }[]): string {
-  const topics = nodes.flatMap(({ rotten }) => rotten)
+export function rottenText(nodes: readonly { readonly corruptMessages: readonly RottenStatus[] }[]): string {
+  const topics = nodes.flatMap(({ corruptMessages }) => corruptMessages)
   if (topics.length === 0) return ''
   const named = topics.slice(0, NAMED).map(({ topic, messages }) => `${counted(messages, 'message')} of ${topic}`)
   const more = topics.length > NAMED ? ` and those of ${counted(topics.length - NAMED, 'topic')} more` : ''
@@ -95,7 +97,7 @@ const numberOf = (row: unknown, name: string): number => integerOf(field(row, na
 const countOf = (row: unknown): Count => ({
   messages: numberOf(row, 'messages'),
   bytes: numberOf(row, 'bytes'),
-  rottenBytes: numberOf(row, 'rottenBytes'),
+  unrecoverableBytes: numberOf(row, 'rottenBytes'),
 })
 
 const reportOf = (row: unknown): Count & ReportOf => ({
@@ -123,9 +125,9 @@ function boundText(maxBytes: number, inDoubt: boolean): string {
 }
 
 function foundText(term: number, found: NonNullable<LossStatus['found']>): string {
-  const { reports, rottenBytes } = found
-  const gone = `  the election of term ${term} lost up to ${bytesText(rottenBytes)} to rot or a loss of power\n`
-  const rotten = rottenBytes === 0 ? '' : gone
+  const { reports, unrecoverableBytes } = found
+  const gone = `  the election of term ${term} lost up to ${bytesText(unrecoverableBytes)} to rot or a loss of power\n`
+  const rotten = unrecoverableBytes === 0 ? '' : gone
   if (found.messages === 0) return rotten
   const where =
     reports.length === 1

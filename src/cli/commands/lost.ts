@@ -114,7 +114,7 @@ async function resend(flags: ResendFlags, io: ClientIo): Promise<void> {
   } finally {
     await sender.close()
   }
-  await tell(io, flags, `${counted(count, 'message')} sent again`, { done: 'lost resend', count })
+  await tell(io, flags, `${counted(count, 'message')} sent again`, { command: 'lost resend', count })
   if (refused.size === 0) return
   const reasons = [...refused].map(([reason, times]) => `${counted(times, 'message')} not sent: ${reason}`)
   throw new Error(reasons.join('; '))

@@ -12,10 +12,10 @@ interface MemberFlags {
 
 interface ChangeFlags extends MemberFlags {
   readonly id: string
-  readonly within: number
+  readonly timeout: number
 }
 
-const MAX_WITHIN_S = 86_400
+const MAX_TIMEOUT_SECONDS = 86_400
 
 export function register(program: Command, io: ClientIo = processIo()): void {
   const member = program
@@ -39,37 +39,42 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   change('add', 'add a node as a learner; it is filled once it is started and does not vote')
     .requiredOption('--address <host:port>', 'where its peers reach it (dLegerPeers)')
     .action((flags: ChangeFlags & { readonly address: string }) =>
-      make({ ...flags, within: 0 }, { change: 'add', id: flags.id, place: flags.address }, io),
+      make({ ...flags, timeout: 0 }, { change: 'add', id: flags.id, place: flags.address }, io),
     )
   change('move', 'say where a node is reached from now on, as after its machine got another address')
     .requiredOption('--address <host:port>', 'where its peers reach it (dLegerPeers)')
     .action((flags: ChangeFlags & { readonly address: string }) =>
-      make({ ...flags, within: 0 }, { change: 'move', id: flags.id, place: flags.address }, io),
+      make({ ...flags, timeout: 0 }, { change: 'move', id: flags.id, place: flags.address }, io),
     )
-  withinOption(change('promote', 'let a learner vote, once it has caught up')).action((flags: ChangeFlags) =>
+  withTimeout(change('promote', 'let a learner vote, once it has caught up')).action((flags: ChangeFlags) =>
     make(flags, { change: 'promote', id: flags.id }, io),
   )
   change('remove', 'take a node out, for good; a leader hands leadership over first').action((flags: ChangeFlags) =>
-    make({ ...flags, within: 0 }, { change: 'remove', id: flags.id }, io),
+    make({ ...flags, timeout: 0 }, { change: 'remove', id: flags.id }, io),
   )
-  withinOption(change('replace', 'take a node out, dead or alive, and let a learner vote in its place, in one change'))
-    .requiredOption('--by <node>', 'the learner that takes its place')
-    .action((flags: ChangeFlags & { readonly by: string }) =>
-      make(flags, { change: 'replace', id: flags.id, by: flags.by }, io),
+  withTimeout(change('replace', 'take a node out, dead or alive, and let a learner vote in its place, in one change'))
+    .requiredOption('--with <node>', 'the learner that takes its place')
+    .action((flags: ChangeFlags & { readonly with: string }) =>
+      make(flags, { change: 'replace', id: flags.id, by: flags.with }, io),
     )
 }
 
-function withinOption(command: Command): Command {
-  return command.option('--within <seconds>', 'how long it may take to catch up', integerArgument(0, MAX_WITHIN_S), 60)
+function withTimeout(command: Command): Command {
+  return command.option(
+    '--timeout <seconds>',
+    'how long it may take to catch up',
+    integerArgument(0, MAX_TIMEOUT_SECONDS),
+    60,
+  )
 }
 
 async function list(flags: MemberFlags, io: ClientIo): Promise<void> {
   await withAdmin(flags, io, async (admin) => show(await admin.members(flags.broker), flags, io))
 }
 
-async function make({ within, ...flags }: ChangeFlags, change: GroupChange, io: ClientIo): Promise<void> {
+async function make({ timeout, ...flags }: ChangeFlags, change: GroupChange, io: ClientIo): Promise<void> {
   await withAdmin(flags, io, async (admin) => {
-    await admin.changeMembers(flags.broker, change, within * 1000)
+    await admin.changeMembers(flags.broker, change, timeout * 1000)
     const members = await admin.members(flags.broker)
     if (flags.json !== true) note(io, sentenceOf(change, members))
     await show(members, flags, io)
@@ -89,7 +94,14 @@ function sentenceOf(change: GroupChange, { broker, members }: GroupMembers): str
 }
 
 async function show(members: GroupMembers, { json = false }: MemberFlags, io: ClientIo): Promise<void> {
-  if (json) return print(io, `${JSON.stringify(members)}\n`)
+  if (json) {
+    const nodes = members.members.map(({ place: peerAddress, isFilled: isInitialSyncComplete, ...node }) => ({
+      ...node,
+      peerAddress,
+      isInitialSyncComplete,
+    }))
+    return print(io, `${JSON.stringify({ ...members, members: nodes })}\n`)
+  }
   const rows = members.members.map((row) => [
     row.id,
     row.isLeader ? 'leader' : row.role,

@@ -44,7 +44,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .option('-t, --topic <topic>', 'its topic; needed for the id that its producer gave it')
     .addOption(jsonOption())
     .action((id: string, flags: Flags & { readonly topic?: string }) => showById(id, flags, io))
-  command('at', 'show the message at a place of a queue')
+  command('get', 'show the message at a place of a queue')
     .requiredOption('-t, --topic <topic>', 'topic')
     .requiredOption('--broker <name>', 'broker group, for example broker-a')
     .requiredOption('--queue <n>', 'queue of the topic there', OFFSETS)
@@ -121,7 +121,8 @@ function printAll({ topic, from, to, count, ...flags }: SpanFlags, io: ClientIo)
 function trace(id: string, { json = false, ...flags }: Flags, io: ClientIo): Promise<void> {
   return withConnection(flags, io, async (at) => {
     const events = await traceOf(at, id)
-    if (json) return print(io, `${JSON.stringify(events)}\n`)
+    if (json)
+      return print(io, `${JSON.stringify(events.map(({ what: event, ...details }) => ({ event, ...details })))}\n`)
     if (events.length === 0) return note(io, `nothing is told of ${id}: clients that are made with trace: true tell it`)
     const rows = events.map(({ what, atMs, group, isSuccess, costMs, redeliveries, storeHost }) => [
       new Date(atMs).toISOString(),

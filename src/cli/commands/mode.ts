@@ -67,5 +67,5 @@ async function set(admin: Admin, { broker, flush, replication, json = false }: S
   const [mode] = await groupModes(admin, broker)
   const now = { flush: mode?.flush ?? flush ?? '?', replication: mode?.replication ?? replication ?? '?' }
   const line = `${broker}: flush ${now.flush}, replication ${now.replication}`
-  await tell(io, { json }, line, { done: 'mode set', broker, ...now })
+  await tell(io, { json }, line, { command: 'mode set', broker, ...now })
 }

@@ -28,7 +28,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         withConnection(flags, io, async (at) => {
           const topics = await new NameServers(at).allowWrites(broker, isAllowed)
           const line = `${broker}: ${isAllowed ? 'written to again' : 'not written to any more'}, ${counted(topics, 'topic')}`
-          await tell(io, flags, line, { done: `permission ${name}`, broker, topics })
+          await tell(io, flags, line, { command: `permission ${name}`, broker, topics })
         }),
       )
   command('wipe', 'producers write elsewhere from now on', false)

@@ -19,15 +19,18 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   program
     .command('produce')
     .summary('send one message per line of standard input')
-    .description('Sends one message per line of standard input and ends when every message is acknowledged.')
+    .description(
+      'Send each argument as one message. Without arguments, send one message per line of standard input. Exits after every message has been acknowledged.',
+    )
+    .argument('[messages...]', 'message bodies')
     .addOption(namesrvOption())
     .requiredOption('-t, --topic <topic>', 'topic')
     .option('--tag <tag>', 'tag of every message')
     .option('--key <key>', 'key of every message')
-    .action((flags: ProduceFlags) => produce(flags, io))
+    .action((messages: readonly string[], flags: ProduceFlags) => produce(messages, flags, io))
 }
 
-async function produce(flags: ProduceFlags, io: ClientIo): Promise<void> {
+async function produce(messages: readonly string[], flags: ProduceFlags, io: ClientIo): Promise<void> {
   const { namesrv, topic, tag, key } = flags
   const more = { ...(tag === undefined ? {} : { tag }), ...(key === undefined ? {} : { keys: key }) }
   await findTopic(flags, io)
@@ -49,19 +52,23 @@ async function produce(flags: ProduceFlags, io: ClientIo): Promise<void> {
     failed += 1
     firstFailure ??= error
   }
-  // A character for each byte: what is no UTF-8 leaves as it came.
-  const input = io.input.setEncoding('latin1')
-  const lines = createInterface({ input, crlfDelay: Number.POSITIVE_INFINITY })
-  interrupted.addEventListener('abort', () => lines.close(), { once: true })
-  for await (const line of lines) {
+  const bodies = messages.length > 0 ? messages.map((text) => Buffer.from(text)) : inputLines(io, interrupted)
+  for await (const body of bodies) {
     if (interrupted.aborted) break
-    if (line === '') continue
     await producer.whenRoom()
-    producer.sendCallback({ topic, body: Buffer.from(line, 'latin1'), ...more }, settled)
+    producer.sendCallback({ topic, body, ...more }, settled)
   }
   await producer.close()
   const seconds = (io.clock.monotonicMs() - startMs) / 1_000
   const rate = seconds > 0 ? `, ${Math.round(acknowledged / seconds)}/s` : ''
   note(io, `${counted(acknowledged, 'message')} acknowledged in ${seconds.toFixed(1)} s${rate}`)
   if (failed > 0) throw new Error(`${failed} not acknowledged; the first: ${errorMessage(firstFailure)}`)
+}
+
+/** The non-empty lines of standard input, byte for byte. */
+async function* inputLines(io: ClientIo, signal: AbortSignal): AsyncGenerator<Buffer> {
+  // latin1 maps each byte to one character, which preserves input that is not UTF-8.
+  const lines = createInterface({ input: io.input.setEncoding('latin1'), crlfDelay: Number.POSITIVE_INFINITY })
+  signal.addEventListener('abort', () => lines.close(), { once: true })
+  for await (const line of lines) if (line !== '') yield Buffer.from(line, 'latin1')
 }

@@ -1,4 +1,4 @@
-/** `raftmq recover --alone`: a group goes on with the one copy of its log that is left. */
+/** `raftmq recover --force-single-node`: rebuilds a group from its only surviving replica. */
 import { SingleNodeRecovery } from '../../server/single-node-recovery.ts'
 import type { BrokerOptions } from '../../broker/config/options.ts'
 import { formatAddress, parseAddress } from '../../broker/config/options-values.ts'
@@ -40,7 +40,7 @@ export async function recoverAlone(flags: AloneFlags, io: ClientIo): Promise<voi
     const line = isAlone
       ? `${nodeId} goes on without what has rotted: start it`
       : `${nodeId} is the only voter of ${brokerName} now: start it, then add others (raftmq member add)`
-    await tell(io, flags, line, { done: 'recover', broker: brokerName, nodes: [nodeId], removed: others })
+    await tell(io, flags, line, { command: 'recover', broker: brokerName, nodes: [nodeId], removed: others })
   } finally {
     await copy.close()
   }

@@ -8,7 +8,7 @@ import type { ClientIo } from './client-io.ts'
 interface RecoverFlags {
   readonly namesrv: string
   readonly broker?: string
-  readonly alone?: boolean
+  readonly forceSingleNode?: boolean
   readonly configFile?: string
   readonly unsafe?: boolean
   readonly confirm?: boolean
@@ -20,23 +20,23 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .command('recover')
     .summary('let a group lead again some of whose nodes never come back')
     .description(
-      'After a loss of power in async flush a group waits until all its voters are back. If one never will be, --broker lets ' +
-        'the others elect whose log is the best of theirs. What only the missing node still has is lost ' +
-        '(docs/concepts/durability.md).\n\nWhere no majority of the voters comes back, --alone makes a group of the one node that is left. ' +
-        'It is done where that node was, while it does not run (docs/operations/membership.md).',
+      '--broker: after a power loss with async flush, a group waits for all voters before it elects a leader. If a voter is permanently lost, this option lets ' +
+        'the remaining majority elect the node with the most complete log. Entries that only the lost voter had are lost ' +
+        '(docs/concepts/durability.md).\n\n--force-single-node: if a majority of the voters is permanently lost, this option makes one surviving node the only voter. ' +
+        "Run it on that node's machine while the node is stopped (docs/operations/membership.md).",
     )
     .addOption(namesrvOption())
     .option('--broker <name>', 'broker group whose majority runs, for example broker-a')
-    .addOption(new Option('--alone', 'go on with one node, which does not run').conflicts('broker'))
-    .option('-c, --configFile <file>', 'with --alone: the .properties file that the node is started with')
+    .addOption(new Option('--force-single-node', 'go on with one node, which does not run').conflicts('broker'))
+    .option('-c, --configFile <file>', "with --force-single-node: the node's .properties file")
     .option(
       '--unsafe',
-      'required: acknowledged messages may be lost; with --alone, where its log is not whole or others may run',
+      'accept that acknowledged messages may be lost; always required with --broker, and with --force-single-node if the log is incomplete or other nodes are reachable',
     )
     .option('--confirm', 'do it; without it, only what would be done is said')
     .addOption(jsonOption())
     .action((flags: RecoverFlags, command: Command) => {
-      return flags.alone === true ? alone(flags, command, io) : recover(flags, command, io)
+      return flags.forceSingleNode === true ? alone(flags, command, io) : recover(flags, command, io)
     })
 }
 
@@ -49,7 +49,7 @@ async function alone({ configFile, ...flags }: RecoverFlags, command: Command, i
 
 async function recover(flags: RecoverFlags, command: Command, io: ClientIo): Promise<void> {
   const { broker, unsafe = false, confirm = false } = flags
-  if (broker === undefined) misused(command, 'say which group: --broker, or --alone for the one node that is left')
+  if (broker === undefined) misused(command, 'specify --broker, or --force-single-node if only one node survives')
   if (!unsafe) misused(command, 'acknowledged messages may be lost: say --unsafe')
   await withAdmin(flags, io, async (admin) => {
     const nodes = (await admin.nodes()).filter(({ brokerName }) => brokerName === broker)
@@ -68,8 +68,8 @@ async function recover(flags: RecoverFlags, command: Command, io: ClientIo): Pro
       const empty = answering.filter(isEmpty).map((node) => valueOf(node, 'nodeId'))
       const voteless = empty.length === 0 ? '' : `. Without a vote, as the disk is empty: ${empty.join(', ')}`
       command.error(
-        `error: who answers (${there}) is no majority of the voters (${voters.join(', ')}): nobody can be elected. Nothing was ` +
-          `changed: start others first, then say it again${voteless}. Where none comes back, one node goes on with --alone`,
+        `error: the available voters (${there}) are not a majority of the voters (${voters.join(', ')}), so no leader can be elected. Nothing was ` +
+          `changed. Start more nodes and retry${voteless}. If no other node can be restored, use --force-single-node`,
       )
     }
     note(io, describe(answering, voters, missing))
@@ -80,7 +80,7 @@ async function recover(flags: RecoverFlags, command: Command, io: ClientIo): Pro
       untold.size === 0
         ? `${ids.join(', ')}: the best of these logs is elected now`
         : `told: ${ids.length === 0 ? 'nobody' : ids.join(', ')}`
-    await tell(io, flags, line, { done: 'recover', broker, nodes: ids })
+    await tell(io, flags, line, { command: 'recover', broker, nodes: ids })
     if (untold.size === 0) return
     const reasons = [...untold].map(([id, reason]) => `${id} was not told (${reason})`)
     command.error(`error: ${reasons.join('; ')}: if nobody leads ${broker} soon, say it again`)

@@ -18,11 +18,11 @@ interface Row {
   readonly topic: string
   /** Null: nobody consumes it. */
   readonly group: string | null
-  readonly behind: number
+  readonly lag: number
   readonly inPerSecond: number
   readonly outPerSecond: number
-  readonly inDay: number
-  readonly outDay: number
+  readonly inLast24h: number
+  readonly outLast24h: number
 }
 
 export function register(program: Command, io: ClientIo = processIo()): void {
@@ -54,27 +54,27 @@ async function stats(
   const cells = rows.map((row) => [
     row.topic,
     row.group ?? '–',
-    row.behind,
+    row.lag,
     row.inPerSecond.toFixed(1),
     row.outPerSecond.toFixed(1),
-    row.inDay,
-    row.outDay,
+    row.inLast24h,
+    row.outLast24h,
   ])
-  await print(io, table(['topic', 'group', 'behind', 'in/s', 'out/s', 'in 24 h', 'out 24 h'], cells))
+  await print(io, table(['topic', 'group', 'lag', 'in/s', 'out/s', 'in 24 h', 'out 24 h'], cells))
 }
 
 async function rowsOf(at: AdminConnection, topic: string): Promise<Row[]> {
   const figures = new BrokerStats(at)
   const incoming = await figures.incoming(topic)
-  const head = { topic, inPerSecond: incoming.perSecond, inDay: incoming.day }
+  const head = { topic, inPerSecond: incoming.perSecond, inLast24h: incoming.day }
   const groups = await topicConsumers(at, topic)
-  if (groups.length === 0) return [{ ...head, group: null, behind: 0, outPerSecond: 0, outDay: 0 }]
+  if (groups.length === 0) return [{ ...head, group: null, lag: 0, outPerSecond: 0, outLast24h: 0 }]
   const rows: Row[] = []
   for (const group of groups) {
     const outgoing = await figures.outgoing(topic, group)
     const queues = (await new Admin(at).groupStats(group)).filter(({ queue }) => queue.topic === topic)
-    const behind = queues.reduce((sum, { lag }) => sum + lag, 0)
-    rows.push({ ...head, group, behind, outPerSecond: outgoing.perSecond, outDay: outgoing.day })
+    const lag = queues.reduce((sum, { lag }) => sum + lag, 0)
+    rows.push({ ...head, group, lag, outPerSecond: outgoing.perSecond, outLast24h: outgoing.day })
   }
   return rows
 }

@@ -57,8 +57,8 @@ interface NodeStatus {
   readonly clusterId: string | null
   readonly followers: readonly FollowerStatus[]
   readonly losses: readonly LossStatus[]
-  readonly cutQueues: readonly CutQueueStatus[]
-  readonly rotten: readonly RottenStatus[]
+  readonly truncatedQueues: readonly CutQueueStatus[]
+  readonly corruptMessages: readonly RottenStatus[]
   readonly error: string | null
 }
 
@@ -85,7 +85,13 @@ async function status(flags: StatusFlags, io: ClientIo): Promise<void> {
   )
   const nodes = found.map(nodeStatus)
   const problems = problemsOf(found, report)
-  const reported = { rejected: report.rejected, authRefusals: Object.fromEntries(report.authRefusals) }
+  const reported = {
+    rejected: report.rejected.map(({ isRival: isConflictingMaster, ...broker }) => ({
+      ...broker,
+      isConflictingMaster,
+    })),
+    authFailures: Object.fromEntries(report.authRefusals),
+  }
   await print(
     io,
     json ? `${JSON.stringify({ namesrv, nodes, ...reported, problems })}\n` : `${describe(nodes)}${reportText(report)}`,
@@ -123,8 +129,8 @@ function nodeStatus(node: BrokerNode): NodeStatus {
     clusterId: text('clusterId'),
     followers: followersOf(text('followers')),
     losses: lossesOf(text('losses')),
-    cutQueues: cutQueuesOf(text('cutQueues')),
-    rotten: rottenOf(text('rottenMessages')),
+    truncatedQueues: cutQueuesOf(text('cutQueues')),
+    corruptMessages: rottenOf(text('rottenMessages')),
     error: error ?? null,
   }
 }

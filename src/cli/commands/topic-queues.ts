@@ -23,7 +23,7 @@ interface OrderFlags {
 
 export function addTopicQueues(topic: Command, io: ClientIo): void {
   topic
-    .command('share <topic>')
+    .command('allocate <topic>')
     .description('show how a group of these clients would share the queues')
     .addOption(namesrvOption())
     .requiredOption('--clients <ids>', 'client ids, with "," between them', names)
@@ -74,11 +74,11 @@ function order(topic: string, { set, delete: isDeleted, json = false, ...flags }
     const ordered = new OrderedTopics(at)
     if (set !== undefined) {
       await ordered.set(topic, set)
-      return tell(io, { json }, `${topic} keeps ${set}`, { done: 'topic order', topic, queues: set })
+      return tell(io, { json }, `${topic} keeps ${set}`, { command: 'topic order', topic, queues: set })
     }
     if (isDeleted === true) {
       await ordered.delete(topic)
-      return tell(io, { json }, none, { done: 'topic order', topic, queues: null })
+      return tell(io, { json }, none, { command: 'topic order', topic, queues: null })
     }
     const queues = await ordered.get(topic)
     if (json) return print(io, `${JSON.stringify({ topic, queues: queues ?? null })}\n`)

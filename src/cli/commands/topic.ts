@@ -119,7 +119,7 @@ async function create(at: AdminConnection, topic: string, flags: CreateFlags, io
     const rest = `nobody reads the queues from ${shape.readQueues} on any more, whatever is left in them`
     note(io, `${rest}: --read-queues ${readBefore} has them read again`)
   }
-  await tell(io, flags, line, { done: 'topic create', topic, ...shape, type: messageType ?? null, brokers })
+  await tell(io, flags, line, { command: 'topic create', topic, ...shape, type: messageType ?? null, brokers })
 }
 
 /** What is not said stays: a topic that lost queues with its permission would keep what they hold from its consumers. */
@@ -169,5 +169,5 @@ async function show(admin: Admin, topic: string, { json = false }: TopicFlags, i
 
 async function remove(admin: Admin, topic: string, flags: TopicFlags, io: ClientIo): Promise<void> {
   await admin.deleteTopic(topic)
-  await tell(io, flags, `${topic}: deleted`, { done: 'topic delete', topic })
+  await tell(io, flags, `${topic}: deleted`, { command: 'topic delete', topic })
 }

@@ -26,6 +26,6 @@ function transfer({ broker, to, ...flags }: TransferFlags, io: ClientIo): Promis
     const startMs = io.clock.monotonicMs()
     await admin.transferLeader({ broker, to })
     const tookMs = Math.round(io.clock.monotonicMs() - startMs)
-    await tell(io, flags, `${broker}: ${to} leads (${tookMs} ms)`, { done: 'transfer-leader', broker, to, tookMs })
+    await tell(io, flags, `${broker}: ${to} leads (${tookMs} ms)`, { command: 'transfer-leader', broker, to, tookMs })
   })
 }

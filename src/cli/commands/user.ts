@@ -71,7 +71,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     withConnection(flags, io, async (at) => {
       const password = await passwordOf(name, { ...flags, askPassword: true }, io)
       await new Access(at).createUser(name, settingsOf(flags, password), flags)
-      await tell(io, flags, `the user ${name} is there`, { done: 'user create', user: name })
+      await tell(io, flags, `the user ${name} is there`, { command: 'user create', user: name })
     }),
   )
   settings(command('set <name>', 'change a user; what is not named stays'))
@@ -80,14 +80,14 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .action((name: string, flags: SettingFlags) =>
       withConnection(flags, io, async (at) => {
         await new Access(at).updateUser(name, settingsOf(flags, await passwordOf(name, flags, io)), flags)
-        await tell(io, flags, `the user ${name} is changed`, { done: 'user set', user: name })
+        await tell(io, flags, `the user ${name} is changed`, { command: 'user set', user: name })
       }),
     )
   withWhich(command('delete <name>', 'delete a user, with all that it may do')).action(
     (name: string, flags: UserFlags) =>
       withConnection(flags, io, async (at) => {
         await new Access(at).deleteUser(name, flags)
-        await tell(io, flags, `the user ${name} is deleted`, { done: 'user delete', user: name })
+        await tell(io, flags, `the user ${name} is deleted`, { command: 'user delete', user: name })
       }),
   )
   command('copy [names...]', 'copy users from one broker group to another, all unless some are named')
@@ -97,7 +97,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       withConnection(flags, io, async (at) => {
         const users = await new Access(at).copyUsers(names, from, to)
         await tell(io, flags, `${counted(users.length, 'user')} copied to ${to}`, {
-          done: 'user copy',
+          command: 'user copy',
           users,
           from,
           to,

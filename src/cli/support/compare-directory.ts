@@ -8,7 +8,7 @@ import { markdown } from '../../tools/compare/tables.ts'
 import { defineErrors, errorCode } from '../../lib/errors.ts'
 
 export const compareErrors = defineErrors({
-  COMPARE_FOLDER: {
+  COMPARE_DIRECTORY: {
     doc: 'The folder holds another comparison: with other parameters, of another version, or not readable.',
     retriable: false,
   },
@@ -16,7 +16,7 @@ export const compareErrors = defineErrors({
 
 /**
  * The comparison in `dir` that may be gone on with, or undefined where there is none.
- * @throws `COMPARE_FOLDER` where there is another one.
+ * @throws `COMPARE_DIRECTORY` where there is another one.
  */
 export function readComparison(
   dir: string,
@@ -67,4 +67,4 @@ function parse(path: string): Comparison | undefined {
 }
 
 const other = (what: string, cause?: unknown): Error =>
-  compareErrors.create('COMPARE_FOLDER', `${what}: --fresh starts anew, --out takes another folder`, cause)
+  compareErrors.create('COMPARE_DIRECTORY', `${what}: --fresh starts anew, --out takes another folder`, cause)

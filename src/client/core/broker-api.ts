@@ -310,7 +310,7 @@ export function refusal(answer: { readonly code: number; readonly remark: string
 
 /** What RaftMQ and RocketMQ (ACL 1.0 and 2.0) say of missing or wrong credentials. */
 const UNAUTHENTICATED =
-  /username cannot be null|No accessKey is configured|No acl config for|check signature failed|User:.* not found/i
+  /username cannot be null|No accessKey is configured|No acl config for|check signature failed|User:.* not found|needs admin credentials/i
 const CREDENTIALS_HINT =
   ' (supply valid credentials: the client options accessKey and secretKey, or for the raftmq command RAFTMQ_ACCESS_KEY with' +
   ' RAFTMQ_SECRET_KEY or RAFTMQ_SECRET_KEY_FILE)'

@@ -1,5 +1,5 @@
 /**
- * Entries that have rotted and that nobody else has: an operator lets their node go on without them (`raftmq recover --alone`), and
+ * Entries that have rotted and that nobody else has: an operator lets their node go on without them (`raftmq recover --force-single-node`), and
  * empty ones are applied in their place. Slot file `given-up`, on such a node alone: JSON [[offset,end,first,last],…], ascending.
  */
 import { FRAME_HEADER_BYTES, FrameKind, writePlainEntry } from '../../message/entry-frame.ts'

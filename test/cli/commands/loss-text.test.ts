@@ -63,7 +63,7 @@ test('what an election lost is shown with the node that has it, and by terms whe
 /** What `status` says of so many queues. */
 function cutText(count: number): string {
   const queues = Array.from({ length: count }, (_, queueId) => ({ topic: 'T', queueId, readTo: 9, end: 7 }))
-  return cutQueuesText([{ cutQueues: cutQueuesOf(JSON.stringify(queues)) }])
+  return cutQueuesText([{ truncatedQueues: cutQueuesOf(JSON.stringify(queues)) }])
 }
 
 test('queues in which consumers had seen what is lost are named, and of many the first', () => {
@@ -77,11 +77,11 @@ test('queues in which consumers had seen what is lost are named, and of many the
 /** What `status` says of topics that lost one message, two, and so on. */
 function rottenTextOf(topics: string): string {
   const rows = topics.split(' ').map((topic, at) => ({ topic, messages: at + 1 }))
-  return rottenText([{ rotten: rottenOf(JSON.stringify(rows)) }])
+  return rottenText([{ corruptMessages: rottenOf(JSON.stringify(rows)) }])
 }
 
 test('messages that have rotted where no other node has them are counted by their topics', () => {
-  expect(rottenText([{ rotten: rottenOf(null) }])).toBe('')
+  expect(rottenText([{ corruptMessages: rottenOf(null) }])).toBe('')
   expect(rottenTextOf('A B')).toBe(
     '  lost, as they have rotted and no other node has them: 1 message of A, 2 messages of B\n',
   )
