@@ -31,7 +31,7 @@ const writes: readonly (readonly [words: string, told: object])[] = [
     'group set G retryMaxTimes=3 retryQueueNums=2',
     { group: 'G', changes: { retryMaxTimes: '3', retryQueueNums: '2' } },
   ],
-  ['group mode G -t T --mode pop', { group: 'G', topic: 'T', mode: 'pop', sharers: 0, brokers }],
+  ['group mode G -t T --mode pop', { group: 'G', topic: 'T', mode: 'pop', popShareQueueNum: 0, brokers }],
   ['group create H', { group: 'H' }],
   ['group clone G H', { from: 'G', to: 'H', topic: null }],
   ['kv set N a 1', { namespace: 'N', key: 'a', value: '1' }],
