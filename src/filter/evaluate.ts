@@ -1,11 +1,11 @@
-/** Evaluates a filter in three values, true, false and unknown (null), as RocketMQ's expressions do. */
+/** Evaluates a filter with three-valued logic (true, false, null for unknown), as RocketMQ does. */
 import type { Expression } from './expression.ts'
 import { compare, compareOrder, negated, type Value } from './value.ts'
 
-/** The value of a property by its slot; null when the message has none. */
+/** Returns the value of the property in `slot`, or null if the message lacks it. */
 export type Lookup = (slot: number) => string | null
 
-/** Throws Incomparable where Java throws: the whole filter is then false. */
+/** Throws `Incomparable` where Java would throw; the whole filter then evaluates to false. */
 export function evaluate(expression: Expression, lookup: Lookup): Value {
   switch (expression.kind) {
     case 'constant':
@@ -39,7 +39,7 @@ export function evaluate(expression: Expression, lookup: Lookup): Value {
   return textTested(expression, lookup)
 }
 
-/** AND ends at the first false, OR at the first true; what stands behind is not looked at. */
+/** Short-circuits: AND stops at the first false operand, OR at the first true one. */
 function combined(parts: readonly Expression[], decisive: boolean, lookup: Lookup): boolean | null {
   let isKnown = true
   for (const part of parts) {
@@ -55,7 +55,7 @@ function compared({ operator, left, right }: Extract<Expression, { kind: 'compar
   if (operator !== '=' && a === null) return null
   const b = evaluate(right, lookup)
   if (a === null) return b === null ? true : null
-  // Equality knows that a set value is not an absent one; order does not.
+  // Comparing a value with an absent property is false for `=` and unknown for ordering operators.
   if (b === null) return operator === '=' ? false : null
   if (operator === '=') return compare(a, b) === 0
   const sign = compareOrder(a, b)
@@ -64,7 +64,7 @@ function compared({ operator, left, right }: Extract<Expression, { kind: 'compar
   return operator === '>' ? sign > 0 : sign >= 0
 }
 
-/** Never unknown: an absent property contains nothing, and does not "not contain" either. */
+/** Never unknown: for an absent property, both CONTAINS and NOT CONTAINS are false. */
 function textTested(
   { test, of, search, negated: isNegated }: Extract<Expression, { kind: 'text' }>,
   lookup: Lookup,

@@ -1,4 +1,4 @@
-/** A parsed filter. Its values are Java's: which of its number types a constant has decides how it is compared. */
+/** Syntax tree of a filter. Constants keep their Java numeric type, which determines how they are compared. */
 import type { Value } from './value.ts'
 
 export type Comparison = '=' | '>' | '>=' | '<' | '<='
@@ -6,9 +6,9 @@ export type TextTest = 'CONTAINS' | 'STARTSWITH' | 'ENDSWITH'
 
 export type Expression =
   | { readonly kind: 'constant'; readonly value: Value }
-  /** `slot` is the place of the name among those that the filter reads. */
+  /** `slot` is the index of the name in `ParsedFilter.names`. */
   | { readonly kind: 'property'; readonly slot: number; readonly name: string }
-  /** A property where a truth is wanted: properties are strings, so it is false when set and unknown when not. */
+  /** A property used as a condition. Properties are strings, so it is false if set and unknown if absent. */
   | { readonly kind: 'cast'; readonly of: Expression }
   | { readonly kind: 'negate'; readonly of: Expression }
   | { readonly kind: 'not'; readonly of: Expression }
@@ -29,7 +29,7 @@ export type Expression =
       readonly negated: boolean
     }
 
-/** RocketMQ BooleanExpression: what can stand where a truth is wanted. */
+/** Whether the expression is valid as a condition (RocketMQ BooleanExpression). */
 export function isBoolean(expression: Expression): boolean {
   if (expression.kind === 'constant') return expression.value === null || typeof expression.value === 'boolean'
   return expression.kind !== 'property' && expression.kind !== 'negate'

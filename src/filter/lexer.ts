@@ -1,4 +1,4 @@
-/** Tokens of an SQL92 filter (RocketMQ SelectorParser.jj, in its order: the longest match wins). */
+/** Tokenizer for SQL92 filters. Follows RocketMQ SelectorParser.jj: the longest match wins. */
 import { filterErrors } from './errors.ts'
 
 export type Keyword =
@@ -21,9 +21,9 @@ export type TokenKind = Keyword | Sign | 'decimal' | 'floating' | 'string' | 'na
 
 export interface Token {
   readonly kind: TokenKind
-  /** As written; of a string what it stands for. */
+  /** The source text; for a string literal, its unquoted value. */
   readonly text: string
-  /** Where it begins, in UTF-16 units from the start of the expression. */
+  /** Start position in the expression, in UTF-16 code units. */
   readonly at: number
 }
 
@@ -33,9 +33,9 @@ const keywords: ReadonlyMap<string, Keyword> = new Map(
   ).map((word) => [word, word]),
 )
 
-/** Passed over. */
+/** White space and block comments. */
 const BLANK = /[ \t\n\r\f]+|\/\*[^*]*\*(?:\*|[^*/][^*]*\*)*\//y
-/** Passed over, too. It needs its line end: without one the two signs are two signs. */
+/** Requires a line terminator; without one, `--` is two minus signs. */
 const LINE_COMMENT = /--[^\n\r]*(?:\r\n|\n|\r)/y
 const FLOATING = /\d+\.\d*(?:[eE][+-]?\d+)?|\.\d+(?:[eE][+-]?\d+)?|\d+[eE][+-]?\d+/y
 const DIGITS = /\d*/y
@@ -44,14 +44,11 @@ const STRING = /'(?:''|[^'])*'/y
 const NAME = /[a-zA-Z_$][a-zA-Z0-9_$]*/y
 const SYMBOL = /<>|>=|<=|[=<>(),+-]/y
 
-/**
- * All tokens of `text`, the last one of kind `end`, in a time that grows with its length: what is not found at one place is not
- * looked for again at the next ones. Throws FILTER_SYNTAX.
- */
+/** Tokenizes `text` in linear time. The last token has kind `end`. Throws `FILTER_SYNTAX`. */
 export function tokensOf(text: string): Token[] {
   const tokens: Token[] = []
   const lastLineEnd = Math.max(text.lastIndexOf('\n'), text.lastIndexOf('\r'))
-  /** The digits before it are no part of a floating number. */
+  /** End of a digit run known not to start a floating-point literal. Avoids quadratic rescanning. */
   let wholeUntil = 0
   let at = 0
   const take = (pattern: RegExp): string | undefined => {
@@ -98,10 +95,10 @@ function symbolOf(text: string): Sign {
 
 function unreadable(text: string, at: number): never {
   const character = String.fromCodePoint(text.codePointAt(at) ?? 0)
-  throw syntaxError(text, at, character === "'" ? 'a string that does not end' : `unexpected ${show(character)}`)
+  throw syntaxError(text, at, character === "'" ? 'unterminated string' : `unexpected ${show(character)}`)
 }
 
-/** The error for what stands at `at`, with its line and column as an editor counts them, from 1. */
+/** Creates a `FILTER_SYNTAX` error for position `at`, with a 1-based line and column. */
 export function syntaxError(text: string, at: number, what: string): Error {
   const before = text.slice(0, at).split(/\r\n|\n|\r/)
   const column = (before.at(-1)?.length ?? 0) + 1

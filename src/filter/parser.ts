@@ -1,6 +1,6 @@
 /**
- * Parses an SQL92 filter (RocketMQ SelectorParser.jj). From loose to tight: OR; AND; `=`, `<>`, IS; order, BETWEEN, IN and
- * the tests of texts; NOT and signs. So `NOT a = 1` is `(NOT a) = 1`, as in RocketMQ.
+ * Parses an SQL92 filter (RocketMQ SelectorParser.jj). Precedence, lowest first: OR; AND; `=`, `<>`, IS; ordering,
+ * BETWEEN, IN and string predicates; NOT and unary signs. `NOT a = 1` therefore means `(NOT a) = 1`, as in RocketMQ.
  *
  * Like RocketMQ's parser, it ignores tokens after a complete expression, so `a = 1)` is a valid filter.
  */
@@ -8,14 +8,14 @@ import { isBoolean, type Comparison, type Expression, type TextTest } from './ex
 import { show, syntaxError, tokensOf, type Token, type TokenKind } from './lexer.ts'
 import { compare, parseDouble, wholeLiteral, type Value } from './value.ts'
 
-/** Characters of an expression. */
+/** In characters. */
 export const EXPRESSION_LENGTH_MAX = 16_384
-/** Nested parentheses and signs, and comparisons chained to one another. */
+/** Limits nested parentheses, unary operators and chained comparisons. */
 export const EXPRESSION_DEPTH_MAX = 128
 
 export interface ParsedFilter {
   readonly root: Expression
-  /** The properties it reads; an expression's `slot` is a place here. */
+  /** Names of the referenced properties, indexed by `slot`. */
   readonly names: readonly string[]
 }
 
@@ -84,12 +84,12 @@ class Parser {
 
   /** RocketMQ checkEqualOperand, checkEqualOperandCompatability. */
   #equal(left: Expression, leftToken: Token): Expression {
-    if (isNull(left)) throw this.#error(leftToken, 'NULL cannot be compared: write IS NULL')
+    if (isNull(left)) throw this.#error(leftToken, 'NULL cannot be compared: use IS NULL')
     const token = this.#token
     const right = this.#order()
-    if (isNull(right)) throw this.#error(token, 'NULL cannot be compared: write IS NULL')
+    if (isNull(right)) throw this.#error(token, 'NULL cannot be compared: use IS NULL')
     if (left.kind === 'constant' && right.kind === 'constant' && isBoolean(left) && !isBoolean(right)) {
-      throw this.#error(token, 'a truth cannot be compared with this')
+      throw this.#error(token, 'a boolean cannot be compared with a non-boolean constant')
     }
     return { kind: 'compare', operator: '=', left, right }
   }
@@ -107,7 +107,7 @@ class Parser {
     }
   }
 
-  /** What one operator makes of `left`; undefined when none follows. */
+  /** Parses one relational operator and its right operand. Returns undefined if no such operator follows. */
   #ordered(left: Expression, leftToken: Token): Expression | undefined {
     const { kind } = this.#token
     if (kind === '>' || kind === '>=' || kind === '<' || kind === '<=') {
@@ -136,13 +136,13 @@ class Parser {
       return { kind: 'or', parts: [this.#comparison('<', value, low), this.#comparison('>', value, high)] }
     }
     if (low.kind === 'constant' && high.kind === 'constant' && isBelow(high.value, low.value)) {
-      throw this.#error(lowToken, 'BETWEEN wants the lower value first')
+      throw this.#error(lowToken, 'BETWEEN requires the lower bound first')
     }
     return { kind: 'and', parts: [this.#comparison('>=', value, low), this.#comparison('<=', value, high)] }
   }
 
   #in(left: Expression, leftToken: Token, isNegated: boolean): Expression {
-    if (left.kind !== 'property') throw this.#error(leftToken, 'IN wants the name of a property before it')
+    if (left.kind !== 'property') throw this.#error(leftToken, 'IN requires a property name on its left')
     this.#expect('(', '(')
     const values = new Set<string>()
     do values.add(this.#expect('string', 'a string').text)
@@ -160,7 +160,7 @@ class Parser {
   #orderable(expression: Expression, token: Token): Expression {
     const isNumber = expression.kind === 'constant' && typeof expression.value === 'object' && expression.value !== null
     if (isNumber || (expression.kind !== 'constant' && !isBoolean(expression))) return expression
-    throw this.#error(token, 'only numbers and properties have an order')
+    throw this.#error(token, 'only numbers and properties can be ordered')
   }
 
   #unary(): Expression {
@@ -199,7 +199,7 @@ class Parser {
     }
     if (kind !== 'floating') return undefined
     const value = parseDouble(text) ?? 0
-    // RocketMQ's check refuses zero, too: it is "less than Double.MIN_VALUE".
+    // RocketMQ also rejects zero, as "less than Double.MIN_VALUE".
     if (value < Number.MIN_VALUE) throw this.#error(token, `${show(text)} is less than 4.9E-324`)
     if (value > Number.MAX_VALUE) throw this.#error(token, `${show(text)} is greater than 1.8E308`)
     return { type: 'double', value }
@@ -215,7 +215,7 @@ class Parser {
   #truth(expression: Expression, token: Token): Expression {
     if (isBoolean(expression)) return expression
     if (expression.kind === 'property') return { kind: 'cast', of: expression }
-    throw this.#error(token, 'this is no truth: compare it with something')
+    throw this.#error(token, 'expected a boolean expression')
   }
 
   #nested(token: Token, parse: () => Expression): Expression {
@@ -240,8 +240,8 @@ class Parser {
 
   #unexpected(wanted: string): Error {
     const token = this.#token
-    const found = token.kind === 'end' ? 'the expression ends' : `found ${show(token.text)}`
-    return this.#error(token, `${found} where ${wanted} should be`)
+    const found = token.kind === 'end' ? 'the end of the expression' : `${show(token.text)}`
+    return this.#error(token, `expected ${wanted}, found ${found}`)
   }
 
   #tooDeep(token: Token): Error {

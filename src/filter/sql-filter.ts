@@ -1,6 +1,6 @@
 /**
- * An SQL92 filter that is ready to be asked (RocketMQ SqlFilter, ExpressionMessageFilter). Looks at a record's properties
- * where they lie: one pass over them, in which only those are decoded that the filter names.
+ * A compiled SQL92 filter (RocketMQ SqlFilter, ExpressionMessageFilter). It scans a record's properties in place, in
+ * one pass, and decodes only those that the expression references.
  */
 import { eachProperty, sameBytes } from '../message/properties.ts'
 import { recordPropertiesStart } from '../message/record.ts'
@@ -28,12 +28,12 @@ export class SqlFilter {
     return new SqlFilter(parseFilter(text))
   }
 
-  /** Whether a whole stored record is wanted. */
+  /** Whether a complete stored record matches. */
   readonly accepts = (record: Buffer): boolean => {
     return this.matches(record, recordPropertiesStart(record, 0), record.length)
   }
 
-  /** Whether a message with the encoded properties `bytes[start, end)` is wanted. */
+  /** Whether the encoded properties in `bytes[start, end)` match. */
   matches(bytes: Buffer, start: number, end: number): boolean {
     const values = this.#values.fill(null)
     eachProperty(bytes, start, end, (name, nameEnd, valueEnd) => {
@@ -59,7 +59,9 @@ export class SqlFilter {
 
 const KEPT_BYTES_MAX = 32
 
-/** The value that a property had last: neighbours often have the same, and comparing bytes is cheaper than decoding them. */
+/**
+ * Caches a property's last value. Consecutive messages often share it, and comparing bytes is cheaper than decoding.
+ */
 class DecodedValue {
   readonly #bytes = new Uint8Array(KEPT_BYTES_MAX)
   #length = 0

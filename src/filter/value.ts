@@ -1,34 +1,34 @@
 /**
- * Values of a filter as Java has them, and how RocketMQ compares them (ComparisonExpression.__compare). Integer and Long
- * are apart: a property is read as the type of the constant that it meets, and `'3000000000' > 5` fails as an Integer.
+ * Filter values with Java semantics (RocketMQ ComparisonExpression.__compare). Integer and Long are distinct: a
+ * property is parsed as the type of the constant it is compared with, so `'3000000000' > 5` fails.
  */
 
-/** `int` within 32 bits, `long` within 64. `null` is both an absent property and "unknown". */
+/** `int` has 32 bits and `long` 64. `null` means both an absent property and "unknown". */
 export type Value = null | boolean | string | NumberValue
 export type NumberValue =
   | { readonly type: 'int'; readonly value: number }
   | { readonly type: 'long'; readonly value: bigint }
   | { readonly type: 'double'; readonly value: number }
 
-/** Java would throw here; the message is then not wanted, whatever else the filter says. */
+/** Thrown where Java would throw. The message then does not match, regardless of the rest of the filter. */
 export class Incomparable extends Error {}
-/** One for all: a stack trace for each message would cost more than the rest of a filter. */
+/** A shared instance: capturing a stack trace per message would cost more than evaluating the filter. */
 const incomparable = new Incomparable()
 
 const INT_MAX = 2_147_483_647n
 const LONG_MAX = 9_223_372_036_854_775_807n
 
-/** Java Long.valueOf, within `max` and `-max - 1`; undefined for what it refuses. */
+/** Java Long.valueOf, limited to [-max - 1, max]. Returns undefined for invalid input. */
 function parseWhole(text: string, max: bigint): bigint | undefined {
   if (!/^[+-]?\d+$/.test(text)) return undefined
-  // Longer digits than these are leading zeros or out of range; BigInt of a long property would take its time.
+  // Reject long inputs first: BigInt parsing is slow for them.
   const digits = text.replace(/^[+-]/, '').replace(/^0+(?=\d)/, '')
   if (digits.length > 19) return undefined
   const value = text.startsWith('-') ? -BigInt(digits) : BigInt(digits)
   return value > max || value < -max - 1n ? undefined : value
 }
 
-/** The usual: a few digits, and nothing else. */
+/** Fast path for up to nine digits without a sign. */
 function parseDigits(text: string): number | undefined {
   if (text === '' || text.length > 9) return undefined
   let value = 0
@@ -40,7 +40,10 @@ function parseDigits(text: string): number | undefined {
   return value
 }
 
-/** A whole literal: Integer when it fits, else Long, else none (RocketMQ createFromDecimal). */
+/**
+ * Parses an integer literal as Integer if it fits, otherwise as Long; undefined on overflow (RocketMQ
+ * createFromDecimal).
+ */
 export function wholeLiteral(image: string): NumberValue | undefined {
   const value = parseWhole(image.replace(/[lL]$/, ''), LONG_MAX)
   if (value === undefined) return undefined
@@ -50,9 +53,9 @@ export function wholeLiteral(image: string): NumberValue | undefined {
 const DECIMAL = /^[+-]?(?:NaN|Infinity|(?:\d+\.?\d*|\.\d+)(?:[eE][+-]?\d+)?[fFdD]?)$/
 const HEX = /^([+-]?)0[xX](?:([0-9a-fA-F]+)\.?([0-9a-fA-F]*)|\.([0-9a-fA-F]+))[pP]([+-]?\d+)[fFdD]?$/
 
-/** Java Double.valueOf; undefined for what it refuses. */
+/** Java Double.valueOf. Returns undefined for invalid input. */
 export function parseDouble(text: string): number | undefined {
-  // Java trims everything up to the space, and nothing else.
+  // Java's String.trim removes exactly the characters up to U+0020.
   let from = 0
   let to = text.length
   while (from < to && text.charCodeAt(from) <= 32) from++
@@ -71,14 +74,14 @@ export function parseDouble(text: string): number | undefined {
   return sign === '-' ? -value : value
 }
 
-/** Java's sign of `left.compareTo(right)` after both are of one type. Throws Incomparable. */
+/** The sign of Java's `left.compareTo(right)` after conversion to a common type. Throws `Incomparable`. */
 export function compare(left: Exclude<Value, null>, right: Exclude<Value, null>): number {
   if (typeof left === 'string') {
     if (typeof right === 'string') return left < right ? -1 : left > right ? 1 : 0
     return sameType(asTypeOf(left, right), right)
   }
   if (typeof left === 'boolean') {
-    // RocketMQ casts the truth on the left to a string here, which throws.
+    // RocketMQ casts the left boolean to a string here, which throws.
     if (typeof right === 'string') throw incomparable
     return typeof right === 'boolean' ? Number(left) - Number(right) : -1
   }
@@ -86,7 +89,7 @@ export function compare(left: Exclude<Value, null>, right: Exclude<Value, null>)
   return sameType(left, typeof right === 'string' ? asTypeOf(right, left) : right)
 }
 
-/** As `compare`, for `<`, `<=`, `>` and `>=`: two strings are compared as numbers. */
+/** Like `compare`, but for `<`, `<=`, `>` and `>=`, where two strings are compared as numbers. */
 export function compareOrder(left: Exclude<Value, null>, right: Exclude<Value, null>): number {
   if (typeof left !== 'string' || typeof right !== 'string') return compare(left, right)
   const [a, b] = [parseDouble(left), parseDouble(right)]
@@ -116,7 +119,7 @@ function sameType(left: boolean | NumberValue, right: boolean | NumberValue): nu
   return left.value < right.value ? -1 : left.value > right.value ? 1 : 0
 }
 
-/** Java Double.compare: -0.0 is below 0.0, and NaN is equal to itself and above everything. */
+/** Java Double.compare: -0.0 is less than 0.0; NaN equals itself and is greater than any other value. */
 function compareDoubles(left: number, right: number): number {
   if (left < right) return -1
   if (left > right) return 1
@@ -126,7 +129,7 @@ function compareDoubles(left: number, right: number): number {
   return Object.is(left, -0) ? -1 : 1
 }
 
-/** Java's unary minus; of anything but a number: unknown. */
+/** Java's unary minus. Yields unknown for non-numbers. */
 export function negated(value: Value): Value {
   if (value === null || typeof value === 'boolean' || typeof value === 'string') return null
   if (value.type === 'long') return { type: 'long', value: BigInt.asIntN(64, -value.value) }

@@ -1,4 +1,4 @@
-/** One timer for whatever is due next. It is armed only while something is: who waits for nothing costs nothing. */
+/** A single timer for the earliest requested deadline. It is armed only while a deadline is pending. */
 import type { Clock, Timer } from './clock.ts'
 
 export class Alarm {
@@ -7,18 +7,18 @@ export class Alarm {
   #timer: Timer | undefined
   #dueMs = Number.POSITIVE_INFINITY
 
-  /** `ring` is called once for each time that was asked for, or for several of them together. */
+  /** `callback` runs once when the earliest deadline expires; later deadlines must be requested again. */
   constructor(clock: Clock, ring: () => void) {
     this.#clock = clock
     this.#ring = ring
   }
 
-  /** Rings at `dueMs` (monotonic) or before: something else may be due earlier. */
+  /** Ensures that the alarm fires no later than `dueMs` (monotonic). */
   before(dueMs: number): void {
     if (dueMs >= this.#dueMs) return
     this.#timer?.cancel()
     this.#dueMs = dueMs
-    // Timers count whole milliseconds: cut off, they would ring before the time.
+    // Round up: timers truncate to whole milliseconds and would fire early.
     const delayMs = Math.max(0, Math.ceil(dueMs - this.#clock.monotonicMs()))
     this.#timer = this.#clock.after(delayMs, () => {
       this.cancel()
@@ -26,7 +26,6 @@ export class Alarm {
     })
   }
 
-  /** Does not ring for what was asked before. */
   cancel(): void {
     this.#timer?.cancel()
     this.#timer = undefined

@@ -1,6 +1,6 @@
 /**
- * Assertions are for our own bugs and are always on: a broken invariant ends the node rather than the data.
- * Input from wire, disk or a person is never asserted; it is validated and answered with an error (`errors.ts`).
+ * Assertions detect programming errors and are always enabled: a broken invariant stops the node before it corrupts
+ * data. Input from the network, disk or users is validated instead and rejected with an error (`errors.ts`).
  */
 
 export class AssertionError extends Error {
@@ -9,8 +9,8 @@ export class AssertionError extends Error {
 }
 
 /**
- * Ends the current turn with an `AssertionError` unless `condition` holds. One condition per call. Each `%` of `message` is
- * one of `values`: a text that was put together for every call would cost more than what is asserted.
+ * Throws `AssertionError` unless `condition` holds. Each `%` in `message` is replaced by the next of `values`, so that
+ * the message is formatted only on failure.
  */
 export function assert(condition: boolean, message: string, ...values: readonly unknown[]): asserts condition {
   if (!condition) throw new AssertionError(filled(message, values))
@@ -21,12 +21,12 @@ function filled(message: string, values: readonly unknown[]): string {
   return message.replaceAll('%', () => String(values[at++]))
 }
 
-/** For the branch that a complete table or union makes impossible. */
+/** Marks a branch that an exhaustive union makes impossible. */
 export function unreachable(value: never): never {
   throw new AssertionError(`unreachable: ${JSON.stringify(value)}`)
 }
 
-/** `value`, which the caller knows to be there. */
+/** Asserts that `value` is neither undefined nor null, and returns it. */
 export function present<T>(value: T | undefined | null, what: string): T {
   if (value === undefined || value === null) throw new AssertionError(`missing: ${what}`)
   return value

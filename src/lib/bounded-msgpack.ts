@@ -4,13 +4,13 @@ import { unpack } from 'msgpackr'
 /** Deeper than any JSON body that a command may carry. */
 const DEPTH_MAX = 128
 
-/** Bytes of the value behind each fixed-size marker, from nil (0xc0) to fixext 1 (0xd4). */
+/** Payload size of each fixed-size marker, from nil (0xc0) to fixext 1 (0xd4). */
 const fixedBytes: Readonly<Record<number, number>> = {
   ...{ 0xc0: 0, 0xc2: 0, 0xc3: 0, 0xca: 4, 0xcb: 8, 0xd4: 2 },
   ...{ 0xcc: 1, 0xcd: 2, 0xce: 4, 0xcf: 8, 0xd0: 1, 0xd1: 2, 0xd2: 4, 0xd3: 8 },
 }
 
-/** Markers followed by a length: its width, and how many values each unit of it stands for (0: it counts bytes). */
+/** Length-prefixed markers: the prefix width and the number of values per counted unit (0 if it counts bytes). */
 const prefixed: Readonly<Record<number, readonly [width: number, valuesPerUnit: number]>> = {
   ...{ 0xc4: [1, 0], 0xc5: [2, 0], 0xc6: [4, 0], 0xd9: [1, 0], 0xda: [2, 0], 0xdb: [4, 0] },
   ...{ 0xdc: [2, 1], 0xdd: [4, 1], 0xde: [2, 2], 0xdf: [4, 2] },
@@ -35,7 +35,8 @@ export function unpackBounded(bytes: Uint8Array, maxValues = bytes.length): unkn
     else if (marker >= 0xc0 && marker < 0xe0) {
       const [width = 0, valuesPerUnit = 0] = prefixed[marker] ?? []
       const fixed = width > 0 ? 0 : fixedBytes[marker]
-      if (fixed === undefined || (marker === 0xd4 && bytes[at] !== 0)) throw new Error('msgpack extensions are refused')
+      if (fixed === undefined || (marker === 0xd4 && bytes[at] !== 0))
+        throw new Error('msgpack extensions are not allowed')
       let length = 0
       for (const end = at + width; at < end; at++) length = length * 256 + (bytes[at] ?? 0)
       children = length * valuesPerUnit
@@ -50,6 +51,6 @@ export function unpackBounded(bytes: Uint8Array, maxValues = bytes.length): unkn
     }
     while (left === 0 && enclosing.length > 0) left = enclosing.pop() ?? 0
   }
-  if (at !== bytes.length) throw new Error(`msgpack of ${at} bytes in ${bytes.length}`)
+  if (at !== bytes.length) throw new Error(`msgpack value has ${at} bytes, but the input has ${bytes.length}`)
   return unpack(bytes)
 }

@@ -1,19 +1,19 @@
 /**
- * Memory that is used again, for bytes that pass at the rate of the log. New memory is dear: the system zeroes and maps each
- * page of it, and V8 marks its whole heap to find out what it may give back (decision 21).
+ * Reference-counted buffer pool for the log's data path. Fresh allocations are expensive: the OS zeroes and maps every
+ * page, and V8 runs full collections to reclaim them (decision 21).
  *
- * A block is used again once all who held it have let go. Who never lets go loses nothing but speed: that block is the
- * collector's, as any buffer. So to hold and forget is always right, and only who lets go has something to prove: that no view of
- * the block is looked at any more, by a socket or a file either.
+ * A block is reused after its last reference is released. A block that is never released is garbage collected like any
+ * other buffer, so omitting a release is always safe. Code that releases a block must ensure that no view of it is
+ * still in use, including by a socket or file operation.
  */
 import { assert } from './assert.ts'
 
 const PAGE_BYTES = 4_096
-/** A loan keeps its blocks from the collector, also those of which nothing is wanted: a pull may pass over hundreds. */
+/** Bounds the blocks that a lease keeps from garbage collection; one filtered pull may scan hundreds. */
 const LOAN_BLOCKS_MAX = 32
 
 export class Block {
-  /** Of any content when the block is taken. */
+  /** Uninitialized when the block is acquired. */
   readonly bytes: Buffer
   readonly #free: (bytes: Buffer) => void
   #holders = 1
@@ -24,29 +24,29 @@ export class Block {
   }
 
   hold(): void {
-    assert(this.#holders > 0, 'a block is held by way of somebody who holds it')
+    assert(this.#holders > 0, 'cannot retain a block that was already released')
     this.#holders++
   }
 
-  /** Once for the taking, and once for each `hold`. */
+  /** Call once for the initial reference and once for each `retain`. */
   letGo(): void {
-    assert(this.#holders > 0, 'a block is let go by who holds it')
+    assert(this.#holders > 0, 'block released more often than retained')
     if (--this.#holders === 0) this.#free(this.bytes)
   }
 }
 
 export class BufferPool {
   readonly #spareBytesMax: number
-  /** The newest last: the processor's caches may have it still. */
+  /** Most recently freed last, as it may still be in the CPU cache. */
   readonly #spare: Buffer[] = []
   #spareBytes = 0
 
-  /** `spareBytesMax`: of blocks that nobody holds; beyond it the oldest are the collector's. */
+  /** Keeps at most `spareBytesMax` bytes of free blocks; the oldest are dropped beyond that. */
   constructor(spareBytesMax: number) {
     this.#spareBytesMax = spareBytesMax
   }
 
-  /** A block of at least `length` bytes, and at most half as many again and a page. */
+  /** Returns a block of at least `length` bytes and at most 1.5 times that, rounded up to a page. */
   take(length: number): Block {
     const pages = Math.ceil(length / PAGE_BYTES) * PAGE_BYTES
     const most = Math.max(pages, length * 1.5)
@@ -56,7 +56,7 @@ export class BufferPool {
     return new Block(spare ?? Buffer.allocUnsafeSlow(pages), this.#free)
   }
 
-  /** Nothing passes for the time being: what is spare is the collector's. */
+  /** Drops all free blocks, for use when the node is idle. */
   dropSpare(): void {
     this.#spare.length = 0
     this.#spareBytes = 0
@@ -70,7 +70,7 @@ export class BufferPool {
   }
 }
 
-/** Bytes that somebody has for a while, of however many blocks. They stay as they are until it ends, and for good if it never does. */
+/** A lease on any number of blocks. They are not reused before the lease ends. */
 export class Loan {
   #blocks: Block[] = []
 
@@ -84,14 +84,14 @@ export class Loan {
     if (this.#blocks.length < LOAN_BLOCKS_MAX) this.#blocks.push(block)
   }
 
-  /** Nothing that was lent is looked at any more. */
+  /** Releases all blocks. The caller must no longer use any view of them. */
   end(): void {
     for (const block of this.#blocks) block.letGo()
     this.#blocks = []
   }
 }
 
-/** `block` stays as it is until `loan` ends; without one, for good. */
+/** Prevents reuse of `block` until the lease ends, or permanently if there is no lease. */
 export function lend(block: Block, loan: Loan | undefined): void {
   if (loan === undefined) block.hold()
   else loan.add(block)

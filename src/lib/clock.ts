@@ -1,9 +1,9 @@
 /**
- * Time is handed in. Only this file reads the machine's clocks and arms its timers; the simulator and the tests hand in
- * clocks of their own (see `test/support/manual-clock.ts`).
+ * Injectable time. Only this module reads the system clocks and sets timers; the simulator and tests inject their own
+ * `Clock` (see `test/support/manual-clock.ts`).
  *
- * They are taken from the modules of Node, not from the globals: in the place of those a program's tests put timers that stand
- * still (`vi.useFakeTimers`), and every send and every election would stand still with them.
+ * Timers are imported from Node's modules because applications replace the globals in tests (`vi.useFakeTimers`), which
+ * would stall sends and elections.
  */
 import { performance } from 'node:perf_hooks'
 import { nextTick } from 'node:process'
@@ -19,29 +19,32 @@ export interface Timer {
 }
 
 export interface Clock {
-  /** Wall time in milliseconds since 1970. May jump; only for what people and the wire see. */
+  /** Wall-clock milliseconds since the Unix epoch. May jump; use it only for timestamps. */
   nowMs(): number
-  /** Monotonic milliseconds from an arbitrary start, with fractions. Every timeout stands on this one. */
+  /** Monotonic, fractional milliseconds since an arbitrary origin. Use it for all timeouts. */
   monotonicMs(): number
   /** Calls `run` once after `delayMs`. Does not keep the process alive. */
   after(delayMs: number, run: () => void): Timer
-  /** Calls `run` every `periodMs` until cancelled; the first time may come half a period early or late. Does not keep the process alive. */
+  /**
+   * Calls `run` every `periodMs` until cancelled. The first call may be half a period early or late. Does not keep the
+   * process alive.
+   */
   every(periodMs: number, run: () => void): Timer
   /**
-   * Calls `run` at the end of this turn of the event loop, after all input that is already there was read. Who asks at the
-   * end of a turn means that turn, but for who asks again and again: other input has its turn, too.
+   * Calls `run` at the end of the current event loop turn, after pending input has been read. Nested calls run in the
+   * same turn up to a fixed depth, so that they cannot starve I/O.
    */
   endOfTurn(run: () => void): void
   /**
-   * Keeps the process alive until cancelled. The timers do not, and between a lost connection and the next there may be no
-   * socket: a program that waits for a send would end silently in the middle of a failover.
+   * Keeps the process alive until cancelled. Timers are unreferenced and no socket may be open while reconnecting, so a
+   * process awaiting a send would otherwise exit silently during a failover.
    */
   keepAlive(): Timer
 }
 
-/** How deep the end of a turn may ask for itself. */
+/** Maximum nesting of `endOfTurn` callbacks within one turn. */
 const DEEPEST = 3
-/** How deep the call under way is; 0: the turn has not come to its end. */
+/** Nesting depth of the running `endOfTurn` callback; 0 outside of one. */
 let depth = 0
 
 function atDepth(own: number, run: () => void): void {
@@ -53,13 +56,15 @@ function atDepth(own: number, run: () => void): void {
   }
 }
 
-/** Longer periods wake nobody often, and are better spread: 2,000 clients would send their heartbeats at once. */
+/**
+ * Longer periods are not aligned: they rarely wake the process, and 2,000 clients would send heartbeats simultaneously.
+ */
 const TOGETHER_MS = 1_000
 
-/** Node takes more than these 24.8 days for a millisecond. */
+/** About 24.8 days. Node treats a longer delay as 1 ms. */
 const DELAY_MAX_MS = 2 ** 31 - 1
 
-/** What is to come together comes `aheadMs` before the times at which it would from 0 on. */
+/** Aligns short periods to a common tick, shifted earlier by `phaseMs`. */
 function everyOnBeat(aheadMs: number): Clock['every'] {
   const beat = new Ticker({
     monotonicMs: () => performance.now() + aheadMs,
@@ -87,7 +92,7 @@ export const systemClock: Clock = {
   },
   every: everyOnBeat(0),
   endOfTurn(run) {
-    // Not by another round of the event loop: an answer would leave only after what came meanwhile was taken in.
+    // Another event loop iteration would delay responses until all newly arrived input was processed.
     if (depth > 0 && depth < DEEPEST) nextTick(atDepth, depth + 1, run)
     else setImmediate(atDepth, 1, run)
   },
@@ -99,14 +104,14 @@ export const systemClock: Clock = {
 }
 
 /**
- * The machine's clock for one of several nodes in a process. Their periodic calls do not fall due together: followers that notice
- * in one turn that their leader is gone ask for votes at once, and nobody is elected.
+ * A system clock with a random tick phase, for one of several nodes in a process. Followers that detect a leader
+ * failure in the same turn would otherwise split the vote.
  */
 export function clockOfOneNode(random: Random): Clock {
   return { ...systemClock, every: everyOnBeat(random.integer(0, TOGETHER_MS - 1)) }
 }
 
-/** Keeps the process alive while `work` goes on: a client that is open for one question and may ask again, a server that stops. */
+/** Keeps the process alive until `work` settles. */
 export async function awake<T>(clock: Pick<Clock, 'keepAlive'>, work: () => Promise<T>): Promise<T> {
   const alive = clock.keepAlive()
   try {
@@ -116,15 +121,12 @@ export async function awake<T>(clock: Pick<Clock, 'keepAlive'>, work: () => Prom
   }
 }
 
-/** Resolves at the end of this turn: for long work between whose parts everybody else is to have their turn. */
+/** Resolves at the end of the current turn. Long-running work uses it to yield to the event loop. */
 export function nextTurn(clock: Pick<Clock, 'endOfTurn'>): Promise<void> {
   return new Promise((resolve) => clock.endOfTurn(resolve))
 }
 
-/**
- * What calls `run` at the end of the turn in which it was called, once, however often that was: for news that come together, as
- * the routes of all topics do, and are each looked at for everything.
- */
+/** Returns a function that schedules `run` for the end of the current turn, coalescing repeated calls. */
 export function oncePerTurn(clock: Pick<Clock, 'endOfTurn'>, run: () => void): () => void {
   let isAsked = false
   const atItsEnd = (): void => {
@@ -138,7 +140,7 @@ export function oncePerTurn(clock: Pick<Clock, 'endOfTurn'>, run: () => void): (
   }
 }
 
-/** Resolves after `delayMs` of `clock`, or rejects with the signal's reason when `signal` aborts first. */
+/** Resolves after `delayMs`, or rejects with the abort reason if `signal` aborts first. */
 export function sleep(clock: Clock, delayMs: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve, reject) => {
     if (signal?.aborted === true) return reject(toError(signal.reason))

@@ -4,7 +4,7 @@ import { invalidOptions, string } from './options.ts'
 
 export const CLUSTER_SECRET_VARIABLE = 'RAFTMQ_CLUSTER_SECRET'
 
-/** Whoever observes a proof can guess secrets offline, so short ones are refused. */
+/** An observed proof allows offline guessing, so short secrets are rejected. */
 const SECRET_MIN_LENGTH = 16
 
 /** Shared by the option tables of brokers and name servers. The option holds a path, never the secret. */

@@ -1,4 +1,4 @@
-/** A promise whose ends are in the holder's hand. */
+/** A promise together with its `resolve` and `reject` functions. */
 export interface Deferred<T> {
   readonly promise: Promise<T>
   resolve(value: T): void

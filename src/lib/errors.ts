@@ -1,6 +1,6 @@
 /**
- * Errors are a table. Every error that leaves a module carries a stable `code`; callers match codes, never text and
- * never `instanceof`. Each room declares its own table with `defineErrors`.
+ * Coded errors. Every error that leaves a module has a stable `code`; callers match on it, not on the message or class.
+ * Each module declares its codes with `defineErrors`.
  */
 import { inspect } from 'node:util'
 import { isNativeError } from 'node:util/types'
@@ -26,11 +26,11 @@ export class RaftmqError<Code extends string = string> extends Error {
 
 export interface ErrorTable<Code extends string> {
   readonly specs: Readonly<Record<Code, ErrorSpec>>
-  /** A new error of the table. `message` says what happened, in words a person can act on. */
+  /** Creates an error with one of the declared codes. `message` should state what failed and what to do. */
   create(code: Code, message: string, cause?: unknown): RaftmqError<Code>
 }
 
-/** Declares a room's errors: code → retriable and documentation. */
+/** Declares a module's error codes. */
 export function defineErrors<const Table extends Record<string, ErrorSpec>>(
   specs: Table,
 ): ErrorTable<Extract<keyof Table, string>> {
@@ -44,12 +44,12 @@ export function defineErrors<const Table extends Record<string, ErrorSpec>>(
 }
 
 /**
- * The error that `make` makes, without the calls that led there. For answers that are given by the thousand when there is least time,
- * as "busy" is: to collect those calls costs more than all else of such an answer.
+ * Calls `make` with stack trace capture disabled. For errors created at a high rate under load, such as "busy",
+ * capturing the stack is the dominant cost.
  */
 export function withoutStack<Made extends Error>(make: () => Made): Made {
   const { stackTraceLimit } = Error
-  // Not by assignment, which throws where a program has frozen `Error`.
+  // Plain assignment would throw if the application has frozen `Error`.
   Reflect.set(Error, 'stackTraceLimit', 0)
   try {
     return make()
@@ -58,40 +58,42 @@ export function withoutStack<Made extends Error>(make: () => Made): Made {
   }
 }
 
-/** The stable code of anything thrown, or undefined for a foreign error without one. Total: never throws. */
+/** The `code` of a thrown value, or undefined if it has none. Never throws. */
 export function errorCode(thrown: unknown): string | undefined {
   if (typeof thrown !== 'object' || thrown === null || !('code' in thrown)) return undefined
   return typeof thrown.code === 'string' ? thrown.code : undefined
 }
 
-/** A printable message for anything thrown. Total: never throws. */
+/** A printable message for any thrown value. Never throws. */
 export function errorMessage(thrown: unknown): string {
   if (typeof thrown !== 'object' || thrown === null) return String(thrown)
   try {
-    // Not by its class: what some libraries throw has a message, and is no error.
+    // Duck-typed: some libraries throw objects that have a message but are not errors.
     return 'message' in thrown && typeof thrown.message === 'string' ? thrown.message : inspect(thrown, { depth: 1 })
   } catch {
-    return 'an object that does not let itself be read'
+    return 'an object that cannot be inspected'
   }
 }
 
-/** Whether somebody thought of it: it has a code of ours or of the system, and is no broken assumption or misuse of Node. */
+/**
+ * Whether this is an operational error: it has a RaftMQ or system code and is neither an assertion nor a Node API
+ * misuse.
+ */
 export function isForeseen(thrown: unknown): boolean {
   const code = errorCode(thrown)
   return code !== undefined && code !== 'RMQ_ASSERTION' && !code.startsWith('ERR_')
 }
 
-/** What a log says of what ended something: where it came from, too, if nobody foresaw it. Total: never throws. */
+/** Formats an error for logging, with the stack trace if it is unexpected. Never throws. */
 export function faultText(thrown: unknown): string {
   return isForeseen(thrown) || !isError(thrown) ? errorMessage(thrown) : (thrown.stack ?? thrown.message)
 }
 
-/** What was thrown, as an error. */
 export function toError(thrown: unknown): Error {
   return isError(thrown) ? thrown : new Error(errorMessage(thrown), { cause: thrown })
 }
 
-/** Those of Node are of another realm than the modules that Jest loads, and have codes that count. */
+/** Under Jest, Node's own errors belong to a different realm and fail `instanceof`. */
 function isError(thrown: unknown): thrown is Error {
   return thrown instanceof Error || isNativeError(thrown)
 }

@@ -1,4 +1,4 @@
-/** Deletes what `known` has had for longest until `max` are left. */
+/** Deletes entries in insertion order until at most `max` remain. */
 export function forgetOldest<Key>(known: Map<Key, unknown> | Set<Key>, max: number): void {
   for (const oldest of known.keys()) {
     if (known.size <= max) return

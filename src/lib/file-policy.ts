@@ -1,9 +1,9 @@
 /**
- * How a server treats an untidy configuration file. RocketMQ starts with nearly anything (MixAll.properties2Object swallows
- * every error), so ordinary settings fall back to what it would use, with a warning. Safety settings never fall back: they
- * are honoured or refused.
+ * Policy for invalid configuration files. RocketMQ starts with nearly any file (MixAll.properties2Object swallows every
+ * error), so ordinary settings fall back to the value it would use, with a warning. Safety settings never fall back:
+ * they are either honoured or rejected.
  */
-import { editsBetween } from './known-keys.ts'
+import { distance } from 'fastest-levenshtein'
 import { invalidOptions, type Option, type OptionTable } from './options.ts'
 import { placeOf, type Properties, type PropertyEntry } from './properties.ts'
 import type { ServerKeys } from './server-keys.ts'
@@ -14,11 +14,11 @@ export type Setting = (key: string) => string
 /** RocketMQ keys that are not implemented, and that stop start-up because ignoring them would be unsafe. */
 export interface Refusal {
   readonly keys: readonly string[]
-  /** Whether a non-empty `value` asks for something that the server does not provide. */
+  /** Whether a non-empty `value` requests a feature that the server does not provide. */
   readonly applies: (value: string, setting: Setting) => boolean
-  /** What would be lost, and what to do. */
+  /** The consequence of ignoring the setting, and the remedy. */
   readonly why: string
-  /** Further lines that depend on the file. */
+  /** Additional lines of advice derived from the file. */
   readonly advice?: (setting: Setting) => string
 }
 
@@ -40,15 +40,15 @@ export interface Reviewed {
   readonly warnings: readonly string[]
 }
 
-/** A boolean that is anything but plainly off: `yes` and `1` are false to Java, but were meant as true. */
+/** True unless the value is clearly off. Java reads `yes` and `1` as false, but their author meant true. */
 export const isRequested = (value: string): boolean => !/^(?:|false|no|off|0)$/i.test(value)
 
 const withoutComment = (value: string): string => value.replace(/\s*(?:#|\s\/\/).*$/s, '')
 
 /**
- * Applies `policy` to a file. Entries that do not come from a file (line 0) are not repaired; invalid values that remain
- * are left for `readOptions` to refuse.
- * @throws `OPTIONS_INVALID`, one line for each safety setting that would be ignored.
+ * Applies `policy` to a file. Entries that do not come from a file (line 0) are not repaired; `readOptions` rejects any
+ * invalid values that remain.
+ * @throws `OPTIONS_INVALID`, with one line for each safety setting that would be ignored.
  */
 export function reviewFile(policy: FilePolicy, { source, entries }: Properties): Reviewed {
   const setting: Setting = (key) => withoutComment(entries.find((entry) => entry.key === key)?.value ?? '')
@@ -106,7 +106,7 @@ function refusal({ refusals }: FilePolicy, { key }: PropertyEntry, setting: Sett
   return `${key}=${value} is not supported and cannot be ignored: ${found.why}${found.advice?.(setting) ?? ''}`
 }
 
-/** A safety setting that the file tries to make, and that would not take effect. */
+/** Detects a safety setting that is present in the file but would not take effect. */
 function lostSetting(policy: FilePolicy, { key, value }: PropertyEntry, setting: Setting): string | undefined {
   const swallowed = safetyKeys(policy).find((other) => withoutComment(value).includes(`${other}=`))
   if (swallowed !== undefined) {
@@ -135,8 +135,8 @@ function safetyKeyNear(policy: FilePolicy, key: string): string | undefined {
   const words = wordsOf(key.normalize('NFKC').replace(/[=:].*/s, ''))
   const distances = safetyKeys(policy).map((name) => {
     const wanted = wordsOf(name)
-    const forms = [words, words.slice(-wanted.length)].map((form) => editsBetween(form.join(''), wanted.join('')))
-    return { name, edits: Math.min(...forms, editsBetween(words.toSorted().join(''), wanted.toSorted().join(''))) }
+    const forms = [words, words.slice(-wanted.length)].map((form) => distance(form.join(''), wanted.join('')))
+    return { name, edits: Math.min(...forms, distance(words.toSorted().join(''), wanted.toSorted().join(''))) }
   })
   const [nearest] = distances.toSorted((a, b) => a.edits - b.edits)
   return nearest !== undefined && nearest.edits <= (nearest.name.length > 10 ? 2 : 1) ? nearest.name : undefined
@@ -147,7 +147,7 @@ function wordsOf(key: string): readonly string[] {
 }
 
 interface Repair {
-  /** Undefined: the value stands. */
+  /** Undefined keeps the original value. */
   readonly value?: string | undefined
   readonly faults: readonly string[]
 }
@@ -156,7 +156,7 @@ function repair(policy: FilePolicy, row: Option<unknown>, entry: PropertyEntry):
   const { key, value, overriddenLine, hasTrailingSpace } = entry
   const faults = overriddenLine === undefined ? [] : [`overrides a different value in line ${overriddenLine}`]
   const isBoolean = typeof row.default === 'boolean'
-  // Boolean.parseBoolean: anything but "true" is false, even nothing.
+  // Boolean.parseBoolean returns false for anything but "true", including the empty string.
   if (value === '' && row.default === true && policy.lenient.has(key)) {
     return { value: 'false', faults: [...faults, 'is empty, which RocketMQ reads as false'] }
   }

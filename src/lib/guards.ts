@@ -39,7 +39,7 @@ export function recordOf<T>(item: Guard<T>): Guard<Readonly<Record<string, T>>> 
   return (value): value is Readonly<Record<string, T>> => isObject(value) && Object.values(value).every(item)
 }
 
-/** Needs a guard for every field of `T`, so a field cannot be added to the type and left unchecked. Other fields are ignored. */
+/** Requires a guard for every field of `T`, so that a new field cannot go unchecked. Extra fields are ignored. */
 export function struct<T>(fields: { readonly [K in keyof Required<T>]: Guard<T[K]> }): Guard<T> {
   const rows = Object.entries<Guard<unknown>>(fields)
   return (value): value is T => isObject(value) && rows.every(([name, guard]) => guard(value[name]))

@@ -1,6 +1,6 @@
 /**
- * Where is said what goes on: first what it is about, then the text, as `console` and a logger of pino take them. Quiet by default:
- * starts, role changes, what administrators change, faults. Never one line per message.
+ * Structured logger, compatible with pino and `console`: methods take a context object and a message. Log lifecycle
+ * events, role changes, administrative changes and failures, never individual messages.
  */
 export interface Log {
   debug(fields: object, message: string): void
@@ -13,7 +13,7 @@ export const logLevels = ['debug', 'info', 'warn', 'error'] as const satisfies r
 
 export const silentLog: Log = { debug() {}, info() {}, warn() {}, error() {} }
 
-/** `log`, with `always` in every line too. */
+/** A child logger that adds `bindings` to every entry. */
 export function logAbout(always: object, log: Log): Log {
   return {
     debug: (fields, message) => log.debug({ ...always, ...fields }, message),

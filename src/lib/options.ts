@@ -1,34 +1,35 @@
 /**
- * Options are tables: one row says what an option may be, what it is when nothing is said, and what it does. From a
- * table come the typed values, the messages about impossible ones, the effective configuration and the docs page.
+ * Declarative server options. A table defines each option's type, default and description; parsing, error messages, the
+ * effective configuration and the reference documentation are derived from it.
  */
+import * as z from 'zod/mini'
 import { defineErrors } from './errors.ts'
 import { placeOf, type Properties, type PropertyEntry } from './properties.ts'
 
 export const optionErrors = defineErrors({
   OPTIONS_INVALID: {
-    doc: 'A configuration holds an impossible value; the message names file, line, key and what is allowed.',
+    doc: 'The configuration contains an invalid value. The message gives the file, line, key and allowed values.',
     retriable: false,
   },
 })
 
-/** `group`: must mean the same on all nodes of a group. `process`: each node has its own, and may change it at a restart. */
+/** `group`: must be equal on all nodes of a group. `process`: set per node, and may change on restart. */
 type OptionScope = 'group' | 'process'
 
 export interface Option<T> {
-  /** What may stand there, to complete the sentence "it must be …". */
+  /** Describes the valid values; completes the sentence "it must be …". */
   readonly allowed: string
-  /** Undefined for a text that is not allowed. Total: never throws. */
+  /** Returns undefined for invalid input. Never throws. */
   parse(text: string): T | undefined
   format(value: T): string
   readonly default: T
-  /** What documentation says of the default where the value alone would not tell. */
+  /** Replaces the default value in the documentation, for computed defaults. */
   readonly defaultDoc?: string
   readonly scope: OptionScope
-  /** Can be changed while the server runs, and counts at once. */
+  /** Can be changed at runtime and takes effect immediately. */
   readonly isLive?: boolean
   readonly doc: string
-  /** A password, or with one in it: shown to nobody, as configurations are to whoever may read them. */
+  /** Contains a password and is masked wherever the configuration is displayed. */
   readonly isSecret?: boolean | undefined
   /** The inclusive bounds of a numeric option. */
   readonly range?: { readonly min: number; readonly max: number }
@@ -40,7 +41,7 @@ export type OptionValues<Table> = {
   readonly [Key in keyof Table]: Table[Key] extends Option<infer T> ? T : never
 }
 
-/** What is said of an option of any kind. */
+/** Fields common to all option definitions. */
 export interface Row<T> {
   readonly default: T
   readonly defaultDoc?: string
@@ -50,13 +51,19 @@ export interface Row<T> {
   readonly isSecret?: boolean
 }
 
-/** A whole number of `min` to `max`, both included. */
+/** Adapts a schema to `Option.parse`. The schema is built on first use, because most options are never set. */
+function parser<T>(build: () => z.ZodMiniType<T>): Option<T>['parse'] {
+  let schema: z.ZodMiniType<T> | undefined
+  return (text) => (schema ??= build()).safeParse(text).data
+}
+
+/** An integer from `min` to `max`, inclusive. */
 export function integer(row: Row<number> & { readonly min?: number; readonly max?: number }): Option<number> {
   const { min = 0, max = Number.MAX_SAFE_INTEGER } = row
   return number({ ...row, min, max, pattern: /^[+-]?\d+$/, what: 'an integer' })
 }
 
-/** A number, with fractions, of `min` to `max`, both included. */
+/** A decimal number from `min` to `max`, inclusive. */
 export function decimal(row: Row<number> & { readonly min: number; readonly max: number }): Option<number> {
   return number({ ...row, pattern: /^[+-]?(\d+\.?\d*|\.\d+)$/, what: 'a number' })
 }
@@ -73,10 +80,10 @@ function number({ min, max, pattern, what, ...row }: NumberRow): Option<number> 
     ...row,
     range: { min, max },
     allowed: max === Number.MAX_SAFE_INTEGER ? `${what} from ${min} up` : `${what} from ${min} to ${max}`,
-    parse: (text) => {
-      const value = pattern.test(text) ? Number(text) : Number.NaN
-      return value >= min && value <= max ? value : undefined
-    },
+    // The pattern excludes forms that only JavaScript accepts, such as `0x5`.
+    parse: parser(() =>
+      z.pipe(z.string().check(z.regex(pattern)), z.coerce.number<string>().check(z.gte(min), z.lte(max))),
+    ),
     format: String,
   })
 }
@@ -85,7 +92,7 @@ export function boolean(row: Row<boolean>): Option<boolean> {
   return option({
     ...row,
     allowed: 'true or false',
-    parse: (text) => (/^true$/i.test(text) ? true : /^false$/i.test(text) ? false : undefined),
+    parse: parser(() => z.stringbool({ truthy: ['true'], falsy: ['false'] })),
     format: String,
   })
 }
@@ -97,28 +104,28 @@ export function oneOf<const Choice extends string>(
   return option<Choice>({
     ...row,
     allowed: choices.length === 1 ? choices.join('') : `${choices.slice(0, -1).join(', ')} or ${choices.at(-1)}`,
-    parse: (text) => choices.find((choice) => choice === text),
+    parse: parser(() => z.literal(choices)),
     format: String,
   })
 }
 
-/** A text that matches `pattern` wholly, if given. */
+/** A string that must match `pattern`, if one is given. */
 export function string(row: Row<string> & { readonly pattern?: RegExp; readonly allowed?: string }): Option<string> {
-  const { pattern, allowed = 'a text', ...rest } = row
+  const { pattern, allowed = 'a string', ...rest } = row
   return option({
     ...rest,
     allowed,
-    parse: (text) => (pattern === undefined || pattern.test(text) ? text : undefined),
+    parse: parser(() => (pattern === undefined ? z.string() : z.string().check(z.regex(pattern)))),
     format: String,
   })
 }
 
-/** Anything else, by functions of its own. */
+/** An option with custom `parse` and `format` functions. */
 export function option<T>(row: Row<T> & Pick<Option<T>, 'allowed' | 'parse' | 'format' | 'range'>): Option<T> {
   return { scope: 'process', ...row }
 }
 
-/** The same option where nothing said stays nothing said; an empty text says nothing. */
+/** Wraps an option so that it is undefined when absent or empty. */
 export function optional<T>(inner: Option<T>, unset = 'not set'): Option<T | undefined> {
   return {
     allowed: inner.allowed,
@@ -133,9 +140,9 @@ export function optional<T>(inner: Option<T>, unset = 'not set'): Option<T | und
 }
 
 /**
- * The values of all options of `table`: what `properties` says, else the default. A key that is not in the table is
- * skipped: whoever calls knows what to say of it. An empty value is as if the line were not there.
- * @throws `OPTIONS_INVALID`, one line for every value that is impossible.
+ * Parses every option of `table` from `properties`. Absent and empty values select the default. Unknown keys are
+ * ignored; the caller reports them.
+ * @throws `OPTIONS_INVALID`, with one line per invalid value.
  */
 export function readOptions<Table extends OptionTable>(table: Table, properties: Properties): OptionValues<Table> {
   const values: Record<string, unknown> = {}
@@ -150,12 +157,11 @@ export function readOptions<Table extends OptionTable>(table: Table, properties:
     else values[key] = parsed
   }
   if (problems.length > 0) throw invalidOptions(problems)
-  // Every key of the table was given a value of its own row just now, which the compiler cannot follow.
+  // The compiler cannot infer that each key now has a value of its option's type.
   // oxlint-disable-next-line typescript/no-unsafe-type-assertion
   return values as OptionValues<Table>
 }
 
-/** The one form of a message about a value. */
 function impossible(entry: PropertyEntry, row: Option<unknown> | undefined, allowed: string): string {
   return `${placeOf(entry)}: ${entry.key} is ${JSON.stringify(shown(row, entry.value))}, it must be ${allowed}`
 }
@@ -164,7 +170,7 @@ export function invalidOptions(problems: readonly string[], cause?: unknown): Er
   return optionErrors.create('OPTIONS_INVALID', problems.join('\n'), cause)
 }
 
-/** A value that is possible by itself and impossible beside the others. */
+/** A value that is valid by itself but conflicts with another option. */
 export interface Problem<Key extends string = string> {
   readonly key: Key
   readonly allowed: string
@@ -174,7 +180,9 @@ export function must<Key extends string>(holds: boolean, key: Key, allowed: stri
   return holds ? undefined : { key, allowed }
 }
 
-/** @throws `OPTIONS_INVALID` unless there are none: each at the line of its key, or at the file where the key is not in it. */
+/**
+ * @throws `OPTIONS_INVALID` if there are problems, each located at its key's line, or at the file if the key is absent.
+ */
 export function refuseProblems<Table extends OptionTable>(
   table: Table,
   { source, entries }: Properties,
@@ -194,7 +202,7 @@ export function refuseProblems<Table extends OptionTable>(
   )
 }
 
-/** Every option with its effective value as a file would say it, in the order of the table. */
+/** The effective values in `.properties` syntax, in table order. */
 export function formatOptions<Table extends OptionTable>(
   table: Table,
   values: OptionValues<Table>,
@@ -203,7 +211,7 @@ export function formatOptions<Table extends OptionTable>(
   return Object.entries(table).map(([key, row]) => [key, row.format(effective[key])])
 }
 
-/** The same for others to see: passwords stay where they are. */
+/** Like `formatOptions`, with secrets masked. */
 export function shownOptions<Table extends OptionTable>(
   table: Table,
   values: OptionValues<Table>,
@@ -224,14 +232,14 @@ export function maskedIfSecret(key: string, value: string): string {
   return value !== '' && SECRET_WORDS.test(`${key}=${value}`) ? MASK : value
 }
 
-/** The table as rows of a Markdown page. */
+/** Renders the options as a Markdown table. */
 export function documentOptions(table: OptionTable): string {
   const rows = Object.entries(table).map(([key, row]) => {
     const fallback = row.defaultDoc ?? code(row.format(row.default))
     const scope = row.isLive === true ? `${row.scope}, live` : row.scope
     return `| \`${key}\` | ${fallback} | ${escapeCell(row.allowed)} | ${scope} | ${escapeCell(row.doc)} |`
   })
-  return ['| key | default | allowed | scope | what it does |', '| --- | --- | --- | --- | --- |', ...rows].join('\n')
+  return ['| key | default | allowed | scope | description |', '| --- | --- | --- | --- | --- |', ...rows].join('\n')
 }
 
 const code = (text: string): string => (text === '' ? 'empty' : `\`${text}\``)

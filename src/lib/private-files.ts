@@ -10,7 +10,7 @@ export const PRIVATE_FILE = 0o600
 export const GROUP_AND_OTHERS = 0o077
 const STICKY = 0o1000
 
-/** Closes an existing data directory to other users, and thereby everything in it. Warns where it cannot; never rejects. */
+/** Restricts an existing data directory to its owner. Logs a warning on failure; never rejects. */
 export async function restrictDirectory(path: string, log: Log): Promise<void> {
   if (platform === 'win32') return
   try {

@@ -1,16 +1,13 @@
-/**
- * Chance is handed in. Only this file draws random numbers; the simulator hands in seeded generators so that one seed
- * gives one run, byte for byte.
- */
+/** Injectable randomness. The simulator injects seeded generators, so that a seed reproduces a run exactly. */
 
 export interface Random {
   /** Uniform in [0, 1). */
   next(): number
-  /** Uniform integer in [low, high], both included. */
+  /** Uniform integer in [low, high]. */
   integer(low: number, high: number): number
 }
 
-/** The machine's own randomness, for production. */
+/** Backed by `Math.random`; not for cryptographic use. */
 export const systemRandom: Random = fromUniform(() => Math.random())
 
 /** A seeded generator (mulberry32): equal seeds give equal sequences on every platform. */

@@ -1,14 +1,14 @@
-/** Java `.properties` texts, and where each key was said, for messages to the person who said it. */
+/** Parses and formats Java `.properties` files, keeping each key's location for error messages. */
 import { escapeKey, escapeValue } from 'properties-file/escape'
 import { Properties as ParsedProperties } from 'properties-file/parser'
 
 export interface PropertyEntry {
   readonly key: string
-  /** Without the white space around it: Java keeps what stands at the end, and then reads no number from it. */
+  /** Trimmed. Java keeps trailing white space and then fails to parse numbers. */
   readonly value: string
-  /** The file, or whatever said it. */
+  /** The file name, or another origin such as "command line". */
   readonly source: string
-  /** Of the file, from 1; 0 for what stands in none. */
+  /** 1-based line number; 0 if the entry is not from a file. */
   readonly line: number
   /** An earlier line that gave the key a different value. */
   readonly overriddenLine?: number
@@ -17,7 +17,7 @@ export interface PropertyEntry {
 
 /** A file's entries in order of appearance, each key once: the last one wins, as in Java. */
 export interface Properties {
-  /** Where most of them came from, and where a key is missing that is not among them. */
+  /** The primary source, named in errors about missing keys. */
   readonly source: string
   readonly entries: readonly PropertyEntry[]
 }
@@ -45,17 +45,17 @@ export function parseProperties(text: string, source: string): Properties {
   return { source, entries: [...byKey.values()] }
 }
 
-/** Several times a broker's whole configuration. */
+/** Several times the size of a complete broker configuration. */
 const REMOTE_TEXT_LENGTH_MAX = 131_072
 
-/** As `parseProperties`, for a text from the network. @throws an `Error` also for one that is too long. */
+/** Like `parseProperties`, for text from the network. @throws also if the text is too long. */
 export function parseRemoteProperties(text: string, source: string): Properties {
   if (text.length <= REMOTE_TEXT_LENGTH_MAX) return parseProperties(text, source)
   const message = `${source} has ${text.length} characters, more than ${REMOTE_TEXT_LENGTH_MAX}`
   throw Object.assign(new Error(message), { code: 'OPTIONS_INVALID' })
 }
 
-/** `values` as a file would say them. */
+/** Converts a record to `Properties`. */
 export function propertiesOf(values: Readonly<Record<string, string | number | boolean>>, source: string): Properties {
   return {
     source,
@@ -63,19 +63,19 @@ export function propertiesOf(values: Readonly<Record<string, string | number | b
   }
 }
 
-/** `properties` where `value` of the command line wins over what stands under `key`. */
+/** Returns `properties` with `key` overridden by a command-line value. */
 export function override(properties: Properties, key: string, value: string): Properties {
   const others = properties.entries.filter((entry) => entry.key !== key)
   const said = { key, value: value.trim(), source: 'command line', line: 0 }
   return { source: properties.source, entries: [...others, said] }
 }
 
-/** `broker.conf:7`, or what else said it. */
+/** An entry's location, such as `broker.conf:7`. */
 export function placeOf({ source, line }: PropertyEntry): string {
   return line === 0 ? source : `${source}:${line}`
 }
 
-/** A text that `parseProperties` and Java read as `pairs`, one line each; `comment` leads it. */
+/** Formats `pairs` in `.properties` syntax, one per line, after an optional header `comment`. */
 export function formatProperties(pairs: Iterable<readonly [key: string, value: string]>, comment = ''): string {
   const head = comment === '' ? [] : comment.split('\n').map((line) => `# ${line}`)
   const lines = [...pairs].map(([key, value]) => `${escapeKey(key)}=${escapeValue(value)}`)

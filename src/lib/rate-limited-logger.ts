@@ -1,4 +1,4 @@
-/** Warnings that others can cause as often as they like: each text comes once in so long. */
+/** Rate limiting for warnings that remote parties can trigger: each message is logged at most once per period. */
 import type { Clock } from './clock.ts'
 import type { Log } from './log.ts'
 
@@ -14,7 +14,7 @@ export class RateLimitedLogger {
     this.#log = log
   }
 
-  /** `message` is one of a few texts; what differs from one time to the next is in `fields`. */
+  /** `message` is the rate-limit key and must be a constant; put variable data in `fields`. */
   warn(fields: object, message: string): void {
     const nowMs = this.#clock.monotonicMs()
     if (nowMs - (this.#toldMs.get(message) ?? Number.NEGATIVE_INFINITY) < PERIOD_MS) return

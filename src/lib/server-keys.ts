@@ -1,7 +1,4 @@
-/**
- * What a server makes of each key that a file of RocketMQ may have: those of its own table it honours, of the others it says
- * why it does not.
- */
+/** Classifies the keys of a RocketMQ configuration file as honoured, not applicable, unsupported or unknown. */
 import { assert } from './assert.ts'
 import { nearestName, unknownKeyFault } from './known-keys.ts'
 import type { OptionTable } from './options.ts'
@@ -9,19 +6,19 @@ import { placeOf, type Properties, type PropertyEntry } from './properties.ts'
 
 export interface KeyKnowledge {
   readonly class: 'honoured' | 'withoutMeaning' | 'unsupported' | 'unknown'
-  /** Why it is not honoured. */
+  /** The reason why the key is not honoured. */
   readonly why: string
-  /** RocketMQ's default of an unsupported key, which says nothing. */
+  /** RocketMQ's default for an unsupported key. Setting the default produces no warning. */
   readonly default?: string
 }
 
 export interface ServerKeysDeps {
-  /** What the server is, for messages: `broker`. */
+  /** The kind of server, used in messages, such as `broker`. */
   readonly server: string
   readonly honoured: OptionTable
-  /** Keys of RocketMQ that change nothing that anybody could see here, with white space between them. */
+  /** RocketMQ keys that have no observable effect in RaftMQ, separated by white space. */
   readonly withoutMeaning: readonly (readonly [why: string, keys: string])[]
-  /** Keys that would change what the server does, and do not: `key=the value that says nothing`. */
+  /** Keys of unimplemented features, as `key=default` pairs separated by white space. */
   readonly unsupported: readonly (readonly [why: string, defaults: string])[]
 }
 
@@ -42,34 +39,34 @@ export class ServerKeys {
     }
   }
 
-  /** All keys of RocketMQ that are not honoured. */
+  /** All RocketMQ keys that are not honoured. */
   get others(): ReadonlyMap<string, KeyKnowledge> {
     return this.#others
   }
 
   of(key: string): KeyKnowledge {
     if (Object.hasOwn(this.#deps.honoured, key)) return { class: 'honoured', why: '' }
-    return this.#others.get(key) ?? { class: 'unknown', why: `neither RocketMQ nor this ${this.#deps.server} has it` }
+    return this.#others.get(key) ?? { class: 'unknown', why: `unknown to both RocketMQ and this ${this.#deps.server}` }
   }
 
-  /** One line for every key of a file that changes nothing though it should. */
+  /** One warning for each unknown key and each unsupported key with a non-default value. */
   warnings({ entries }: Properties): readonly string[] {
     return entries.flatMap((entry) => this.#warning(entry))
   }
 
-  /** Why a key that is not honoured cannot be changed. */
+  /** The error message for an attempt to change a key that is not honoured. */
   whyNot(key: string): string {
     const { class: kind, why } = this.of(key)
-    if (kind !== 'unknown') return `${key} changes nothing here: ${why}`
+    if (kind !== 'unknown') return `${key} has no effect: ${why}`
     return unknownKeyFault(key, `a ${this.#deps.server}`, new Set(Object.keys(this.#deps.honoured)))
   }
 
   #add(key: string, knowledge: KeyKnowledge): void {
-    assert(this.of(key).class === 'unknown', '% is of one class', key)
+    assert(this.of(key).class === 'unknown', 'key % is classified twice', key)
     this.#others.set(key, knowledge)
   }
 
-  /** Where one that is honoured is nearer than all others: RocketMQ 4 wrote some of its keys otherwise (`mapedFile…`). */
+  /** Suggests a key only if the closest one is honoured: RocketMQ 4 spelled some keys differently (`mapedFile…`). */
   #hint(key: string): string {
     const { honoured } = this.#deps
     const meant = nearestName(key, [...Object.keys(honoured), ...this.#others.keys()])
@@ -80,10 +77,9 @@ export class ServerKeys {
     const { key, value } = entry
     const { class: kind, why, default: fallback = '' } = this.of(key)
     const at = `${placeOf(entry)}: ${key}`
-    if (kind === 'unknown')
-      return [`${at} is not a key of a ${this.#deps.server} and changes nothing${this.#hint(key)}`]
+    if (kind === 'unknown') return [`${at} is not a known ${this.#deps.server} key and is ignored${this.#hint(key)}`]
     const isSilent = value === '' || value.toLowerCase().replaceAll(' ', '') === fallback.toLowerCase()
-    return kind !== 'unsupported' || isSilent ? [] : [`${at} is not supported and changes nothing: ${why}`]
+    return kind !== 'unsupported' || isSilent ? [] : [`${at} is not supported and is ignored: ${why}`]
   }
 }
 

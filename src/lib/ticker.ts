@@ -1,7 +1,6 @@
 /**
- * Periodic calls that fall due together. A process to which nothing happens wakes for its timers alone, and to wake costs
- * many times what most of them do; a dozen timers, each from when it was made on, wake it a dozen times. Here each is due
- * at the multiples of its period, so that what comes every 50, 100 and 200 ms comes in one turn.
+ * Coalesces periodic callbacks onto one timer. In an idle process, waking up costs more than most callbacks do. Each
+ * callback is due at multiples of its period, so that periods of 50, 100 and 200 ms share a wake-up.
  */
 
 interface Periodic {
@@ -10,15 +9,15 @@ interface Periodic {
   dueMs: number
 }
 
-/** Node's timers count whole milliseconds, and may come that much early. */
+/** Node's timers have millisecond resolution and may fire this much early. */
 const EARLY_MS = 1
 
-/** What was due so long ago does not come any more: a test had given the process other timers for a while. */
+/** A timer this overdue is considered lost, which happens when a test temporarily installs fake timers. */
 const LOST_MS = 10_000
 
 export interface BeatDeps {
   monotonicMs(): number
-  /** Calls `run` once after `delayMs`; gives what takes that back. */
+  /** Calls `run` once after `delayMs`. Returns a function that cancels the call. */
   arm(delayMs: number, run: () => void): () => void
 }
 
@@ -32,13 +31,13 @@ export class Ticker {
     this.#deps = deps
   }
 
-  /** Calls `run` every `periodMs`, for the first time after half a period to one and a half. Gives what ends that. */
+  /** Calls `run` every `periodMs`, starting after 0.5 to 1.5 periods. Returns a function that cancels it. */
   every(periodMs: number, run: () => void): () => void {
     const periodic = { periodMs, run, dueMs: multipleAfter(this.#deps.monotonicMs() + periodMs / 2, periodMs) }
     this.#all.add(periodic)
     this.#arm()
     return () => {
-      // What is armed stays: at its time there is less to do, or nothing.
+      // The armed timer is left running; an extra wake-up is harmless.
       this.#all.delete(periodic)
     }
   }
@@ -59,7 +58,7 @@ export class Ticker {
     try {
       for (const periodic of this.#all) {
         if (periodic.dueMs > nowMs) continue
-        // First, as `run` may throw: the others then come at once, and this one at its next time.
+        // Reschedule first: if `run` throws, the remaining callbacks run immediately and this one is not repeated.
         periodic.dueMs = multipleAfter(nowMs, periodic.periodMs)
         periodic.run()
       }

@@ -1,11 +1,9 @@
 /**
- * A `Map` for what passes through: values that come, wait for something and go, by the thousand a second.
+ * A `Map` for short-lived values with high turnover, such as in-flight requests.
  *
- * V8's own keeps them. Its table is replaced when it is full of gaps, and the table before points to its successor, for
- * iterators that are on their way (OrderedHashTable::Rehash, `SetNextTable`). Once one of these tables is in the old
- * generation, where the dead lie until all of the heap is marked, the collector of young objects takes the next table for
- * alive, with all that waited in it when it was replaced, and moves it there, too; and so each after it. Here a table holds
- * boxes, and what leaves the map leaves its box.
+ * A plain `Map` retains deleted values. When V8 rehashes its table, the old table points to the new one for live
+ * iterators (OrderedHashTable::Rehash, `SetNextTable`). Once one table is in the old generation, the scavenger treats
+ * every successor as live and promotes the values in it. This map stores values in boxes and clears a box on removal.
  */
 export class TransitMap<Key, Value extends object> {
   readonly #boxes = new Map<Key, { value: Value | undefined }>()
@@ -27,7 +25,7 @@ export class TransitMap<Key, Value extends object> {
     this.#boxes.set(key, { value })
   }
 
-  /** Removes the value, and returns what was there. */
+  /** Removes and returns the value. */
   take(key: Key): Value | undefined {
     const box = this.#boxes.get(key)
     if (box === undefined) return undefined
@@ -37,12 +35,12 @@ export class TransitMap<Key, Value extends object> {
     return value
   }
 
-  /** The one that has been here for longest. */
+  /** The oldest entry. */
   first(): [Key, Value] | undefined {
     return this[Symbol.iterator]().next().value
   }
 
-  /** In the order in which they came; what is taken meanwhile is passed over. */
+  /** Iterates in insertion order, skipping entries removed during iteration. */
   *[Symbol.iterator](): Generator<[Key, Value]> {
     for (const [key, { value }] of this.#boxes) if (value !== undefined) yield [key, value]
   }

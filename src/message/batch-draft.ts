@@ -1,6 +1,6 @@
 /**
- * The messages of a batch on their way into the log. They stay in the bytes in which they came until their records are written:
- * a draft and two views for each of them would be most of what a leader's collector has to move while sends wait.
+ * A batch waiting to be appended. Its messages stay in the request buffer until their records are written; a draft and
+ * two views per message would dominate the leader's garbage collection.
  */
 import { present } from '../lib/assert.ts'
 import { batchContentLength, type BatchPlace, contentInBatch, countBatch, nextInBatch } from './batch.ts'
@@ -14,26 +14,26 @@ export interface BatchDraft {
   readonly batch: Buffer
   readonly place: BatchPlace
   readonly messages: number
-  /** Of all its records. */
+  /** Total size of its records. */
   readonly bytes: number
 }
 
-/** One record or more, which follow each other in one queue. */
+/** One or more consecutive records of one queue. */
 export type MessagesDraft = RecordDraft | BatchDraft
 
-/** Where the records of a draft go, and what the log adds to them. */
+/** The destination of a draft's records, and the values that the log assigns to them. */
 export interface RecordsTarget {
   readonly target: Buffer
-  /** The offset in the CommitLog of the first byte of `target`. */
+  /** CommitLog offset of the first byte of `target`. */
   readonly offset: number
   readonly storeTimestampMs: number
-  /** Of all records that are written to `target`, in their order. */
+  /** Queue offsets of all records written to `target`, in order. */
   readonly queueOffsets: readonly number[]
-  /** Of those written so far; each adds its own. */
+  /** Output: the CommitLog offset of each record written so far. */
   readonly offsets: number[]
 }
 
-/** `batch` is not copied, and must stay as it is until the draft is written. Throws `MESSAGE_BAD_BATCH`. */
+/** `batch` is not copied and must not change until the draft is written. Throws `MESSAGE_BAD_BATCH`. */
 export function batchDraft(head: RecordHead, batch: Buffer, place: BatchPlace): BatchDraft {
   const messages = countBatch(batch, place)
   const bytes = messages * emptyRecordLength(head) + batchContentLength(place, messages)
@@ -44,12 +44,12 @@ export function draftMessages(draft: MessagesDraft): number {
   return 'batch' in draft ? draft.messages : 1
 }
 
-/** Bytes that `writeDraft` takes. */
+/** The number of bytes that `writeDraft` writes. */
 export function draftLength(draft: MessagesDraft): number {
   return 'batch' in draft ? draft.bytes : recordLength(draft)
 }
 
-/** Writes its records back to back from `at` on, and returns where they end. */
+/** Writes the draft's records contiguously at `at` and returns the end position. */
 export function writeDraft(draft: MessagesDraft, into: RecordsTarget, at: number): number {
   const { target } = into
   if (!('batch' in draft)) return at + writeRecord(draft, target, at, stampOfNext(into, at))

@@ -1,11 +1,11 @@
 /**
- * The body of a batch send (request code 320; RocketMQ MessageDecoder.encodeMessages): messages back to back, each
+ * Codec for the body of SEND_BATCH_MESSAGE (RocketMQ MessageDecoder.encodeMessages). Messages are concatenated:
  *
- *     4  size of all that follows and itself
+ *     4  total size, including this field
  *     4  magic, 0    4  body CRC, 0    4  flag
  *     4 + n  body    2 + n  properties
  *
- * The broker stores each as a record of its own.
+ * The broker stores each message as a separate record.
  */
 import { Buffer } from 'node:buffer'
 import { messageErrors } from './errors.ts'
@@ -14,7 +14,7 @@ import { PROPERTIES_BYTES_MAX } from './record.ts'
 import type { RecordContent } from './record-writer.ts'
 import { checkPropertiesBytes } from './properties.ts'
 
-/** One message of a batch. Decoded, `body` and `properties` are views of the batch. */
+/** A decoded message of a batch. `body` and `properties` are views of the batch. */
 export interface BatchMessage {
   readonly flag: number
   readonly body: Buffer
@@ -22,11 +22,11 @@ export interface BatchMessage {
   readonly properties: Buffer
 }
 
-/** A message on its way into a batch. */
+/** A message to encode into a batch. */
 export interface BatchMember {
   readonly flag: number
   readonly body: Uint8Array
-  /** `name 0x01 value 0x02 …`: written as UTF-8 where the batch wants it, without a buffer of its own. */
+  /** `name 0x01 value 0x02 …`, written directly into the batch as UTF-8. */
   readonly properties: string
 }
 
@@ -34,7 +34,7 @@ const FIXED_BYTES = 22
 const BODY_AT = 20
 const MESSAGES_MAX = 65_536
 
-/** Gives `length` bytes of any content. */
+/** Allocates `length` uninitialized bytes. */
 export type Memory = (length: number) => Buffer
 
 export const newMemory: Memory = (length) => Buffer.allocUnsafe(length)
@@ -49,12 +49,12 @@ export function encodeBatch(messages: readonly BatchMember[], memory = newMemory
   return bytes
 }
 
-/** Bytes that `writeBatchMember` takes. Throws `MESSAGE_BAD_PROPERTIES`. */
+/** The encoded size of a message in bytes. Throws `MESSAGE_BAD_PROPERTIES`. */
 export function batchMemberLength({ body, properties }: BatchMember): number {
   return FIXED_BYTES + body.length + checkPropertiesBytes(Buffer.byteLength(properties))
 }
 
-/** Writes one message of a batch at `at`, and returns where it ends. */
+/** Writes one message of a batch at `at` and returns the end position. */
 export function writeBatchMember({ flag, body, properties }: BatchMember, bytes: Buffer, at: number): number {
   writeInt32(bytes, at + 4, 0)
   writeInt32(bytes, at + 8, 0)
@@ -69,13 +69,13 @@ export function writeBatchMember({ flag, body, properties }: BatchMember, bytes:
   return propertiesAt + propertiesBytes
 }
 
-/** Where in its bytes a batch lies. */
+/** The byte range of a batch within a buffer. */
 export interface BatchPlace {
   readonly start: number
   readonly end: number
 }
 
-/** Decodes at least one and at most `maxMessages` messages; without a place, of all the bytes. Throws `MESSAGE_BAD_BATCH`. */
+/** Decodes 1 to `maxMessages` messages from `range`, by default the whole buffer. Throws `MESSAGE_BAD_BATCH`. */
 export function decodeBatch(bytes: Buffer, place?: BatchPlace, maxMessages = MESSAGES_MAX): BatchMessage[] {
   const { start, end } = place ?? { start: 0, end: bytes.length }
   countBatch(bytes, { start, end }, maxMessages)
@@ -88,7 +88,7 @@ export function decodeBatch(bytes: Buffer, place?: BatchPlace, maxMessages = MES
   return messages
 }
 
-/** How many messages it has: at least one, at most `maxMessages`, each of them whole. Throws `MESSAGE_BAD_BATCH`. */
+/** Validates a batch and returns its message count, from 1 to `maxMessages`. Throws `MESSAGE_BAD_BATCH`. */
 export function countBatch(bytes: Buffer, { start, end }: BatchPlace, maxMessages = MESSAGES_MAX): number {
   if (start === end) throw badBatch('it is empty')
   let messages = 0
@@ -98,25 +98,25 @@ export function countBatch(bytes: Buffer, { start, end }: BatchPlace, maxMessage
   return messages
 }
 
-/** Where the message at `at` of a batch that goes to `end` ends. */
+/** Validates the message at `at` and returns its end position. */
 function checkedEnd(bytes: Buffer, at: number, end: number): number {
-  if (end - at < FIXED_BYTES) throw badBatch(`${end - at} bytes at its end are no message`)
+  if (end - at < FIXED_BYTES) throw badBatch(`${end - at} trailing bytes are too short for a message`)
   const size = readInt32(bytes, at)
-  if (size < FIXED_BYTES || size > end - at) throw badBatch(`size ${size} of the message at byte ${at}`)
+  if (size < FIXED_BYTES || size > end - at) throw badBatch(`invalid size ${size} of the message at byte ${at}`)
   const bodyLength = bodyLengthInBatch(bytes, at)
   if (bodyLength < 0 || FIXED_BYTES + bodyLength > size) {
-    throw badBatch(`body length ${bodyLength} of the message at byte ${at}`)
+    throw badBatch(`invalid body length ${bodyLength} of the message at byte ${at}`)
   }
   const propertiesLength = readUInt16(bytes, at + BODY_AT + bodyLength)
   if (propertiesLength > PROPERTIES_BYTES_MAX || FIXED_BYTES + bodyLength + propertiesLength !== size) {
-    throw badBatch(`properties length ${propertiesLength} of the message at byte ${at}`)
+    throw badBatch(`invalid properties length ${propertiesLength} of the message at byte ${at}`)
   }
   return at + size
 }
 
-/* Of a batch that `countBatch` found whole; `at` is where one of its messages begins. */
+/* The functions below require a batch validated by `countBatch`; `at` is the start of a message. */
 
-/** Bytes of all bodies and properties. */
+/** Total size of all bodies and properties. */
 export function batchContentLength({ start, end }: BatchPlace, messages: number): number {
   return end - start - messages * FIXED_BYTES
 }
@@ -126,7 +126,7 @@ export function nextInBatch(bytes: Buffer, at: number): number {
 export function bodyLengthInBatch(bytes: Buffer, at: number): number {
   return readInt32(bytes, at + 16)
 }
-/** As views. `memory` is `bytes.buffer`, handed in: to ask for it, as `subarray` does, costs as much as a view. */
+/** Returns views. The caller passes `bytes.buffer`, because reading that property costs as much as creating a view. */
 export function contentInBatch(bytes: Buffer, at: number, memory: ArrayBufferLike): RecordContent {
   const bodyLength = bodyLengthInBatch(bytes, at)
   const bodyAt = bytes.byteOffset + at + BODY_AT

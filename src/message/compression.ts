@@ -1,6 +1,6 @@
 /**
- * Compressed bodies. Producers compress, consumers restore, the broker never looks inside. The type stands in bits 8–10
- * of `sysFlag` (RocketMQ CompressionType); 0 is ZLIB, from clients older than the type.
+ * Body compression. Producers compress and consumers decompress; the broker treats bodies as opaque. The type is in
+ * bits 8–10 of `sysFlag` (RocketMQ CompressionType), where 0 means ZLIB for older clients.
  */
 import nodeModule from 'node:module'
 import zlib from 'node:zlib'
@@ -43,19 +43,22 @@ const codecs: Readonly<Record<CompressionType, Codec>> = {
 
 const typeOfBits: Readonly<Record<number, CompressionType>> = { 0: 'zlib', 1: 'lz4', 2: 'zstd', 3: 'zlib' }
 
-/** The bits a compressed body of this type puts into `sysFlag`. */
+/** The `sysFlag` bits for a body compressed with `type`. */
 export function compressionSysFlag(type: CompressionType): number {
   return SysFlag.compressed | codecs[type].sysFlag
 }
 
-/** `body`, compressed; `level` (RocketMQ's default 5) has no meaning for lz4. Throws `MESSAGE_COMPRESSION_UNSUPPORTED`. */
+/**
+ * Compresses `body`. `level` defaults to 5, as in RocketMQ, and is ignored for lz4. Throws
+ * `MESSAGE_COMPRESSION_UNSUPPORTED`.
+ */
 export function compressBody(body: Uint8Array, type: CompressionType, level = 5): Buffer {
   return codecs[type].compress(body, level)
 }
 
 /**
- * The body as it was before compression; `body` itself when `sysFlag` says that it is not compressed. Throws
- * `MESSAGE_BAD_COMPRESSION` when damaged or over `maxBytes`, `MESSAGE_COMPRESSION_UNSUPPORTED`.
+ * Decompresses `body`, or returns it unchanged if `sysFlag` marks it as uncompressed.
+ * @throws `MESSAGE_BAD_COMPRESSION` if it is corrupt or exceeds `maxBytes`; `MESSAGE_COMPRESSION_UNSUPPORTED`.
  */
 export function restoreBody(body: Buffer, sysFlag: number, maxBytes: number): Buffer {
   if ((sysFlag & SysFlag.compressed) === 0 || body.length === 0) return body
@@ -67,15 +70,15 @@ export function restoreBody(body: Buffer, sysFlag: number, maxBytes: number): Bu
     restored = codecs[type].restore(body, maxBytes)
   } catch (cause) {
     if (errorCode(cause) === 'MESSAGE_COMPRESSION_UNSUPPORTED') throw cause
-    throw badCompression(`a ${type} body cannot be restored: ${errorMessage(cause)}`, cause)
+    throw badCompression(`cannot decompress a ${type} body: ${errorMessage(cause)}`, cause)
   }
-  if (restored.length > maxBytes) throw badCompression(`a ${type} body restores to over ${maxBytes} bytes`)
+  if (restored.length > maxBytes) throw badCompression(`a ${type} body decompresses to more than ${maxBytes} bytes`)
   return restored
 }
 
 export const compressionTypes: readonly string[] = Object.keys(codecs)
 
-/** Whether bodies can be compressed with `type` here. */
+/** Whether the codec for `type` can be loaded. */
 export function isCompressionSupported(type: CompressionType): boolean {
   if (type === 'zlib') return true
   try {
@@ -93,18 +96,18 @@ interface Lz4 {
 let loadedLz4: Lz4 | undefined
 
 /**
- * Loaded when it is needed: it is made for each kind of machine, and a program that never meets it need not have it, as one that
- * was bundled, or installed by a lock file from another kind of machine. Imported by its name, `createRequire` is a thing that webpack
- * follows: it would bundle the library, and cannot.
+ * Loads the native addon on first use: it may be missing from a bundle, or from an installation whose lock file came
+ * from another platform. `createRequire` is not imported by name, because webpack would then try to bundle the addon
+ * and fail.
  */
 function lz4(): Lz4 {
   if (loadedLz4 !== undefined) return loadedLz4
   try {
     const library: unknown = nodeModule.createRequire(import.meta.url)('lz4-napi')
-    if (!isLz4(library)) throw new Error('it is another one')
+    if (!isLz4(library)) throw new Error('it lacks the expected exports')
     loadedLz4 = library
   } catch (error) {
-    throw unsupported(`lz4 needs the package lz4-napi, which cannot be loaded: ${errorMessage(error)}`)
+    throw unsupported(`lz4 requires the package lz4-napi, which cannot be loaded: ${errorMessage(error)}`)
   }
   return loadedLz4
 }

@@ -1,34 +1,34 @@
 /**
- * A Raft entry as it lies in the CommitLog, on the wire between peers, and in memory: one frame. Big-endian.
+ * The frame format of a Raft entry, identical in the CommitLog, between peers and in memory. Big-endian.
  *
  *     at   bytes  field
  *     0    4      magic 'RMQ1'
- *     4    4      CRC-32 of everything behind it, bytes 8…length
- *     8    4      length of the whole frame
- *     12   1      kind: 1 empty, 2 data, 3 membership, 4 lost (`lost-entry.ts`); top bit: the last frame of its segment
- *     13   1      version of the frame format: 1
+ *     4    4      CRC-32 of bytes 8…length
+ *     8    4      total frame length
+ *     12   1      kind: 1 empty, 2 data, 3 membership, 4 lost (`lost-entry.ts`); top bit: last frame of its segment
+ *     13   1      format version: 1
  *     14   2      number of records
  *     16   8      index
  *     24   8      term
- *     32   8      offset of this frame in the CommitLog (finds misdirected writes)
- *     40   8      store time in ms; never smaller than that of the frame before
- *     48   4      CRC-32 of the frame before (chain); 0 for the first frame of a log
- *     52   4      length of the command
- *     56   c      command: a table command or a membership, opaque here
- *     56+c …      stored-message records (`record.ts`) back to back, as they go out on a pull
+ *     32   8      CommitLog offset of this frame (detects misdirected writes)
+ *     40   8      store time in ms, non-decreasing along the log
+ *     48   4      CRC-32 of the previous frame (chain); 0 for the first frame of a log
+ *     52   4      command length
+ *     56   c      command: a table command or a membership, opaque to this module
+ *     56+c …      concatenated message records (`record.ts`), in the format of a pull response
  */
 import { crc32 } from 'node:zlib'
 import { assert } from '../lib/assert.ts'
 import { draftLength, type MessagesDraft, writeDraft } from './batch-draft.ts'
-import { CRC_FILLER_BYTES, crcFiller } from './crc-filler.ts'
 import { readInt64, readUInt16, readUInt32, writeInt32, writeInt64 } from './int64.ts'
+import { recordSize } from './record.ts'
 
 export const FRAME_MAGIC = 0x524d5131
 const FRAME_VERSION = 1
 export const FRAME_HEADER_BYTES = 56
-/** Longest frame: what a reader believes of a length field before it allocates. */
+/** Bounds the allocation that a corrupt length field can cause. */
 const FRAME_BYTES_MAX = 64 * 1024 * 1024
-/** The number of records is 16 bits. */
+/** The record count is a 16-bit field. */
 export const FRAME_RECORDS_MAX = 65_535
 
 export const FrameKind = { empty: 1, data: 2, membership: 3, lost: 4 } as const
@@ -37,26 +37,31 @@ export type FrameKind = (typeof FrameKind)[keyof typeof FrameKind]
 const ENDS_SEGMENT = 0x80
 const CHECKED_FROM = 8
 
-/** What an entry of records or of a table command is made of. */
+/** CRC-32 steps are reversible, so four appended bytes can force any checksum. This is zlib's reflected polynomial. */
+const CRC_POLYNOMIAL = 0xedb88320
+
+const CRC_FILLER_BYTES = 4
+
+/** The content of a data entry: records, a table command, or both. */
 export interface EntryDraft {
   readonly records: readonly MessagesDraft[]
-  /** Of each record, those of batches one by one. */
+  /** One per record, counting each message of a batch. */
   readonly queueOffsets: readonly number[]
   readonly command: Buffer | undefined
 }
 
-/** What the log knows of a frame before it writes it. */
+/** The header fields that the log assigns to a frame. */
 export interface FramePlace {
   readonly index: number
   readonly term: number
   readonly offset: number
   readonly timestampMs: number
   readonly previousCrc: number
-  /** The frame after this one begins a new segment. */
+  /** The next frame starts a new segment. */
   readonly endsSegment: boolean
 }
 
-/** Bytes of the frame that `writeEntry` makes of `draft`. */
+/** The size of the frame that `writeEntry` produces for `draft`. */
 export function entryLength(draft: EntryDraft): number {
   let length = FRAME_HEADER_BYTES + (draft.command?.length ?? 0)
   for (const some of draft.records) length += draftLength(some)
@@ -74,8 +79,8 @@ export function writeEntry(draft: EntryDraft, target: Buffer, at: number, length
   const offsets: number[] = []
   const into = { target, offset: place.offset - at, storeTimestampMs: place.timestampMs, queueOffsets, offsets }
   for (const some of records) end = writeDraft(some, into, end)
-  assert(offsets.length === queueOffsets.length, 'every queueOffset has its record')
-  assert(end - at === length, 'an entry is as long as was reckoned')
+  assert(offsets.length === queueOffsets.length, 'record count differs from the number of queue offsets')
+  assert(end - at === length, 'entry length differs from the computed length')
   seal(target, at, length, offsets.length)
   return offsets
 }
@@ -93,8 +98,8 @@ export function writePlainEntry(
 }
 
 /**
- * Fills `target`, which is all zeros, with what stands for an entry of its length that is lost: `known` is what is known of it. With a
- * `crc`, that of the lost entry, the last four bytes are chosen so that the frame has that checksum, too.
+ * Writes a lost-entry marker into the zero-filled `target`, which has the original entry's length. `metadata` describes
+ * its messages. If `crc` is given, the last four bytes are chosen so that the marker has the original entry's checksum.
  */
 export function writeLostFrame(
   target: Buffer,
@@ -102,11 +107,14 @@ export function writeLostFrame(
   { known, crc }: { readonly known: Uint8Array | undefined; readonly crc: number | undefined },
 ): void {
   const end = target.length - CRC_FILLER_BYTES
-  assert(writeHead(target, 0, FrameKind.lost, known, place) <= Math.max(end, FRAME_HEADER_BYTES), 'it has room')
+  assert(
+    writeHead(target, 0, FrameKind.lost, known, place) <= Math.max(end, FRAME_HEADER_BYTES),
+    'lost-entry metadata does not fit into the frame',
+  )
   writeInt32(target, 8, target.length)
   if (crc !== undefined) target.writeInt32LE(crcFiller(crc32(target.subarray(CHECKED_FROM, end)), crc), end)
   seal(target, 0, target.length, 0)
-  assert(crc === undefined || frameCrc(target, 0) === crc, 'it has the checksum asked for')
+  assert(crc === undefined || frameCrc(target, 0) === crc, 'lost-entry marker has the wrong checksum')
 }
 
 function writeHead(
@@ -130,7 +138,7 @@ function writeHead(
 }
 
 function seal(target: Buffer, at: number, length: number, recordCount: number): void {
-  assert(length <= FRAME_BYTES_MAX, 'an entry is over the longest frame')
+  assert(length <= FRAME_BYTES_MAX, 'entry exceeds the maximum frame size')
   writeInt32(target, at + 8, length)
   target[at + 14] = recordCount >>> 8
   target[at + 15] = recordCount
@@ -138,31 +146,31 @@ function seal(target: Buffer, at: number, length: number, recordCount: number): 
 }
 
 /**
- * Why `buffer[at, end)` does not begin with a whole, sound frame; undefined when it does. After it said undefined the
- * field readers below may be trusted. Says nothing of the frame's place: see `placeFault`.
+ * Validates the frame at the start of `buffer[at, end)`. Returns the reason if it is truncated or corrupt, otherwise
+ * undefined; the field readers below are then safe to use. `positionFault` checks its position in the log.
  */
 export function frameFault(buffer: Buffer, at: number, end: number): string | undefined {
   const fault = headFault(buffer, at, end)
   if (fault !== undefined) return fault
   const length = frameLength(buffer, at)
-  if (length > end - at) return `length ${length} reaches beyond ${end - at} bytes`
+  if (length > end - at) return `length ${length} exceeds the ${end - at} available bytes`
   if (crc32(buffer.subarray(at + CHECKED_FROM, at + length)) !== frameCrc(buffer, at)) return 'checksum'
-  // What passed the checksum and still makes no sense was written so: by a newer version, or not by us.
+  // An invalid frame with a valid checksum was written by a newer version or by another program.
   const kind = frameKind(buffer, at)
   if (kind < FrameKind.empty || kind > FrameKind.lost) return `kind ${kind}`
-  // The shortest frame of a lost entry has its filler there.
+  // In a header-only lost-entry marker, the CRC filler occupies the command length field.
   const hasCommand = kind !== FrameKind.lost || length > FRAME_HEADER_BYTES
-  if (hasCommand && readUInt32(buffer, at + 52) > length - FRAME_HEADER_BYTES) return 'command reaches beyond the frame'
+  if (hasCommand && readUInt32(buffer, at + 52) > length - FRAME_HEADER_BYTES) return 'command extends beyond the frame'
   for (let field = 16; field < 48; field += 8) {
     const value = readInt64(buffer, at + field)
-    if (!(value >= 0)) return 'a field is no safe integer'
+    if (!(value >= 0)) return 'a field is not a safe integer'
   }
   return undefined
 }
 
-/** As `frameFault`, by the first bytes alone: magic, version and whether the length can be one. */
+/** Like `frameFault`, but checks only the magic, the length range and the version. */
 export function headFault(buffer: Buffer, at: number, end: number): string | undefined {
-  if (end - at < FRAME_HEADER_BYTES) return `${end - at} bytes are less than a frame`
+  if (end - at < FRAME_HEADER_BYTES) return `${end - at} bytes are too short for a frame`
   if (readUInt32(buffer, at) !== FRAME_MAGIC) return 'magic'
   const length = frameLength(buffer, at)
   if (length < FRAME_HEADER_BYTES || length > FRAME_BYTES_MAX) return `length ${length}`
@@ -170,35 +178,35 @@ export function headFault(buffer: Buffer, at: number, end: number): string | und
   return undefined
 }
 
-/** A copy of the frame at the front of `buffer` that says it is `length` bytes long, as its checksum may know better. */
+/** Copies the frame with its length field set to `length`, to test a candidate length against the checksum. */
 export function withLength(buffer: Buffer, length: number): Buffer {
   const copy = Buffer.from(buffer)
   writeInt32(copy, 8, length)
   return copy
 }
 
-/** The frame that must come next. */
+/** The expected position of the next frame. */
 export interface ExpectedFrame {
   readonly index: number
   readonly offset: number
-  /** Undefined when the frame before is not known. */
+  /** Undefined if the previous frame is unknown. */
   readonly previousCrc: number | undefined
-  /** Terms never go back along a log. */
+  /** Terms never decrease along a log. */
   readonly minTerm: number
 }
 
-/** Why the sound frame at `at` is not the one expected; undefined when it is. */
+/** Returns the reason why the valid frame at `at` is not the expected one, or undefined if it is. */
 export function placeFault(buffer: Buffer, at: number, expected: ExpectedFrame): string | undefined {
   if (frameOffset(buffer, at) !== expected.offset) {
-    return `offset ${frameOffset(buffer, at)} in place of ${expected.offset}`
+    return `offset ${frameOffset(buffer, at)} instead of ${expected.offset}`
   }
-  if (frameIndex(buffer, at) !== expected.index) return `index ${frameIndex(buffer, at)} in place of ${expected.index}`
+  if (frameIndex(buffer, at) !== expected.index) return `index ${frameIndex(buffer, at)} instead of ${expected.index}`
   if (frameTerm(buffer, at) < expected.minTerm) return `term ${frameTerm(buffer, at)} after ${expected.minTerm}`
   if (expected.previousCrc !== undefined && framePreviousCrc(buffer, at) !== expected.previousCrc) return 'chain'
   return undefined
 }
 
-/* Fields of a frame that `frameFault` found sound, read in place. */
+/* In-place field readers for a frame validated by `frameFault`. */
 
 export function frameCrc(buffer: Buffer, at: number): number {
   return readUInt32(buffer, at + 4)
@@ -235,7 +243,31 @@ export function frameCommand(buffer: Buffer, at: number): Buffer | undefined {
   const length = readUInt32(buffer, at + 52)
   return length === 0 ? undefined : buffer.subarray(at + FRAME_HEADER_BYTES, at + FRAME_HEADER_BYTES + length)
 }
-/** Where the first record begins; the last one ends with the frame. */
+/** The position of the first record. Records extend to the end of the frame. */
 export function frameRecordsStart(buffer: Buffer, at: number): number {
   return at + FRAME_HEADER_BYTES + readUInt32(buffer, at + 52)
+}
+
+/**
+ * The little-endian 32-bit value to append to data whose CRC-32 is `before`, so that the result has the CRC-32
+ * `target`.
+ */
+function crcFiller(before: number, target: number): number {
+  let register = ~target
+  // The top bit is set only after a step that applied the polynomial.
+  for (let bit = 0; bit < 32; bit++) {
+    register = register < 0 ? ((register ^ CRC_POLYNOMIAL) << 1) | 1 : register << 1
+  }
+  return register ^ ~before
+}
+
+/**
+ * Returns the record that starts at CommitLog `offset` within a validated frame, or undefined. It walks the records
+ * from the start of the frame, because a message body can contain a forged record that extends into other messages.
+ */
+export function recordInFrame(frame: Buffer, offset: number): Buffer | undefined {
+  const at = offset - frameOffset(frame, 0)
+  let start = frameRecordsStart(frame, 0)
+  while (start < at) start += recordSize(frame, start)
+  return start === at && at < frame.length ? frame.subarray(at, at + recordSize(frame, at)) : undefined
 }

@@ -1,6 +1,4 @@
-/**
- * 64-bit big-endian integers as safe integers, over two 32-bit halves: no BigInt on hot paths, none outside codecs.
- */
+/** Big-endian integer codecs. 64-bit values are handled as two 32-bit halves to keep BigInt off hot paths. */
 
 const TWO_32 = 4294967296
 const TWO_48 = 281474976710656
@@ -20,8 +18,8 @@ export function writeInt32(target: Uint8Array, at: number, value: number): void 
 }
 
 /*
- * The readers below check no bounds: beyond the end they read zeros. Buffer's own cost twice as much, for records that
- * every node takes apart.
+ * The readers below skip bounds checks and read zeros past the end. Buffer's methods cost twice as much, and every node
+ * parses every record.
  */
 
 export function readInt32(source: Uint8Array, at: number): number {
@@ -38,31 +36,31 @@ export function readUInt16(source: Uint8Array, at: number): number {
   return ((source[at] ?? 0) << 8) | (source[at + 1] ?? 0)
 }
 
-/** Reads a signed 64-bit integer; NaN when a double does not hold it exactly (only damaged bytes say such a number). */
+/** Reads a signed 64-bit integer. Returns NaN if it is not a safe integer, which indicates corruption. */
 export function readInt64(source: Uint8Array, at: number): number {
   const high = readInt32(source, at)
   const low = readUInt32(source, at + 4)
-  // The safe integers are those from -(2^53 - 1) to 2^53 - 1.
+  // Safe integers range from -(2^53 - 1) to 2^53 - 1.
   if (high >= 0x200000 || high < -0x200000 || (high === -0x200000 && low === 0)) return Number.NaN
   return high * TWO_32 + low
 }
 
-/** Whether `readInt64` gives a number. Of one that is not negative the first two bytes say so. */
+/** Whether `readInt64` would return a number. For non-negative values the first two bytes decide. */
 export function isSafeInt64(source: Uint8Array, at: number): boolean {
   return readUInt16(source, at) < 0x20 || !Number.isNaN(readInt64(source, at))
 }
 
 /**
- * The offset at or behind `from`, by less than 256 TiB, that ends in the 48 bits `low`. Files that have many offsets keep no
- * more of each: a log goes on for ever, and never holds as much at once.
+ * The smallest offset at or after `from` whose low 48 bits are `low`. Index files store only 48 bits per offset:
+ * offsets grow without bound, but a log never retains 256 TiB.
  */
 export function offsetFrom(low: number, from: number): number {
-  // By powers of two: exact, and cheaper than a remainder for what is done for every message.
+  // Division by a power of two is exact and cheaper than a remainder on this per-message path.
   const offset = Math.floor(from / TWO_48) * TWO_48 + low
   return offset < from ? offset + TWO_48 : offset
 }
 
-/** The same at or before `until`. */
+/** The largest offset at or before `until` whose low 48 bits are `low`. */
 export function offsetUntil(low: number, until: number): number {
   const offset = Math.floor(until / TWO_48) * TWO_48 + low
   return offset > until ? offset - TWO_48 : offset

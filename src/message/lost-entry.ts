@@ -1,13 +1,14 @@
 /**
- * The frame of an entry that has rotted and that nobody has any more (`docs/internals/decisions/0020-lost-entry-markers.md`). It has index,
- * term, offset and length of that entry, so that all behind it stay where they are; and its checksum, if what is behind it knows that:
+ * A marker frame that replaces a corrupt entry of which no replica has a valid copy
+ * (`docs/internals/decisions/0020-lost-entry-markers.md`). It keeps the entry's index, term, offset and length, so that
+ * later frames do not move, and its checksum if the next frame chains to it:
  *
  *     at   bytes  field
- *     52   4      c, length of what is known
- *     56   c      its messages, msgpack: [[topic, queueId, queueOffset, offset, size, tagsCode], …]
- *     56+c …      zeros; the last four bytes of the frame make its checksum what it has to be
+ *     52   4      c, length of the metadata
+ *     56   c      the lost messages, msgpack: [[topic, queueId, queueOffset, offset, size, tagsCode], …]
+ *     56+c …      zeros; the last four bytes of the frame force the checksum
  *
- * Of an entry that had no bytes behind its head (an empty one) the filler is at 52, and nothing is known.
+ * A header-only entry has no metadata, and its CRC filler is at byte 52.
  */
 import { pack } from 'msgpackr'
 import { assert } from '../lib/assert.ts'
@@ -22,12 +23,12 @@ import {
   writeLostFrame,
 } from './entry-frame.ts'
 
-/** A message of a lost entry: what its queue says of it. */
+/** A message of a lost entry, reconstructed from its ConsumeQueue entry. */
 export interface LostMessage {
   readonly topic: string
   readonly queueId: number
   readonly queueOffset: number
-  /** Where its record began in the CommitLog, and how many bytes it had. */
+  /** CommitLog offset of the original record. */
   readonly offset: number
   readonly size: number
   readonly tagsCode: number
@@ -37,7 +38,7 @@ export interface LostEntry {
   readonly place: FramePlace
   readonly length: number
   readonly messages: readonly LostMessage[]
-  /** The checksum that the frame has to have; undefined where any will do. */
+  /** The checksum that the marker must have; undefined if unconstrained. */
   readonly crc: number | undefined
 }
 
@@ -52,20 +53,26 @@ export function isLost(frame: Buffer): boolean {
   return frameKind(frame, 0) === FrameKind.lost
 }
 
-/** The messages of a lost entry, in the order of the log; none of any other. */
+/** The messages of a lost entry in log order. Empty for other kinds of entry. */
 export function lostMessages(frame: Buffer): readonly LostMessage[] {
   const known = isLost(frame) && frameLength(frame, 0) > FRAME_HEADER_BYTES ? frameCommand(frame, 0) : undefined
   if (known === undefined) return []
   const rows: unknown = unpackBounded(known)
-  // The frame's checksum vouches for it, so a bad shape is our bug.
-  assert(Array.isArray(rows), 'a lost entry names its messages')
+  // The frame's checksum was verified, so an invalid shape is a programming error.
+  assert(Array.isArray(rows), 'lost-entry metadata must be an array')
   return rows.map(messageOf)
 }
 
 function messageOf(row: unknown): LostMessage {
-  assert(Array.isArray(row), 'a lost message is a row')
+  assert(Array.isArray(row), 'a lost message must be an array')
   const [topic, queueId, queueOffset, offset, size, tagsCode]: readonly unknown[] = row
-  assert(typeof topic === 'string' && typeof queueId === 'number' && typeof queueOffset === 'number', 'it has a place')
-  assert(typeof offset === 'number' && typeof size === 'number' && typeof tagsCode === 'number', 'it was in the log')
+  assert(
+    typeof topic === 'string' && typeof queueId === 'number' && typeof queueOffset === 'number',
+    'a lost message has an invalid queue position',
+  )
+  assert(
+    typeof offset === 'number' && typeof size === 'number' && typeof tagsCode === 'number',
+    'a lost message has an invalid log position',
+  )
   return { topic, queueId, queueOffset, offset, size, tagsCode }
 }

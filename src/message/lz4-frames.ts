@@ -12,13 +12,13 @@ export interface Lz4Frames {
 
 export const LZ4_BLOCK_BYTES_MAX = 4_194_304
 const MAGIC = 0x184d2204
-/** The low four bits may be anything. */
+/** The low four bits are arbitrary. */
 const SKIPPABLE_MAGIC = 0x184d2a50
-/** Producers write one. For each, the library allocates buffers of the declared block size. */
+/** Producers write a single frame. The library allocates buffers of the declared block size for each. */
 const FRAMES_MAX = 64
 const BLOCK_BYTES: Readonly<Record<number, number>> = { 4: 65_536, 5: 262_144, 6: 1_048_576, 7: LZ4_BLOCK_BYTES_MAX }
 const Flag = { dictionary: 0x01, contentChecksum: 0x04, contentSize: 0x08, blockChecksum: 0x10 } as const
-/** No compressed byte stands for more output than this. */
+/** Maximum output bytes per compressed byte. */
 const RATIO_MAX = 255
 
 /** Throws if `body` is not a sequence of complete frames. */

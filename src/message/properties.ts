@@ -1,6 +1,6 @@
 /**
- * A record's properties: `name 0x01 value 0x02` over and over, in UTF-8 (RocketMQ MessageDecoder). The last separator
- * may be missing; a pair with an empty name or value is none; of equal names the last one counts.
+ * Message properties: repeated `name 0x01 value 0x02` in UTF-8 (RocketMQ MessageDecoder). The final separator is
+ * optional, pairs with an empty name or value are ignored, and the last duplicate wins.
  */
 import { messageErrors } from './errors.ts'
 import { readInt32 } from './int64.ts'
@@ -74,7 +74,7 @@ export const PropertyName = {
   CRC32: '__CRC32#',
 } as const
 
-/** What separates the keys in `KEYS`. */
+/** Separates the keys in `KEYS`. */
 export const KEY_SEPARATOR = ' '
 
 const NAME_END = 1
@@ -88,12 +88,12 @@ export function encodeProperties(properties: Iterable<readonly [name: string, va
   return checkPropertiesLength(Buffer.from(text))
 }
 
-/** Decodes properties as RocketMQ does: what is no pair is passed over, of equal names the last one counts. */
+/** Decodes properties as RocketMQ does: malformed pairs are skipped and the last duplicate wins. */
 export function decodeProperties(bytes: Buffer): Map<string, string> {
   return parseProperties(bytes.toString())
 }
 
-/** As `decodeProperties`, for the string that a send header carries. */
+/** Like `decodeProperties`, for the string in a send request header. */
 export function parseProperties(text: string): Map<string, string> {
   const properties = new Map<string, string>()
   let at = 0
@@ -108,8 +108,8 @@ export function parseProperties(text: string): Map<string, string> {
 }
 
 /**
- * Calls `visit` with the place of every pair in `bytes[start, end)`, without decoding any: name `[name, nameEnd)`, value
- * `[nameEnd + 1, valueEnd)`. One pass, no allocation.
+ * Calls `visit` with the position of each pair in `bytes[start, end)`: the name is `[name, nameEnd)` and the value
+ * `[nameEnd + 1, valueEnd)`. Does not decode or allocate.
  */
 export function eachProperty(
   bytes: Uint8Array,
@@ -131,7 +131,7 @@ export function eachProperty(
   }
 }
 
-/** Where the values lie that queues and indexes are made from; -1 for what is not there. */
+/** Byte ranges of the values used by ConsumeQueues and the key index. A start of -1 means absent. */
 export interface IndexedPlaces {
   tags: number
   tagsEnd: number
@@ -146,13 +146,13 @@ const KEYS_WORD = 0x4b455953
 const UNIQ_WORD = 0x554e4951
 const DASH_KEY_WORD = 0x5f4b4559
 
-/** Finds TAGS, KEYS and UNIQ_KEY in `bytes[start, end)` in one pass, for every record that is dispatched. */
+/** Locates TAGS, KEYS and UNIQ_KEY in `bytes[start, end)` in one pass. Runs for every dispatched record. */
 export function locateIndexed(bytes: Buffer, start: number, end: number, places: IndexedPlaces): void {
   places.tags = places.keys = places.uniqueKey = -1
   for (let name = start; name < end; ) {
     let valueEnd = name
     while (valueEnd < end && bytes[valueEnd] !== VALUE_END) valueEnd++
-    // None of these names has a separator in it: the one behind it is the pair's first.
+    // These names contain no separator, so the one that follows is the first in the pair.
     const word = valueEnd - name > 5 ? readInt32(bytes, name) : 0
     if (word === TAGS_WORD && bytes[name + 4] === NAME_END) {
       places.tags = name + 5
@@ -172,7 +172,7 @@ function isRestOfUniqueKey(bytes: Buffer, at: number): boolean {
   return readInt32(bytes, at) === DASH_KEY_WORD && bytes[at + 4] === NAME_END
 }
 
-/** The value of one property, or undefined; decodes nothing else. */
+/** Returns the value of one property without decoding the others. */
 export function findProperty(bytes: Buffer, name: string): string | undefined {
   const wanted = Buffer.from(name)
   let valueStart = -1
@@ -185,7 +185,7 @@ export function findProperty(bytes: Buffer, name: string): string | undefined {
   return valueStart < 0 ? undefined : bytes.toString('utf8', valueStart, valueStop)
 }
 
-/** `bytes` with one pair more at its end. Throws `MESSAGE_BAD_PROPERTIES`. */
+/** Returns a copy of `bytes` with a pair appended. Throws `MESSAGE_BAD_PROPERTIES`. */
 export function appendProperty(bytes: Buffer, name: string, value: string): Buffer {
   const added = Buffer.from(pair(name, value))
   const isClosed = bytes.length === 0 || bytes[bytes.length - 1] === VALUE_END
@@ -193,7 +193,7 @@ export function appendProperty(bytes: Buffer, name: string, value: string): Buff
   return checkPropertiesLength(Buffer.concat(parts))
 }
 
-/** `bytes` without any pair of this name; `bytes` itself when there is none. */
+/** Removes all pairs with this name. Returns `bytes` itself if there are none. */
 export function removeProperty(bytes: Buffer, name: string): Buffer {
   const wanted = Buffer.from(name)
   const kept: Buffer[] = []
@@ -206,37 +206,40 @@ export function removeProperty(bytes: Buffer, name: string): Buffer {
   return kept.length === 0 ? EMPTY : Buffer.concat(kept)
 }
 
-/** `bytes` with the one value for `name`. Throws `MESSAGE_BAD_PROPERTIES`. */
+/** Sets `name` to `value`, replacing existing pairs. Throws `MESSAGE_BAD_PROPERTIES`. */
 export function replaceProperty(bytes: Buffer, name: string, value: string): Buffer {
   return appendProperty(removeProperty(bytes, name), name, value)
 }
 
-/** As `replaceProperty`, for what only tells something: `bytes` as they are where there is no room for it. */
+/** Like `replaceProperty`, for informational properties: returns `bytes` unchanged if the pair would not fit. */
 export function noteProperty(bytes: Buffer, name: string, value: string): Buffer {
   const added = Buffer.byteLength(name) + Buffer.byteLength(value) + 3
   return bytes.length + added > PROPERTIES_BYTES_MAX ? bytes : replaceProperty(bytes, name, value)
 }
 
-/** `bytes`, which fit into a record. Throws `MESSAGE_BAD_PROPERTIES` above 32,767 bytes. */
+/** Throws `MESSAGE_BAD_PROPERTIES` above 32,767 bytes. */
 function checkPropertiesLength(bytes: Buffer): Buffer {
   checkPropertiesBytes(bytes.length)
   return bytes
 }
 
-/** As `checkPropertiesLength`, of a number of bytes; returns it. */
+/** Like `checkPropertiesLength`, for a byte count. */
 export function checkPropertiesBytes(bytes: number): number {
   if (bytes <= PROPERTIES_BYTES_MAX) return bytes
-  throw messageErrors.create('MESSAGE_BAD_PROPERTIES', `properties of ${bytes} bytes are over ${PROPERTIES_BYTES_MAX}`)
+  throw messageErrors.create(
+    'MESSAGE_BAD_PROPERTIES',
+    `properties of ${bytes} bytes exceed the limit of ${PROPERTIES_BYTES_MAX}`,
+  )
 }
 
 const SEPARATOR = Buffer.of(VALUE_END)
 
 function pair(name: string, value: string): string {
   if (name.length === 0 || hasSeparator(name)) {
-    throw messageErrors.create('MESSAGE_BAD_PROPERTIES', `property name ${JSON.stringify(name)}`)
+    throw messageErrors.create('MESSAGE_BAD_PROPERTIES', `invalid property name ${JSON.stringify(name)}`)
   }
   if (value.length === 0 || value.includes('\u0002')) {
-    throw messageErrors.create('MESSAGE_BAD_PROPERTIES', `value of property ${name}: ${JSON.stringify(value)}`)
+    throw messageErrors.create('MESSAGE_BAD_PROPERTIES', `invalid value of property ${name}: ${JSON.stringify(value)}`)
   }
   return `${name}\u0001${value}\u0002`
 }
@@ -245,7 +248,7 @@ function hasSeparator(text: string): boolean {
   return text.includes('\u0001') || text.includes('\u0002')
 }
 
-/** Whether `bytes[start, end)` are those of `wanted`. For names and short values cheaper than a call to `compare`. */
+/** Whether `bytes[start, end)` equals `expected`. Faster than `Buffer.compare` for short inputs. */
 export function sameBytes(bytes: Uint8Array, start: number, end: number, wanted: Uint8Array): boolean {
   if (end - start !== wanted.length) return false
   for (let i = 0; i < wanted.length; i++) if (bytes[start + i] !== wanted[i]) return false

@@ -1,30 +1,29 @@
-/** Writes stored messages, as `record.ts` lays them out. */
-// The global of this name is a getter, which is called for each use.
+/** Encodes stored messages in the layout described in `record.ts`. */
+// The global `Buffer` is a getter that would run on every use.
 import { Buffer } from 'node:buffer'
 import { assert } from '../lib/assert.ts'
-import { bodyCrc } from './body-crc.ts'
 import { writeInt32, writeInt64 } from './int64.ts'
-import { PROPERTIES_BYTES_MAX, RECORD_MAGIC_V1, RECORD_MAGIC_V2, recordBodyLength } from './record.ts'
+import { bodyCrc, PROPERTIES_BYTES_MAX, RECORD_MAGIC_V1, RECORD_MAGIC_V2, recordBodyLength } from './record.ts'
 import { recordBodyStart, recordPropertiesStart, storeHostLength, storeTimestampAt } from './record.ts'
 import type { Host, RecordDraft, RecordHead, RecordStamp } from './record.ts'
 import { SysFlag } from './sys-flag.ts'
 
-/** Longest topic of a V1 record: Java reads its length as a signed byte. */
+/** Maximum topic length of a V1 record: Java reads the length as a signed byte. */
 const V1_TOPIC_BYTES_MAX = 127
 
-/** What a record has of its own, among those of one batch. */
+/** The fields that differ between the records of a batch. */
 export interface RecordContent {
   readonly flag: number
   readonly body: Uint8Array
   readonly properties: Uint8Array
 }
 
-/** Bytes that `writeRecord` takes for `draft`. */
+/** The encoded size of `draft` in bytes. */
 export function recordLength(draft: RecordDraft): number {
   return emptyRecordLength(draft) + draft.body.length + draft.properties.length
 }
 
-/** Bytes of a record without body and properties. */
+/** The encoded size of a record excluding its body and properties. */
 export function emptyRecordLength({ topic, bornHost, storeHost }: RecordHead): number {
   const topicBytes = Buffer.byteLength(topic)
   const lengths = topicBytes > V1_TOPIC_BYTES_MAX ? 8 : 7
@@ -32,14 +31,14 @@ export function emptyRecordLength({ topic, bornHost, storeHost }: RecordHead): n
 }
 
 /**
- * Writes the record into `target[at, at + recordLength(draft))` and returns its length. The caller has validated the
- * draft (limits of topic and properties): a breach here is our bug.
+ * Writes the record into `target[at, at + recordLength(draft))` and returns its length. The caller must have validated
+ * the topic and properties lengths.
  */
 export function writeRecord(draft: RecordDraft, target: Buffer, at: number, stamp: RecordStamp): number {
   return writeRecordOf(draft, draft, target, at, stamp)
 }
 
-/** As `writeRecord`, of a draft in two pieces. */
+/** Like `writeRecord`, with the head and content passed separately. */
 export function writeRecordOf(
   head: RecordHead,
   content: RecordContent,
@@ -50,7 +49,7 @@ export function writeRecordOf(
   const { bornHost, storeHost, topic } = head
   const topicBytes = Buffer.byteLength(topic)
   const isV2 = topicBytes > V1_TOPIC_BYTES_MAX
-  assert(topicBytes <= 32_767, 'topic of a record is over 32,767 bytes')
+  assert(topicBytes <= 32_767, 'record topic exceeds 32,767 bytes')
   let sysFlag = head.sysFlag & ~(SysFlag.bornHostV6 | SysFlag.storeHostV6)
   if (bornHost.ip.length === 16) sysFlag |= SysFlag.bornHostV6
   if (storeHost.ip.length === 16) sysFlag |= SysFlag.storeHostV6
@@ -71,7 +70,7 @@ export function writeRecordOf(
   return fillIn(content, target, at, end, stamp)
 }
 
-/** As `writeRecord`, with the head and the store time of the record at `modelAt` of the same `target`: those are copied. */
+/** Like `writeRecord`, but copies the head and store time from the record at `templateAt` in the same `target`. */
 export function writeRecordLike(
   modelAt: number,
   content: RecordContent,
@@ -88,12 +87,12 @@ export function writeRecordLike(
   return fillIn(content, target, at, topicAt + topicTo - topicFrom, stamp)
 }
 
-/** Writes all but head and topic, which ends at `topicEnd`. Returns the length of the record. */
+/** Writes everything except the head and the topic, which ends at `topicEnd`. Returns the record length. */
 function fillIn(content: RecordContent, target: Buffer, at: number, topicEnd: number, stamp: RecordStamp): number {
   const { flag, body, properties } = content
   const bodyStart = recordBodyStart(target, at)
   const end = topicEnd + 2 + properties.length
-  assert(properties.length <= PROPERTIES_BYTES_MAX, 'properties of a record are over 32,767 bytes')
+  assert(properties.length <= PROPERTIES_BYTES_MAX, 'record properties exceed 32,767 bytes')
   assert(end <= target.length, 'a record was written beyond its buffer')
   writeInt32(target, at, end - at)
   writeInt32(target, at + 8, bodyCrc(body))
@@ -108,7 +107,7 @@ function fillIn(content: RecordContent, target: Buffer, at: number, topicEnd: nu
   return end - at
 }
 
-/** `record` as if `host` had stored it, in a copy; as it is where the address of that has another length. */
+/** Returns a copy of `record` with its store host replaced, or `record` itself if the address lengths differ. */
 export function withStoreHost(record: Buffer, host: Host): Buffer {
   if (storeHostLength(record, 0) !== hostLength(host)) return record
   const copy = Buffer.from(record)
@@ -122,7 +121,7 @@ function hostLength(host: Host): number {
 
 function writeHost(target: Buffer, at: number, host: Host): number {
   const { ip } = host
-  assert(ip.length === 4 || ip.length === 16, 'an address of % bytes', ip.length)
+  assert(ip.length === 4 || ip.length === 16, 'invalid IP address length %', ip.length)
   for (let i = 0; i < ip.length; i++) target[at + i] = ip[i] ?? 0
   writeInt32(target, at + ip.length, host.port)
   return at + ip.length + 4

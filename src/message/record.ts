@@ -1,46 +1,46 @@
 /**
- * A stored message: the bytes that lie in the CommitLog are the bytes that go out on a pull (RocketMQ
- * MessageExtEncoder, MessageDecoder). Big-endian. `b` and `s` are 8 for an IPv4 host and 20 for an IPv6 one.
+ * The stored message format, identical in the CommitLog and in pull responses (RocketMQ MessageExtEncoder,
+ * MessageDecoder). Big-endian. `b` and `s` are 8 for an IPv4 host and 20 for an IPv6 host.
  *
  *     at            bytes  field
- *     0             4      size of the whole record
+ *     0             4      total record size
  *     4             4      magic: V1 0xdaa320a7, V2 0xdaa320ab (topic over 127 bytes)
  *     8             4      CRC-32 of the body, top bit cleared
  *     12            4      queueId
- *     16            4      flag, the user's
+ *     16            4      user-defined flag
  *     20            8      queueOffset
- *     28            8      offset of this record in the CommitLog
+ *     28            8      CommitLog offset of this record
  *     36            4      sysFlag
  *     40            8      born timestamp
  *     48            b      born host: IP, port (4)
  *     48+b          8      store timestamp
  *     56+b          s      store host
  *     56+b+s        4      reconsume times
- *     60+b+s        8      offset of the prepared half of a transaction
+ *     60+b+s        8      offset of the transaction's half message
  *     68+b+s        4+n    body
  *     …             1+n    topic (V2: 2+n)
  *     …             2+n    properties
  */
-import { bodyCrcWithin } from './body-crc.ts'
+import { crc32 } from 'node:zlib'
 import { messageErrors } from './errors.ts'
 import { isSafeInt64, readInt32, readInt64, readUInt16, readUInt32 } from './int64.ts'
 import { SysFlag } from './sys-flag.ts'
 
 export const RECORD_MAGIC_V1 = 0xdaa320a7
 export const RECORD_MAGIC_V2 = 0xdaa320ab
-/** Longest properties of a record: Java reads their length as a signed short. */
+/** Java reads the properties length as a signed short. */
 export const PROPERTIES_BYTES_MAX = 32_767
-/** Size of a record with two IPv4 hosts and empty body, topic and properties: nothing smaller is a record. */
+/** Size of a record with two IPv4 hosts and an empty body, topic and properties. */
 export const RECORD_BYTES_MIN = 91
 
-/** A socket address as it is stored. */
+/** A socket address in its stored form. */
 export interface Host {
   /** 4 or 16 bytes. */
   readonly ip: Uint8Array
   readonly port: number
 }
 
-/** Where a message goes and where it comes from: what all of one batch have in common. */
+/** The fields shared by all records of a batch. */
 export interface RecordHead {
   readonly topic: string
   readonly queueId: number
@@ -53,16 +53,16 @@ export interface RecordHead {
   readonly preparedTransactionOffset: number
 }
 
-/** A message on its way into the log: everything but what the log stamps. */
+/** A message before it is appended: every field except those in `RecordStamp`. */
 export interface RecordDraft extends RecordHead {
-  /** The user's own int32. */
+  /** User-defined int32. */
   readonly flag: number
   readonly body: Buffer
   /** Encoded properties (`properties.ts`), at most 32,767 bytes. */
   readonly properties: Buffer
 }
 
-/** What the log adds: place in the queue, place in the log, time. */
+/** The fields that the log assigns on append. */
 export interface RecordStamp {
   readonly queueOffset: number
   readonly offset: number
@@ -76,35 +76,37 @@ export interface StoredMessage extends RecordDraft, RecordStamp {
 }
 
 /**
- * Why `buffer[at, end)` does not begin with a whole record, or undefined when it does. Checks every length and the magic
- * code; the body's checksum only when asked. After it said undefined, the field readers below may be trusted.
+ * Validates the lengths and magic code of the record at the start of `buffer[at, end)`, and the body checksum if
+ * `checkCrc` is set. Returns the reason if it is invalid, otherwise undefined; the field readers below are then safe to
+ * use.
  */
 export function recordFault(buffer: Buffer, at: number, end: number, checkCrc = false): string | undefined {
-  if (end - at < RECORD_BYTES_MIN) return `${end - at} bytes are less than a record`
+  if (end - at < RECORD_BYTES_MIN) return `${end - at} bytes are too short for a record`
   const size = readInt32(buffer, at)
-  if (size < RECORD_BYTES_MIN || size > end - at) return `size ${size} of a record in ${end - at} bytes`
+  if (size < RECORD_BYTES_MIN || size > end - at) return `invalid record size ${size} with ${end - at} bytes available`
   const magic = readUInt32(buffer, at + 4)
   if (magic !== RECORD_MAGIC_V1 && magic !== RECORD_MAGIC_V2) return `magic code ${magic.toString(16)}`
   const bodyStart = recordBodyStart(buffer, at)
   const recordEnd = at + size
-  if (bodyStart > recordEnd) return 'size ends before the body'
+  if (bodyStart > recordEnd) return 'record ends before its body'
   const bodyLength = readInt32(buffer, bodyStart - 4)
   const topicLengthAt = bodyStart + bodyLength
   if (bodyLength < 0 || topicLengthAt + 2 > recordEnd) return `body length ${bodyLength}`
   const topicStart = topicLengthAt + (isV2(buffer, at) ? 2 : 1)
   const topicEnd = topicStart + topicLengthBefore(buffer, at, topicStart)
-  if (topicEnd + 2 > recordEnd) return 'topic reaches beyond the record'
+  if (topicEnd + 2 > recordEnd) return 'topic extends beyond the record'
   const propertiesLength = readUInt16(buffer, topicEnd)
   if (propertiesLength > PROPERTIES_BYTES_MAX || topicEnd + 2 + propertiesLength !== recordEnd) {
-    return `properties length ${propertiesLength} does not end at the size`
+    return `properties length ${propertiesLength} does not match the record size`
   }
-  if (checkCrc && bodyCrcWithin(buffer, bodyStart, topicLengthAt) !== recordBodyCrc(buffer, at)) return 'body checksum'
-  if (!isSafeInt64(buffer, at + 20)) return 'queueOffset is no safe integer'
-  if (!isSafeInt64(buffer, at + 28)) return 'offset is no safe integer'
+  if (checkCrc && bodyCrc(buffer.subarray(bodyStart, topicLengthAt)) !== recordBodyCrc(buffer, at))
+    return 'body checksum'
+  if (!isSafeInt64(buffer, at + 20)) return 'queueOffset is not a safe integer'
+  if (!isSafeInt64(buffer, at + 28)) return 'offset is not a safe integer'
   return undefined
 }
 
-/** Decodes the record at `at`, its body checksum included. Throws `MESSAGE_BAD_RECORD`. */
+/** Decodes the record at `at` and verifies its body checksum. Throws `MESSAGE_BAD_RECORD`. */
 export function decodeRecord(buffer: Buffer, at: number): StoredMessage {
   const fault = recordFault(buffer, at, buffer.length, true)
   if (fault !== undefined) throw badRecord(at, fault)
@@ -128,13 +130,13 @@ export function decodeRecord(buffer: Buffer, at: number): StoredMessage {
     topic: recordTopic(buffer, at),
     properties: recordProperties(buffer, at),
   }
-  if (Number.isNaN(message.bornTimestampMs)) throw badRecord(at, 'born timestamp is no safe integer')
-  if (Number.isNaN(message.storeTimestampMs)) throw badRecord(at, 'store timestamp is no safe integer')
-  if (Number.isNaN(message.preparedTransactionOffset)) throw badRecord(at, 'prepared offset is no safe integer')
+  if (Number.isNaN(message.bornTimestampMs)) throw badRecord(at, 'born timestamp is not a safe integer')
+  if (Number.isNaN(message.storeTimestampMs)) throw badRecord(at, 'store timestamp is not a safe integer')
+  if (Number.isNaN(message.preparedTransactionOffset)) throw badRecord(at, 'prepared offset is not a safe integer')
   return message
 }
 
-/** Decodes records that lie back to back, as in the body of a pull response. Throws `MESSAGE_BAD_RECORD`. */
+/** Decodes concatenated records, such as the body of a pull response. Throws `MESSAGE_BAD_RECORD`. */
 export function decodeRecords(buffer: Buffer): StoredMessage[] {
   const messages: StoredMessage[] = []
   let at = 0
@@ -146,7 +148,7 @@ export function decodeRecords(buffer: Buffer): StoredMessage[] {
   return messages
 }
 
-/* Fields of a record that `recordFault` found whole, read in place. Numbers are NaN where a 64-bit field is not safe. */
+/* In-place field readers for a record validated by `recordFault`. Unsafe 64-bit values are read as NaN. */
 
 export function recordSize(buffer: Buffer, at: number): number {
   return readInt32(buffer, at)
@@ -182,7 +184,6 @@ export function recordPreparedTransactionOffset(buffer: Buffer, at: number): num
   return readInt64(buffer, recordBodyStart(buffer, at) - 12)
 }
 
-/** Where the body's bytes begin; its length is `recordBodyLength`. */
 export function recordBodyStart(buffer: Buffer, at: number): number {
   return storeTimestampAt(buffer, at) + 8 + storeHostLength(buffer, at) + 16
 }
@@ -195,7 +196,6 @@ export function recordBody(buffer: Buffer, at: number): Buffer {
   return buffer.subarray(start, start + readInt32(buffer, start - 4))
 }
 
-/** Where the topic's bytes begin; their number is `recordTopicLength`. */
 export function recordTopicStart(buffer: Buffer, at: number): number {
   const bodyStart = recordBodyStart(buffer, at)
   return bodyStart + readInt32(buffer, bodyStart - 4) + (isV2(buffer, at) ? 2 : 1)
@@ -203,7 +203,7 @@ export function recordTopicStart(buffer: Buffer, at: number): number {
 export function recordTopicLength(buffer: Buffer, at: number): number {
   return topicLengthBefore(buffer, at, recordTopicStart(buffer, at))
 }
-/** As `recordTopicLength`, for who knows where the topic begins. */
+/** Like `recordTopicLength`, when the topic's start position is already known. */
 export function topicLengthBefore(buffer: Buffer, at: number, topicStart: number): number {
   return isV2(buffer, at) ? readUInt16(buffer, topicStart - 2) : (buffer[topicStart - 1] ?? 0)
 }
@@ -212,7 +212,7 @@ export function recordTopic(buffer: Buffer, at: number): string {
   return buffer.toString('utf8', start, start + recordTopicLength(buffer, at))
 }
 
-/** Where the properties' bytes begin; they end with the record. */
+/** The properties extend from this position to the end of the record. */
 export function recordPropertiesStart(buffer: Buffer, at: number): number {
   const topicStart = recordTopicStart(buffer, at)
   return topicStart + topicLengthBefore(buffer, at, topicStart) + 2
@@ -220,6 +220,11 @@ export function recordPropertiesStart(buffer: Buffer, at: number): number {
 /** The encoded properties, as a view. */
 export function recordProperties(buffer: Buffer, at: number): Buffer {
   return buffer.subarray(recordPropertiesStart(buffer, at), at + recordSize(buffer, at))
+}
+
+/** The body checksum: zlib's CRC-32 with the top bit cleared (RocketMQ UtilAll.crc32). */
+export function bodyCrc(body: Uint8Array): number {
+  return crc32(body) & 0x7fffffff
 }
 
 function isV2(buffer: Buffer, at: number): boolean {
@@ -239,5 +244,5 @@ function readHost(buffer: Buffer, start: number, end: number): Host {
 }
 
 function badRecord(at: number, fault: string): Error {
-  return messageErrors.create('MESSAGE_BAD_RECORD', `no record at byte ${at}: ${fault}`)
+  return messageErrors.create('MESSAGE_BAD_RECORD', `invalid record at byte ${at}: ${fault}`)
 }

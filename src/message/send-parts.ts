@@ -1,32 +1,33 @@
 /**
- * The bodies of a request that sends to many queues at once (700_021, RaftMQ's own) and of its answer. Big-endian.
+ * Request and response bodies of the multi-queue send, a RaftMQ extension (request code 700021). Big-endian.
  *
- *     part      4      size of all that follows and itself
+ *     part      4      total size, including this field
  *               4      queueId
  *               8      born timestamp
  *               2 + n  topic
- *               rest   one message or more, as in the body of a batch send (`batch.ts`)
+ *               rest   one or more messages in batch format (`batch.ts`)
  *
- *     answer    4      code, as a batch send of its own would have been answered
+ *     result    4      response code, as for a separate batch send
  *               4      n
  *     stored    4      queueId
  *               8      queueOffset of the first message
- *               n × 8  offset of each message in the CommitLog
- *     or not    n      remark
+ *               n × 8  CommitLog offset of each message
+ *     rejected  n      remark
  *
- * Parts stand back to back, and their answers in the same order.
+ * Parts are concatenated, and results are returned in the same order.
  */
 import { batchMemberLength, type BatchPlace, newMemory, writeBatchMember } from './batch.ts'
 import { messageErrors } from './errors.ts'
 import { readInt32, readInt64, readUInt16, writeInt32, writeInt64 } from './int64.ts'
 
-/** A part on its way out. */
 export interface OutgoingPart {
   readonly queue: { readonly queueId: number }
   readonly request: {
     readonly topic: string
     readonly bornMs: number
-    /** Whether `body` is a batch already; otherwise it is that of one message, with `flag` and `properties`. */
+    /**
+     * Whether `body` is already an encoded batch. Otherwise it is a single message body, with `flag` and `properties`.
+     */
     readonly isBatch: boolean
     readonly flag: number
     readonly body: Buffer
@@ -34,21 +35,20 @@ export interface OutgoingPart {
   }
 }
 
-/** A part that came, and where in the request its batch lies. */
+/** A decoded part, with the byte range of its batch in the request body. */
 export interface SendPart extends BatchPlace {
   readonly topic: string
   readonly queueId: number
   readonly bornMs: number
 }
 
-/** What became of a part: its messages were stored, or `remark` says why not. */
 export type PartAnswer = StoredPart | RefusedPart
 
 export interface StoredPart {
   readonly code: number
   readonly queueId: number
   readonly queueOffset: number
-  /** In the CommitLog, of each message. */
+  /** The CommitLog offset of each message. */
   readonly offsets: readonly number[]
 }
 
@@ -61,16 +61,16 @@ const PART_FIXED_BYTES = 18
 const ANSWER_FIXED_BYTES = 8
 const PLACE_BYTES = 12
 const OFFSET_BYTES = 8
-/** Codes of a send that was stored: success, and those of a SYNC_MASTER whose slaves do not hold it yet. */
+/** Response codes of a stored send: SUCCESS, FLUSH_DISK_TIMEOUT, SLAVE_NOT_AVAILABLE and FLUSH_SLAVE_TIMEOUT. */
 const storedCodes: ReadonlySet<number> = new Set([0, 10, 11, 12])
 
-/** Bytes of the part in a request. Throws `MESSAGE_BAD_PROPERTIES`. */
+/** The encoded size of a part in bytes. Throws `MESSAGE_BAD_PROPERTIES`. */
 export function sendPartLength({ request }: OutgoingPart): number {
   const { topic, isBatch, body } = request
   return PART_FIXED_BYTES + Buffer.byteLength(topic) + (isBatch ? body.length : batchMemberLength(request))
 }
 
-/** The body of a request; `length` is the sum of its parts'. */
+/** Encodes the request body. `length` is the sum of `sendPartLength` over all parts. */
 export function encodeSendParts(parts: readonly OutgoingPart[], length: number, memory = newMemory): Buffer {
   const bytes = memory(length)
   let at = 0
@@ -92,24 +92,26 @@ function writePart({ queue, request }: OutgoingPart, bytes: Buffer, at: number):
   return end
 }
 
-/** When the first part was born, by its client's clock; 0 where there is none. */
+/** The born timestamp of the first part, by the client's clock; 0 if there are no parts. */
 export function sendPartsBornMs(bytes: Buffer): number {
   return bytes.length < PART_FIXED_BYTES ? 0 : readInt64(bytes, 8)
 }
 
-/** Reads at most `maxParts` parts, none where there are none. Throws `MESSAGE_BAD_BATCH`. */
+/** Decodes up to `maxParts` parts; an empty body has none. Throws `MESSAGE_BAD_BATCH`. */
 export function decodeSendParts(bytes: Buffer, maxParts = 65_536): SendPart[] {
   const parts: SendPart[] = []
   for (let at = 0; at < bytes.length; ) {
     if (parts.length === maxParts) throw malformed(`more than ${maxParts} parts`)
-    if (bytes.length - at < PART_FIXED_BYTES) throw malformed(`${bytes.length - at} bytes at its end are no part`)
+    if (bytes.length - at < PART_FIXED_BYTES)
+      throw malformed(`${bytes.length - at} trailing bytes are too short for a part`)
     const size = readInt32(bytes, at)
-    if (size < PART_FIXED_BYTES || size > bytes.length - at) throw malformed(`size ${size} of the part at byte ${at}`)
+    if (size < PART_FIXED_BYTES || size > bytes.length - at)
+      throw malformed(`invalid size ${size} of the part at byte ${at}`)
     const topicAt = at + PART_FIXED_BYTES
     const batchAt = topicAt + readUInt16(bytes, topicAt - 2)
-    if (batchAt > at + size) throw malformed(`length of the topic at byte ${topicAt}`)
+    if (batchAt > at + size) throw malformed(`invalid length of the topic at byte ${topicAt}`)
     const bornMs = readInt64(bytes, at + 8)
-    if (Number.isNaN(bornMs)) throw malformed(`born timestamp at byte ${at + 8}`)
+    if (Number.isNaN(bornMs)) throw malformed(`invalid born timestamp at byte ${at + 8}`)
     parts.push({
       topic: bytes.toString('utf8', topicAt, batchAt),
       queueId: readInt32(bytes, at + 4),
@@ -122,7 +124,7 @@ export function decodeSendParts(bytes: Buffer, maxParts = 65_536): SendPart[] {
   return parts
 }
 
-/** The body of an answer. */
+/** Encodes the response body. */
 export function encodePartAnswers(answers: readonly PartAnswer[]): Buffer {
   let length = 0
   for (const answer of answers) length += answerLength(answer)
@@ -156,22 +158,23 @@ function writeAnswer(answer: PartAnswer, bytes: Buffer, at: number): number {
   return end
 }
 
-/** Reads the answers to `count` parts. Throws `MESSAGE_BAD_BATCH` for bytes that say more, less or something else. */
+/** Decodes exactly `count` results. Throws `MESSAGE_BAD_BATCH` if the count differs or the body is malformed. */
 export function decodePartAnswers(bytes: Buffer, count: number): PartAnswer[] {
   const answers: PartAnswer[] = []
   let at = 0
   while (at < bytes.length && answers.length < count) {
-    if (bytes.length - at < ANSWER_FIXED_BYTES) throw malformed(`${bytes.length - at} bytes at its end are no answer`)
+    if (bytes.length - at < ANSWER_FIXED_BYTES)
+      throw malformed(`${bytes.length - at} trailing bytes are too short for a result`)
     const code = readInt32(bytes, at)
     const n = readInt32(bytes, at + 4)
     const restAt = at + ANSWER_FIXED_BYTES
     const isStored = storedCodes.has(code)
     const end = restAt + (isStored ? PLACE_BYTES + n * OFFSET_BYTES : n)
-    if (n < 0 || end > bytes.length) throw malformed(`length ${n} of the answer at byte ${at}`)
+    if (n < 0 || end > bytes.length) throw malformed(`invalid length ${n} of the result at byte ${at}`)
     answers.push(isStored ? readPlace(code, bytes, restAt, n) : { code, remark: bytes.toString('utf8', restAt, end) })
     at = end
   }
-  if (answers.length !== count || at !== bytes.length) throw malformed(`${count} parts have other answers`)
+  if (answers.length !== count || at !== bytes.length) throw malformed(`expected exactly ${count} results`)
   return answers
 }
 

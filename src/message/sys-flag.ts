@@ -39,7 +39,7 @@ export function withTransactionType(sysFlag: number, type: number): number {
   return (sysFlag & ~TRANSACTION_MASK) | type
 }
 
-/** Whether a record takes a place in its queue: a prepared or rolled back half does not (RocketMQ CommitLog). */
+/** Whether a record is assigned a queue offset. Prepared and rolled-back messages are not (RocketMQ CommitLog). */
 export function takesQueueOffset(sysFlag: number): boolean {
   const type = sysFlag & TRANSACTION_MASK
   return type === 0 || type === SysFlag.transactionCommit

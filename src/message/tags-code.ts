@@ -1,17 +1,16 @@
 /**
- * Java's `String.hashCode`: s[0]·31^(n-1) + … + s[n-1] over UTF-16 units, in int32 arithmetic. RocketMQ's ConsumeQueue
- * keeps it of a message's tags, its key index of `topic#key`; clients send it in subscriptions. A hash may be continued:
- * hashCode(a + b) is hashCode(b) started from hashCode(a).
+ * Java's `String.hashCode`: s[0]·31^(n-1) + … + s[n-1] over UTF-16 code units, in int32 arithmetic. RocketMQ uses it
+ * for tags in ConsumeQueues and subscriptions, and for `topic#key` in the key index. It is incremental: hashCode(a + b)
+ * equals hashCode(b) seeded with hashCode(a).
  */
 
-/** `String.hashCode` of `text`, started from `seed`. */
 export function javaHashCode(text: string, seed = 0): number {
   let hash = seed
   for (let i = 0; i < text.length; i++) hash = (Math.imul(hash, 31) + text.charCodeAt(i)) | 0
   return hash
 }
 
-/** `String.hashCode` of the UTF-8 text `bytes[start, end)`, started from `seed`; makes no string for ASCII. */
+/** `String.hashCode` of the UTF-8 text in `bytes[start, end)`. Does not allocate for ASCII. */
 export function javaHashCodeOfBytes(bytes: Buffer, start: number, end: number, seed = 0): number {
   let hash = seed
   for (let i = start; i < end; i++) {

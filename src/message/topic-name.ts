@@ -1,9 +1,9 @@
-/** Names of topics and groups (RocketMQ TopicValidator, MixAll): what is legal, what is the system's own, what derives. */
+/** Validation and derivation of topic and group names (RocketMQ TopicValidator, MixAll). */
 
 const TOPIC_LENGTH_MAX = 127
-/** Longest name of a retry or dead-letter topic. */
+/** Applies to retry and dead-letter topics. */
 const DERIVED_TOPIC_LENGTH_MAX = 255
-/** Shorter than a topic's: a group's name is part of the names of its retry and dead-letter topics. */
+/** Lower than the topic limit, because retry and dead-letter topic names contain the group name. */
 const GROUP_LENGTH_MAX = 120
 
 export const RETRY_TOPIC_PREFIX = '%RETRY%'
@@ -25,7 +25,7 @@ export const SystemTopic = {
   checkpoint: 'CHECKPOINT_TOPIC',
 } as const
 
-/** Groups every broker knows by itself (RocketMQ SubscriptionGroupManager.init). */
+/** Built-in consumer groups (RocketMQ SubscriptionGroupManager.init). */
 export const SYSTEM_GROUPS: readonly string[] = [
   'TOOLS_CONSUMER',
   'FILTERSRV_CONSUMER',
@@ -49,7 +49,7 @@ const topicsClosedForSend: ReadonlySet<string> = new Set([
 ])
 const LEGAL = /^[%|a-zA-Z0-9_-]*$/
 
-/** Why `topic` is no legal name, in RocketMQ's words; undefined when it is. */
+/** Returns RocketMQ's error message for an invalid topic name, or undefined if it is valid. */
 export function topicFault(topic: string): string | undefined {
   if (topic.trim() === '') return 'The specified topic is blank.'
   if (!LEGAL.test(topic)) {
@@ -63,7 +63,7 @@ export function topicFault(topic: string): string | undefined {
   return `The specified topic: ${topic}, is longer than topic max length: ${TOPIC_LENGTH_MAX}`
 }
 
-/** Why `group` is no legal name, in RocketMQ's words; undefined when it is. */
+/** Returns RocketMQ's error message for an invalid group name, or undefined if it is valid. */
 export function groupFault(group: string): string | undefined {
   if (group.trim() === '') return 'The specified group is blank.'
   if (!LEGAL.test(group)) {
@@ -73,12 +73,12 @@ export function groupFault(group: string): string | undefined {
   return `The specified group: ${group}, is longer than group max length: ${GROUP_LENGTH_MAX}`
 }
 
-/** A topic that belongs to the system and cannot be made, changed or deleted by an administrator. */
+/** Administrators cannot create, update or delete system topics. */
 export function isSystemTopic(topic: string): boolean {
   return systemTopics.has(topic) || topic.startsWith(SYSTEM_TOPIC_PREFIX)
 }
 
-/** A topic that only the broker itself writes to. */
+/** Whether only the broker itself may write to the topic. */
 export function isClosedForSend(topic: string): boolean {
   return topicsClosedForSend.has(topic)
 }
@@ -95,7 +95,7 @@ export function dlqTopic(group: string): string {
   return DLQ_TOPIC_PREFIX + group
 }
 
-/** Where the replies to requests of a cluster's clients are stored (RocketMQ MixAll.getReplyTopic). */
+/** The topic that stores a cluster's request-reply responses (RocketMQ MixAll.getReplyTopic). */
 export function replyTopic(clusterName: string): string {
   return `${clusterName}_REPLY_TOPIC`
 }

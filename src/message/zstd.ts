@@ -92,14 +92,14 @@ export function loadZstd(): object {
     compiled = new WebAssembly.Module(readFileSync(join(dirname(main), 'zstd.wasm')))
     return compiled
   } catch (error) {
-    const why = `zstd needs the package @bokuweb/zstd-wasm, which cannot be loaded: ${errorMessage(error)}`
+    const why = `zstd requires the package @bokuweb/zstd-wasm, which cannot be loaded: ${errorMessage(error)}`
     throw messageErrors.create('MESSAGE_COMPRESSION_UNSUPPORTED', why)
   }
 }
 
 export function compressZstd(body: Uint8Array, level: number): Buffer {
   const compressed = withLibrary((zstd) => zstd.convert(body, zstd.compressBound(body.length), level))
-  if (compressed === undefined) throw new Error('zstd exceeded its own bound')
+  if (compressed === undefined) throw new Error('zstd output exceeds ZSTD_compressBound')
   return compressed
 }
 

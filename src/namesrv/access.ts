@@ -1,4 +1,4 @@
-/** Who may send which request to a name server (docs/operations/name-servers.md). */
+/** Access control for name server requests (docs/operations/name-servers.md). */
 import { assert } from '../lib/assert.ts'
 import type { ClusterSecret } from '../lib/cluster-secret.ts'
 import { AddressRanges } from '../remoting/address-ranges.ts'
@@ -14,7 +14,7 @@ type Access = 'public' | 'node' | (AdminRule & { readonly orNode?: true })
 
 const admin = (...fields: string[]): AdminRule => ({ fields, brokerCode: RequestCode.UPDATE_BROKER_CONFIG })
 
-/** Every request that a name server answers. A route without a row here stops start-up. */
+/** The access rule of every request. A route without a rule fails at start-up. */
 export const requestAccess: Readonly<Partial<Record<keyof typeof RequestCode, Access>>> = {
   GET_ROUTEINFO_BY_TOPIC: 'public',
   GET_BROKER_CLUSTER_INFO: 'public',
@@ -49,12 +49,12 @@ export interface NamesrvAccessDeps {
   readonly clusterSecret: ClusterSecret | undefined
   readonly admins: AdminCheck
   readonly throttle: AuthThrottle
-  /** A registration was refused for lack of a node identity. */
+  /** Called when a registration is rejected for lack of a node identity. */
   readonly refused: (call: Call, reason: string) => void
 }
 
 export class NamesrvAccess {
-  /** Whether brokers need a node identity. Otherwise nothing is checked at all. */
+  /** Whether brokers need a node identity. If false, no request is checked. */
   readonly isSecured: boolean
   readonly #deps: NamesrvAccessDeps
   readonly #proofs: ProofVerifier | undefined
@@ -69,12 +69,12 @@ export class NamesrvAccess {
     this.#allowlist = new AddressRanges(options.brokerAllowlist)
   }
 
-  /** Whether the connection has shown a node certificate or a proof of the cluster secret; the allowlist is neither. */
+  /** Whether the connection presented a node certificate or proved the cluster secret. The allowlist does not count. */
   isIdentified(connection: Origin): boolean {
     return connection.hasNodeCertificate === true || this.#identified.has(connection)
   }
 
-  /** `route` behind the check that its row of `requestAccess` demands. */
+  /** Wraps `route` with the check from `requestAccess`. */
   guard(route: Route<unknown>): Route<unknown> {
     const name = requestCodeName(route.code)
     const access = new Map(Object.entries(requestAccess)).get(name)
@@ -110,7 +110,7 @@ export class NamesrvAccess {
     }
     if (proof === 'valid') this.#identified.add(connection)
     if (proof === 'valid' || this.#isAdmitted(connection)) return undefined
-    const why = proof === 'invalid' ? 'the proof of the cluster secret is wrong' : 'none was shown'
+    const why = proof === 'invalid' ? 'the proof of the cluster secret is wrong' : 'none was presented'
     const remark =
       `${requestCodeName(call.code)} needs a node identity, and ${why}: give the broker this name server's cluster secret ` +
       `or a node certificate, or add ${connection.remoteHost} to brokerAllowlist`

@@ -1,8 +1,8 @@
 /**
- * Whether administrative requests need credentials, and whether a request has them (docs/operations/name-servers.md).
+ * Authentication of administrative requests (docs/operations/name-servers.md).
  *
- * A name server holds no users. Brokers with a node identity say whether they control access, and those that do are asked to
- * verify each request (VERIFY_ADMIN): passwords stay on the brokers, and a change of a user counts at once.
+ * A name server stores no users. Authenticated brokers report whether they enforce access control, and those that do
+ * verify each request (VERIFY_ADMIN). Passwords stay on the brokers, and user changes take effect immediately.
  */
 import { errorMessage } from '../lib/errors.ts'
 import { forgetOldest } from '../lib/evict-oldest.ts'
@@ -17,10 +17,10 @@ import type { NamesrvOptions } from './options.ts'
 import type { TextFiles } from './text-files.ts'
 
 export interface AdminRule {
-  /** The only fields that the request may have beside the user name and the signature. */
+  /** The only fields allowed besides the user name and the signature. */
   readonly fields: readonly string[]
   readonly hasBody?: true
-  /** The user needs the permission that this request needs at a broker. */
+  /** The user must be authorized for this broker request code. */
   readonly brokerCode: number
 }
 
@@ -48,7 +48,10 @@ export class AdminCheck {
   readonly #deps: AdminCheckDeps
   readonly #path: string
   readonly #nodes = new Map<Origin, IdentifiedNode>()
-  /** Broker groups that control access. Kept on disk, so that neither a restart nor their absence opens the name server. */
+  /**
+   * Broker groups that enforce access control. Persisted, so that a restart or their absence does not disable
+   * authentication.
+   */
   #controlled: ReadonlySet<string> = new Set()
   #hasSeenLeader = false
   /** Signatures of route lookups, with the client address that sent each; '' for several. */
@@ -69,12 +72,12 @@ export class AdminCheck {
     }
   }
 
-  /** False only once leaders with a node identity have said that they do not control access themselves. */
+  /** False only after authenticated leaders have reported that they do not enforce access control. */
   get isRequired(): boolean {
     return this.#deps.options.authenticationEnabled || this.#controlled.size > 0 || !this.#hasSeenLeader
   }
 
-  /** A broker with a node identity registered. */
+  /** Records the registration of a broker with a node identity. */
   registered(connection: Origin, node: IdentifiedNode): void {
     const isNew = !this.#nodes.has(connection)
     this.#nodes.set(connection, node)
@@ -106,7 +109,7 @@ export class AdminCheck {
     forgetOldest(this.#lookups, LOOKUPS_MAX)
   }
 
-  /** The response to a request that is not an administrator's; undefined if it is. Never rejects. */
+  /** Returns the error response for an unauthorized request, or undefined if it is authorized. Never rejects. */
   async refusal(call: Call, rule: AdminRule): Promise<Reply | undefined> {
     const { throttle } = this.#deps
     const username = call.fields.get(AccessField.accessKey) ?? ''
@@ -124,7 +127,7 @@ export class AdminCheck {
     this.#verifying++
     const why = this.#isOwnAdmin(call, username) ? undefined : await this.#askBrokers(call, rule)
     this.#verifying--
-    // Decided only now, so that guesses sent in parallel learn no more than guesses sent one by one.
+    // Check the throttle again after the await, so that parallel guesses reveal no more than sequential ones.
     const verdict = throttle.verify(call, username, () => why === undefined)
     if (verdict === 'ok') return undefined
     return refuse(verdict, verdict === 'throttled' ? THROTTLED : (why ?? WRONG_SIGNATURE))
@@ -158,7 +161,7 @@ export class AdminCheck {
     )
   }
 
-  /** Why no broker group accepts the request; undefined if one does. */
+  /** Returns undefined if any broker group accepts the request, otherwise the reason for rejection. */
   async #askBrokers(call: Call, rule: AdminRule): Promise<string | undefined> {
     const body = VerifyAdminBody.encode({
       body: call.body.toString('base64'),

@@ -1,9 +1,8 @@
 import { defineErrors } from '../lib/errors.ts'
 
-/** What a name server refuses or cannot do. */
 export const namesrvErrors = defineErrors({
   NAMESRV_KV_UNREADABLE: {
-    doc: 'The file of the KV configuration is damaged. Repair it or move it away; the name server does not start over it.',
+    doc: 'The KV configuration file is corrupt, so the name server does not start. Repair or remove the file.',
     retriable: false,
   },
   NAMESRV_LIMIT: {
@@ -11,7 +10,7 @@ export const namesrvErrors = defineErrors({
     retriable: false,
   },
   NAMESRV_NOT_WRITTEN: {
-    doc: 'A change could not be written to disk and was not made. The message says why.',
+    doc: 'A change could not be written to disk and was not applied. The message gives the cause.',
     retriable: true,
   },
   NAMESRV_REFUSED: {

@@ -1,4 +1,6 @@
-/** Texts by namespace and key, kept in a file (RocketMQ KVConfigManager). A change is made when it is on disk. */
+/**
+ * A persistent string map by namespace and key (RocketMQ KVConfigManager). Changes apply only after they are durable.
+ */
 import { errorMessage } from '../lib/errors.ts'
 import { defineBody, mapOf, text, withDefault } from '../remoting/shape.ts'
 import { namesrvErrors } from './errors.ts'
@@ -6,7 +8,7 @@ import type { TextFiles } from './text-files.ts'
 
 type Table = ReadonlyMap<string, ReadonlyMap<string, string>>
 
-/** RocketMQ KVConfigSerializeWrapper: its files are read, and it reads ours. */
+/** The file format is RocketMQ's KVConfigSerializeWrapper. */
 const KvConfigFile = defineBody({ configTable: withDefault(mapOf(mapOf(text)), new Map()) })
 
 /** Every change rewrites the file synchronously. */
@@ -39,17 +41,17 @@ export class KvConfig {
     return this.#table.get(namespace)?.get(key)
   }
 
-  /** All pairs of a namespace; undefined when nothing was ever put there. */
+  /** All pairs of a namespace; undefined if the namespace was never written. */
   list(namespace: string): ReadonlyMap<string, string> | undefined {
     return this.#table.get(namespace)
   }
 
-  /** Throws NAMESRV_LIMIT, NAMESRV_NOT_WRITTEN; then nothing changed. */
+  /** Throws NAMESRV_LIMIT or NAMESRV_NOT_WRITTEN without changing anything. */
   put(namespace: string, key: string, value: string): void {
     this.#replace(namespace, new Map(this.#table.get(namespace)).set(key, value), FILE_BYTES_MAX)
   }
 
-  /** Throws NAMESRV_NOT_WRITTEN; then nothing changed. */
+  /** Throws NAMESRV_NOT_WRITTEN without changing anything. */
   delete(namespace: string, key: string): void {
     const pairs = new Map(this.#table.get(namespace))
     if (pairs.delete(key)) this.#replace(namespace, pairs, Number.POSITIVE_INFINITY)

@@ -1,4 +1,4 @@
-/** The options in force, which code 318 changes while the name server runs (RocketMQ Configuration). */
+/** The effective options, which UPDATE_NAMESRV_CONFIG can change at runtime (RocketMQ Configuration). */
 import { editProperties } from '../lib/edited-properties.ts'
 import { errorMessage } from '../lib/errors.ts'
 import { formatProperties, parseRemoteProperties } from '../lib/properties.ts'
@@ -12,7 +12,7 @@ import {
 } from './options.ts'
 import type { TextFiles } from './text-files.ts'
 
-/** Besides the live options. Both take effect at the next start, which no allowed value can prevent. */
+/** Settable in addition to the live options. They apply after a restart, and no valid value can prevent start-up. */
 const SETTABLE_FOR_NEXT_START = ['scanNotActiveBrokerInterval', 'serverChannelMaxIdleTimeSeconds']
 
 /** An allowlist in effect: a new option cannot be set remotely unless it is marked live. */
@@ -37,9 +37,8 @@ export class LiveOptions {
   }
 
   /**
-   * Changes options by a `.properties` text, and in the file `configStorePath`, whose other lines stay.
-   * Throws NAMESRV_REFUSED for keys of the black list, OPTIONS_INVALID, NAMESRV_NOT_WRITTEN;
-   * then nothing changed.
+   * Applies the changes in a `.properties` text and persists them to `configStorePath`, preserving its other lines.
+   * Throws NAMESRV_REFUSED (blacklisted key), OPTIONS_INVALID or NAMESRV_NOT_WRITTEN without changing anything.
    */
   change(text: string): void {
     const changes = parseRemoteProperties(text, 'the request')
@@ -59,7 +58,7 @@ export class LiveOptions {
     this.#options = options
   }
 
-  /** As a `.properties` text. */
+  /** The options in `.properties` syntax, with secrets masked. */
   format(): string {
     return formatProperties(shownNamesrvOptions(this.#options))
   }

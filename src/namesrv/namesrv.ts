@@ -1,4 +1,4 @@
-/** One name server: wires table, files, requests and the port. Several of them know nothing of each other. */
+/** Composition root of a name server. Name servers are independent and do not communicate with each other. */
 import type { Clock, Timer } from '../lib/clock.ts'
 import type { ClusterSecret } from '../lib/cluster-secret.ts'
 import type { Log } from '../lib/log.ts'
@@ -26,9 +26,9 @@ export interface NamesrvDeps {
   readonly log: Log
   /** Loaded from `clusterSecretFile` or the environment; undefined if there is none. */
   readonly clusterSecret?: ClusterSecret | undefined
-  /** The machine's network where none is handed in. */
+  /** Defaults to real TCP sockets. */
   readonly sockets?: Sockets
-  /** Files and connections that this process may have open at once; undefined: as many as it likes. */
+  /** The process's file descriptor limit; undefined if unlimited. */
   readonly openFilesMax?: number | undefined
 }
 
@@ -44,7 +44,7 @@ export class Namesrv {
   readonly #kv: KvConfig
   readonly #admins: AdminCheck
   readonly #server: RemotingServer
-  /** Connections by which brokers registered. */
+  /** Connections on which brokers have registered. */
   readonly #brokers = new Set<Origin>()
   #scan: Timer | undefined
 
@@ -86,7 +86,7 @@ export class Namesrv {
     })
   }
 
-  /** The port listened on; of use when the option is 0. */
+  /** The bound port, which differs from `listenPort` if that is 0. */
   get port(): number {
     return this.#server.port
   }
@@ -97,9 +97,9 @@ export class Namesrv {
     this.#kv.load()
     this.#admins.load()
     await this.#server.listen()
-    // Timers ring before sockets are read: after a name server stood still, all that brokers said meanwhile waits there.
+    // Timers fire before sockets are read. After a pause, process buffered heartbeats before expiring brokers.
     this.#scan = clock.every(options.scanNotActiveBrokerInterval, () => clock.endOfTurn(() => this.#expire()))
-    log.info({ host: options.bindAddress, port: this.port }, 'the name server listens')
+    log.info({ host: options.bindAddress, port: this.port }, 'name server is listening')
   }
 
   async close(): Promise<void> {
@@ -113,7 +113,7 @@ export class Namesrv {
     origin.onClose(() => {
       this.#brokers.delete(origin)
       for (const { brokerName, brokerAddr } of this.#table.channelClosed(origin)) {
-        this.#deps.log.info({ broker: brokerName, address: brokerAddr }, 'a broker is gone: its connection closed')
+        this.#deps.log.info({ broker: brokerName, address: brokerAddr }, 'broker removed: connection closed')
       }
     })
   }
@@ -121,14 +121,15 @@ export class Namesrv {
   #expire(): void {
     const expired = this.#table.expire(this.#deps.clock.monotonicMs())
     for (const { brokerName, brokerAddr } of expired) {
-      this.#deps.log.warn({ broker: brokerName, address: brokerAddr }, 'a broker is gone: it was silent for too long')
+      this.#deps.log.warn({ broker: brokerName, address: brokerAddr }, 'broker removed: heartbeat timed out')
     }
     const channels = new Set(expired.map(({ channel }) => channel))
-    for (const connection of this.#server.connections) if (channels.has(connection)) connection.close('silent broker')
+    for (const connection of this.#server.connections)
+      if (channels.has(connection)) connection.close('broker heartbeat timed out')
   }
 }
 
-/** Without node identities anybody can replace the routes, so these settings would protect nothing. */
+/** Without node identities any client can replace the routes, so these settings would provide no protection. */
 function refuseSecuritySettings({
   authenticationEnabled,
   initAuthenticationUser,

@@ -1,7 +1,4 @@
-/**
- * The properties of a name server: RocketMQ's keys (NamesrvConfig, NettyServerConfig), in its units and with its
- * defaults.
- */
+/** Name server options, with RocketMQ's keys, units and defaults (NamesrvConfig, NettyServerConfig). */
 import { clusterSecretOptions } from '../lib/cluster-secret.ts'
 import { type FilePolicy, isRequested, reviewFile } from '../lib/file-policy.ts'
 import {
@@ -23,7 +20,7 @@ import { userOption } from '../remoting/user-option.ts'
 import { tlsConfigFileRefusal, tlsOptions, tlsRules } from '../remoting/tls/options.ts'
 
 export const namesrvOptionTable = {
-  listenPort: integer({ default: 9876, max: 65_535, doc: 'Where brokers and clients connect; 0: any free port.' }),
+  listenPort: integer({ default: 9876, max: 65_535, doc: 'The port for brokers and clients; 0 selects a free port.' }),
   bindAddress: string({
     default: '',
     defaultDoc: '`0.0.0.0`; `::` on a machine that has no IPv4 address',
@@ -32,12 +29,12 @@ export const namesrvOptionTable = {
   kvConfigPath: string({
     default: '',
     defaultDoc: '`namesrv/kvConfig.json` in the home directory',
-    doc: 'The file of the KV configuration (codes 100 to 102, 219).',
+    doc: 'The file that stores the KV configuration.',
   }),
   configStorePath: string({
     default: '',
     defaultDoc: 'the file given with -c, else `namesrv/namesrv.properties` in the home directory',
-    doc: 'The file that a changed configuration (code 318) is written to.',
+    doc: 'The file to which UPDATE_NAMESRV_CONFIG persists changes.',
   }),
   orderMessageEnable: boolean({
     default: false,
@@ -47,46 +44,54 @@ export const namesrvOptionTable = {
   returnOrderTopicConfigToBroker: boolean({
     default: true,
     isLive: true,
-    doc: 'Whether a broker that registers is told the order configurations of all topics.',
+    doc: 'Whether the REGISTER_BROKER response includes the order configuration of all topics.',
   }),
   scanNotActiveBrokerInterval: integer({
     default: 5000,
     min: 10,
     max: 3_600_000,
-    doc: 'How often, in milliseconds, brokers are looked for that are silent for too long.',
+    doc: 'Interval in milliseconds between scans for brokers whose heartbeat has timed out.',
   }),
-  enableAllTopicList: boolean({ default: true, isLive: true, doc: 'Whether code 206 is answered.' }),
-  enableTopicList: boolean({ default: true, isLive: true, doc: 'Whether codes 224 and 311 to 313 are answered.' }),
+  enableAllTopicList: boolean({
+    default: true,
+    isLive: true,
+    doc: 'Whether GET_ALL_TOPIC_LIST_FROM_NAMESERVER is served.',
+  }),
+  enableTopicList: boolean({
+    default: true,
+    isLive: true,
+    doc: 'Whether GET_TOPICS_BY_CLUSTER and the unit topic list requests are served.',
+  }),
   needWaitForService: boolean({
     default: false,
     isLive: true,
-    doc: 'Whether routes are refused after a start until waitSecondsForService are over.',
+    doc: 'Whether route lookups are rejected for waitSecondsForService after start-up.',
   }),
   waitSecondsForService: integer({ default: 45, max: 86_400, isLive: true, doc: 'See needWaitForService.' }),
   deleteTopicWithBrokerRegistration: boolean({
     default: false,
     isLive: true,
-    doc: 'Whether a registration deletes the topics of that broker which it does not name. Not with brokers that register one topic at a time.',
+    doc: "Whether a registration deletes that broker's topics that it does not list. Do not use with brokers that register one topic at a time.",
   }),
   supportActingMaster: boolean({
     default: false,
     isLive: true,
-    doc: 'Whether a group without a leader shows its lowest follower as one, to read from (brokers with enableActingMaster).',
+    doc: 'Whether routes present the lowest-id follower of a leaderless group as a read-only master (brokers with enableActingMaster).',
   }),
   configBlackList: string({
     default: 'configBlackList;configStorePath;kvConfigPath',
-    doc: 'Further keys that UPDATE_NAMESRV_CONFIG must not change, separated by ";". Addresses, paths and security settings never can be.',
+    doc: 'Additional keys that UPDATE_NAMESRV_CONFIG must not change, separated by ";". Addresses, paths and security settings are always protected.',
   }),
   serverChannelMaxIdleTimeSeconds: integer({
     default: 120,
     min: 1,
     max: 86_400,
-    doc: 'A connection without traffic for so long is closed.',
+    doc: 'Connections that are idle for this long are closed.',
   }),
   maxRouteEntries: integer({
     default: 500_000,
     min: 1,
-    doc: 'The most pairs of topic and broker group that the routes hold; registrations beyond it are rejected.',
+    doc: 'Maximum number of (topic, broker group) pairs in the route table. Registrations beyond it are rejected.',
   }),
   authenticationEnabled: boolean({
     default: false,
@@ -110,7 +115,7 @@ export const namesrvOptionTable = {
   maxConnectionBufferBytes: integer({
     default: 33_554_432,
     min: 20_971_520,
-    doc: 'Memory for incomplete frames and unsent responses over all connections. Above it the most demanding connections are closed.',
+    doc: 'Memory limit for incomplete frames and unsent responses across all connections. Above it, the connections that use the most are closed.',
   }),
   ...tlsOptions,
 } as const
@@ -122,10 +127,10 @@ export function verifiesNodeCertificates(options: NamesrvOptions): boolean {
   return options['tls.server.mode'] === 'enforcing' && options['tls.server.trustCertPath'] !== ''
 }
 
-/** Keys of RocketMQ that change nothing that anybody could see here. */
+/** RocketMQ keys that have no observable effect in RaftMQ. */
 const withoutMeaning: readonly (readonly [why: string, keys: string])[] = [
   [
-    'one event loop serves all requests: there are no thread pools and no queues before them',
+    'one event loop serves all requests, so there are no thread pools or request queues',
     `
       clientRequestThreadPoolNums defaultThreadPoolNums clientRequestThreadPoolQueueCapacity
       defaultThreadPoolQueueCapacity unRegisterBrokerQueueCapacity serverWorkerThreads serverCallbackExecutorThreads
@@ -135,7 +140,7 @@ const withoutMeaning: readonly (readonly [why: string, keys: string])[] = [
     `,
   ],
   [
-    'buffers are the runtime’s and are bounded by limits of their own',
+    'buffers are managed by the runtime and have separate limits',
     `
       serverSocketSndBufSize serverSocketRcvBufSize clientSocketSndBufSize clientSocketRcvBufSize
       writeBufferHighWaterMark writeBufferLowWaterMark serverSocketBacklog serverPooledByteBufAllocatorEnable
@@ -143,7 +148,7 @@ const withoutMeaning: readonly (readonly [why: string, keys: string])[] = [
     `,
   ],
   [
-    'a name server here calls nobody',
+    'the name server opens no outbound connections',
     `
       connectTimeoutMillis channelNotActiveInterval clientChannelMaxIdleTimeSeconds clientCloseSocketIfTimeout
       isScanAvailableNameSrv enableReconnectForGoAway maxReconnectIntervalTimeSeconds enableTransparentRetry
@@ -159,20 +164,19 @@ const withoutMeaning: readonly (readonly [why: string, keys: string])[] = [
       enableElectUncleanMaster mappedFileSize notifyBrokerRoleChanged processReadEvent scanInactiveMasterInterval
     `,
   ],
-  ['there is no installation folder', 'rocketmqHome productEnvName'],
-  ['a stop is always graceful and short', 'enableShutdownGracefully shutdownWaitTimeSeconds'],
+  ['there is no installation directory', 'rocketmqHome productEnvName'],
+  ['shutdown is always graceful and short', 'enableShutdownGracefully shutdownWaitTimeSeconds'],
 ]
 
-/** Keys that would change what a name server does, and do not: `key=the value that says nothing`. */
+/** Keys of unimplemented features, as `key=default`. */
 const unsupported: readonly (readonly [why: string, defaults: string])[] = [
-  ['groups elect by Raft: no controller', 'enableControllerInNamesrv=false'],
-  ['brokers are not told which of them has the lowest id', 'notifyMinBrokerIdChanged=false'],
-  ['no product environment to fall back to', 'clusterTest=false'],
-  ['no certificate is made up', 'tls.test.mode.enable=false'],
-  ['the keys of that file stand in this one', 'tls.config.file='],
+  ['broker groups elect leaders with Raft and need no controller', 'enableControllerInNamesrv=false'],
+  ['brokers are not notified when the lowest broker id changes', 'notifyMinBrokerIdChanged=false'],
+  ['there is no fallback to a production environment', 'clusterTest=false'],
+  ['self-signed test certificates are not generated', 'tls.test.mode.enable=false'],
+  ['put the TLS keys in the main configuration file', 'tls.config.file='],
 ]
 
-/** What a name server does with each key of a file. */
 export const namesrvKeys = new ServerKeys({
   server: 'name server',
   honoured: namesrvOptionTable,
@@ -209,20 +213,20 @@ export const namesrvFilePolicy: FilePolicy = {
 
 export interface NamesrvConfiguration {
   readonly options: NamesrvOptions
-  /** One line for every key that changes nothing though it should. */
+  /** Warnings about ignored keys and repaired values. */
   readonly warnings: readonly string[]
 }
 
-/** What a name server needs to know of the machine to fill in defaults. */
+/** Host information used to compute defaults. */
 export interface NamesrvMachine {
   readonly homeFolder: string
-  /** The first address of this machine that others may reach: one of IPv6 only where it has no other. */
+  /** The host's first externally reachable address; IPv6 only if it has no IPv4 address. */
   readonly localAddress?: string
   /** The configuration file given, if any. */
   readonly configFile?: string | undefined
 }
 
-/** The effective options. @throws `OPTIONS_INVALID`, one line for every value that is impossible. */
+/** Computes the effective options. @throws `OPTIONS_INVALID`, with one line per invalid value. */
 export function readNamesrvOptions(file: Properties, machine: NamesrvMachine): NamesrvConfiguration {
   const { properties, warnings } = reviewFile(namesrvFilePolicy, file)
   const read = readOptions(namesrvOptionTable, properties)
@@ -238,26 +242,24 @@ export function readNamesrvOptions(file: Properties, machine: NamesrvMachine): N
     ...read,
     bindAddress: read.bindAddress === '' ? anyAddress : read.bindAddress,
     kvConfigPath: read.kvConfigPath === '' ? `${folder}/kvConfig.json` : read.kvConfigPath,
-    // RocketMQ NamesrvStartup: the file given is where changes go, whatever stands in it.
+    // As in RocketMQ NamesrvStartup, changes are persisted to the -c file even if it sets configStorePath.
     configStorePath:
       machine.configFile ?? (read.configStorePath === '' ? `${folder}/namesrv.properties` : read.configStorePath),
   }
   return { options, warnings: [...warnings, ...namesrvKeys.warnings(properties)] }
 }
 
-/** Every honoured option with its effective value, in the order of the table. */
+/** The effective value of every option, in table order. */
 export function formatNamesrvOptions(options: NamesrvOptions): readonly (readonly [key: string, value: string])[] {
   return formatOptions(namesrvOptionTable, options)
 }
 
-/** The same for others to see. */
+/** Like `formatNamesrvOptions`, with secrets masked. */
 export function shownNamesrvOptions(options: NamesrvOptions): readonly (readonly [key: string, value: string])[] {
   return shownOptions(namesrvOptionTable, options)
 }
 
-/**
- * `options` with `changes` over them. @throws `OPTIONS_INVALID` for impossible values and for keys that are none.
- */
+/** Returns `options` with `changes` applied. @throws `OPTIONS_INVALID` for invalid values and unknown keys. */
 export function changeNamesrvOptions(options: NamesrvOptions, changes: Properties): NamesrvOptions {
   const unknown = changes.entries.filter(({ key }) => !Object.hasOwn(namesrvOptionTable, key))
   if (unknown.length > 0) {

@@ -1,4 +1,4 @@
-/** The requests of a name server (RocketMQ ClientRequestProcessor, DefaultRequestProcessor). */
+/** Name server request handlers (RocketMQ ClientRequestProcessor, DefaultRequestProcessor). */
 import { KvTable } from '../remoting/bodies/broker.ts'
 import { DataVersion, sameDataVersion } from '../remoting/bodies/data-version.ts'
 import {
@@ -49,7 +49,7 @@ export interface ProcessorDeps {
   readonly admins: Pick<AdminCheck, 'registered'>
   readonly rejections: Rejections
   readonly throttle: Pick<AuthThrottle, 'counts'>
-  /** A broker registered by this connection: whoever owns connections tells the table when it closes. */
+  /** Called when a broker registers, so that its routes can be removed when the connection closes. */
   readonly registered: (origin: Origin) => void
 }
 
@@ -127,7 +127,7 @@ function brokers(deps: ProcessorDeps): Route<unknown>[] {
       request: UnregisterBrokerRequestHeader,
       handle(header) {
         table.unregister(header)
-        log.info({ broker: header.brokerName, address: header.brokerAddr }, 'a broker unregistered')
+        log.info({ broker: header.brokerName, address: header.brokerAddr }, 'broker unregistered')
         return success
       },
     }),
@@ -157,7 +157,7 @@ function brokers(deps: ProcessorDeps): Route<unknown>[] {
       request: WritePermOfBrokerRequestHeader,
       handle({ brokerName }) {
         const wipeTopicCount = table.topics.wipeWrite(brokerName)
-        log.info({ broker: brokerName, topics: wipeTopicCount }, 'write permission of a broker wiped')
+        log.info({ broker: brokerName, topics: wipeTopicCount }, 'broker write permission removed')
         return { ...success, header: { wipeTopicCount } }
       },
     }),
@@ -166,7 +166,7 @@ function brokers(deps: ProcessorDeps): Route<unknown>[] {
       request: WritePermOfBrokerRequestHeader,
       handle({ brokerName }) {
         const addTopicCount = table.topics.addWrite(brokerName)
-        log.info({ broker: brokerName, topics: addTopicCount }, 'write permission of a broker given back')
+        log.info({ broker: brokerName, topics: addTopicCount }, 'broker write permission restored')
         return { ...success, header: { addTopicCount } }
       },
     }),
@@ -183,7 +183,7 @@ function register(deps: ProcessorDeps, header: RegisterBrokerRequestHeader, call
   const isNews = table.members(brokerName).get(brokerId) !== brokerAddr
   const { connection } = call
   const isIdentified = deps.access.isIdentified(connection)
-  // Whatever becomes of its route, the broker's word on access control counts.
+  // Record the broker's access control state even if its registration is rejected below.
   const controlsAccess = header.raftmqControlsAccess
   if (isIdentified && controlsAccess !== undefined) {
     deps.admins.registered(connection, {
@@ -222,7 +222,7 @@ function register(deps: ProcessorDeps, header: RegisterBrokerRequestHeader, call
     if (rivalry === undefined) rejections.delete(brokerAddr)
     else rejections.add({ ...rejected, reason: rivalry }, ...connections)
     deps.registered(connection)
-    if (isNews) log.info({ broker: brokerName, id: brokerId, address: brokerAddr }, 'a broker registered')
+    if (isNews) log.info({ broker: brokerName, id: brokerId, address: brokerAddr }, 'broker registered')
   }
   const leader = outcome.kind === 'registered' ? outcome.leader : undefined
   const orders = options.current.returnOrderTopicConfigToBroker ? kv.list(ORDER_TOPIC_CONFIG) : undefined
@@ -299,7 +299,7 @@ function topics({ table, log }: ProcessorDeps): Route<unknown>[] {
       handle({ topic, clusterName = '' }) {
         if (clusterName === '') table.topics.delete(topic)
         else for (const brokerName of table.groupsOf(clusterName)) table.topics.deleteOf(topic, brokerName)
-        log.info({ topic, cluster: clusterName }, 'a topic was taken out of the routes')
+        log.info({ topic, cluster: clusterName }, 'topic removed from the routes')
         return success
       },
     }),
@@ -308,10 +308,10 @@ function topics({ table, log }: ProcessorDeps): Route<unknown>[] {
       request: RegisterTopicRequestHeader,
       handle({ topic }, call) {
         const { queueDatas } = TopicRouteData.decode(call.body)
-        // RocketMQ RouteInfoManager.registerTopic: queues of brokers that are not registered make all of it void.
+        // As in RocketMQ RouteInfoManager.registerTopic, one unregistered broker invalidates the whole request.
         const isKnown = queueDatas.every(({ brokerName }) => table.hasGroup(brokerName))
         if (isKnown) table.putTopic(topic, queueDatas)
-        else log.warn({ topic }, 'a topic was registered for a broker that is not')
+        else log.warn({ topic }, 'topic registration ignored: it names an unregistered broker')
         return success
       },
     }),
@@ -364,7 +364,7 @@ function configuration({ options, log }: ProcessorDeps): Route<unknown>[] {
       request: EmptyHeader,
       handle(_, call) {
         if (call.body.length > 0) options.change(call.body.toString('utf8'))
-        log.info({ by: call.connection.remoteAddress }, 'the configuration was changed')
+        log.info({ by: call.connection.remoteAddress }, 'configuration changed')
         return success
       },
     }),

@@ -1,4 +1,4 @@
-/** Registrations that were rejected lately, and rival masters: logged at a limited rate, and listed for `raftmq status`. */
+/** Recently rejected registrations and rival masters, logged at a limited rate and listed by `raftmq status`. */
 import type { Clock } from '../lib/clock.ts'
 import { forgetOldest } from '../lib/evict-oldest.ts'
 import type { Log } from '../lib/log.ts'
@@ -12,7 +12,7 @@ const TEXT_LENGTH_MAX = 400
 
 interface Entry {
   readonly rejected: RejectedBroker
-  /** The entry ends when one of these closes. */
+  /** The entry expires when any of these closes. */
   readonly connections: readonly Pick<Origin, 'closed'>[]
   readonly atMs: number
 }

@@ -1,11 +1,11 @@
 /**
- * Who serves what: broker groups with their addresses, who of them is alive, and the topics they registered
- * (RocketMQ RouteInfoManager). Pure: the caller says what time it is and whose channel it is.
+ * The route table: broker groups, their addresses, liveness and topics (RocketMQ RouteInfoManager). It performs no I/O;
+ * the caller supplies the time and the channel.
  *
- * A group's topics are those of its leader, whose Raft term is in `DataVersion.stateVersion`. A leader is fenced if the group
- * has seen a higher term, or has a live leader with another log. A fence is a lease: it is lifted for a broker that keeps
- * claiming for `TAKEOVER_MS` while the holder stays silent. A deposed leader steps down long before that, and a live one
- * reports more often, so only a bogus or vanished holder loses the route this way.
+ * A group's topics come from its leader, whose Raft term is in `DataVersion.stateVersion`. A leader is fenced if the
+ * group has seen a higher term or has a live leader with a different log. A fence is a lease: it expires when another
+ * broker keeps registering for `TAKEOVER_MS` without any contact from the holder. A deposed leader steps down much
+ * sooner and a live one reports more often, so only a bogus or failed holder loses the route this way.
  */
 import { forgetOldest } from '../lib/evict-oldest.ts'
 import { noDataVersion, sameDataVersion, type DataVersion } from '../remoting/bodies/data-version.ts'
@@ -16,17 +16,17 @@ import { namesrvErrors } from './errors.ts'
 import { TopicTable } from './topic-table.ts'
 
 const LEADER_ID = 0
-/** RocketMQ DEFAULT_BROKER_CHANNEL_EXPIRED_TIME. A broker may ask for less, not for more. */
+/** RocketMQ DEFAULT_BROKER_CHANNEL_EXPIRED_TIME. Brokers may only request a shorter timeout. */
 const HEARTBEAT_TIMEOUT_MS = 120_000
 /** Three times the interval at which a RaftMQ leader checks its route. */
 const TAKEOVER_MS = 15_000
-/** A rejected broker that is silent for longer has given up: every broker registers at least once a minute. */
+/** A rejected broker's claim expires after this time; live brokers register at least once a minute. */
 export const CLAIM_EXPIRY_MS = 65_000
 const BROKERS_MAX = 5_000
 /** RocketMQ's BrokerContainer registers several brokers over one connection. */
 const BROKERS_PER_CHANNEL_MAX = 64
 const FILTER_SERVERS_MAX = 16
-/** Of any name or address; the longest legal one is a retry topic, made of a group and a topic. */
+/** Applies to all names and addresses. The longest valid name is a POP retry topic. */
 const NAME_LENGTH_MAX = 512
 const SYNC_MEMBER_TOPIC = 'rmq_sys_SYNC_BROKER_MEMBER_'
 
@@ -37,7 +37,7 @@ export interface BrokerPlace {
   readonly brokerAddr: string
 }
 
-/** By what a broker's registration came; compared by identity. */
+/** The connection on which a broker registered, compared by identity. */
 export interface Channel {
   readonly closed: boolean
 }
@@ -48,40 +48,43 @@ export interface Registration extends BrokerPlace {
   readonly haServerAddr: string
   readonly zoneName: string | undefined
   readonly heartbeatTimeoutMs: number | undefined
-  /** Undefined: a broker that knows nothing of acting masters (before 5.0, and ours). */
+  /** Undefined for brokers without acting-master support (RocketMQ before 5.0, and RaftMQ). */
   readonly enableActingMaster: boolean | undefined
   readonly topics: TopicConfigWrapper
   readonly filterServers: readonly string[]
   readonly channel: Channel
   /** Identifies the group's log. Terms of different logs are not comparable. Undefined for stock brokers. */
   readonly logId?: string | undefined
-  /** Whether `topics` are all of them or only the changed ones. Undefined for stock brokers, which do not say. */
+  /** Whether `topics` is the full set rather than a delta. Undefined for stock brokers. */
   readonly isComplete?: boolean | undefined
 }
 
-/** The other master of the same name. */
+/** Another master with the same broker name. */
 interface Rival {
   readonly address: string
   readonly channel: Channel
 }
 
 export type RegistrationOutcome =
-  /** `leader` as a follower is told it. `rival`: two masters with equal terms displace each other in turn, as in RocketMQ. */
+  /**
+   * `leader` is returned to followers. `rival` is set when two masters with equal terms keep displacing each other, as
+   * in RocketMQ.
+   */
   | {
       readonly kind: 'registered'
       readonly leader?: { readonly address: string; readonly haServerAddr: string }
       readonly rival?: Rival
     }
-  /** It was ignored: `newest` is the term that the group has heard. */
+  /** The registration was ignored. `newest` is the highest term seen for the group. */
   | { readonly kind: 'fenced'; readonly newest: number; readonly rival?: Rival }
-  /** Some topics of a broker whose others are not registered (RocketMQ: "register broker failed"). */
+  /** An incremental registration without a preceding full one (RocketMQ: "register broker failed"). */
   | { readonly kind: 'unknown-broker' }
 
-/** The attempts of a fenced broker, in one role and term. */
+/** The registration attempts of a fenced broker in one role and term. */
 interface Claim {
   readonly role: string
   readonly firstMs: number
-  /** The first attempt since the holder of the fence was last heard. */
+  /** Time of the first attempt since the last contact from the fence holder. */
   readonly unopposedMs: number
   readonly lastMs: number
 }
@@ -89,15 +92,15 @@ interface Claim {
 interface Group {
   cluster: string
   readonly brokerName: string
-  /** Invariant: an address stands under one id at a time. */
+  /** Invariant: each address appears under at most one id. */
   readonly addresses: Map<number, string>
   zoneName: string | undefined
   enableActingMaster: boolean
-  /** Of the last leader that was accepted; they outlive its registration. */
+  /** State of the last accepted leader, kept after its registration ends. */
   leaderStateVersion: number
   leaderLogId: string | undefined
   leaderHeardMs: number
-  /** By which the group's topics were last written. */
+  /** The channel that last wrote the group's topics. */
   topicsChannel: Channel | undefined
 }
 
@@ -130,18 +133,18 @@ export class RouteTable {
     this.#options = options
   }
 
-  /** Throws NAMESRV_LIMIT; then nothing changed. */
+  /** Throws NAMESRV_LIMIT without changing anything. */
   register(registration: Registration, nowMs: number): RegistrationOutcome {
     const { brokerName, brokerAddr, brokerId, topics, channel } = registration
     const { stateVersion } = topics.dataVersion
     const key = keyOf(registration)
     this.#checkLimits(registration)
-    // An address is one broker's: who was there under another name is gone, whether its end was seen or not.
+    // An address belongs to one broker, so a previous registration under another name is stale.
     const former = this.#live.get(key)?.place
     if (former !== undefined && former.brokerName !== brokerName) this.#drop(former)
     const fenced = this.#fence(registration, nowMs)
     if (fenced !== undefined) {
-      // RocketMQ takes the rejected address out of its tables; but a request that was late says nothing of the present.
+      // RocketMQ removes the rejected address, but a delayed request must not remove a newer registration.
       if ((this.#live.get(key)?.dataVersion.stateVersion ?? 0) <= stateVersion) this.#drop(registration)
       return fenced
     }
@@ -153,7 +156,7 @@ export class RouteTable {
       return { kind: 'unknown-broker' }
     this.#claims.delete(key)
     const group = known ?? this.#addGroup(registration)
-    // It was displaced by a master of the same term, and still claims to be one.
+    // True if this broker was displaced by a master with the same term and still claims leadership.
     const isBack = isLeader && this.#live.get(key)?.brokerId === LEADER_ID && group.leaderStateVersion === stateVersion
     const rival = isBack ? this.#otherLeader(group, brokerAddr) : undefined
     group.zoneName = registration.zoneName
@@ -174,19 +177,19 @@ export class RouteTable {
     return isLeader ? { kind: 'registered', ...(rival && { rival }) } : this.#withLeader(group)
   }
 
-  /** REGISTER_TOPIC_IN_NAMESRV. Throws NAMESRV_LIMIT; then nothing changed. */
+  /** Handles REGISTER_TOPIC_IN_NAMESRV. Throws NAMESRV_LIMIT without changing anything. */
   putTopic(topic: string, queueDatas: readonly QueueData[]): void {
     checkLength(topic)
     this.#checkRoom(queueDatas.filter(({ brokerName }) => !this.topics.has(topic, brokerName)).length)
     for (const queues of queueDatas) this.topics.put(topic, queues)
   }
 
-  /** Takes an address out of its group; with the last one the group goes, and its topics. */
+  /** Removes an address from its group. Removing the last address also removes the group and its topics. */
   unregister(place: BrokerPlace): void {
     this.#drop(place)
   }
 
-  /** 904: the broker lives. One that is not registered is not listened to. */
+  /** Handles BROKER_HEARTBEAT. Heartbeats from unregistered brokers are ignored. */
   heartbeat(clusterName: string, brokerAddr: string, nowMs: number): void {
     const live = this.#live.get(keyOf({ clusterName, brokerAddr }))
     if (live === undefined) return
@@ -195,7 +198,7 @@ export class RouteTable {
     if (group?.addresses.get(LEADER_ID) === brokerAddr) group.leaderHeardMs = nowMs
   }
 
-  /** Whether the routes show what this broker last registered by `channel`, and not what somebody else did since. */
+  /** Whether the routes still reflect this broker's last registration on `channel`. */
   isCurrent(broker: BrokerPlace & { readonly brokerId: number }, channel: Channel): boolean {
     const group = this.#groups.get(broker.brokerName)
     return (
@@ -205,24 +208,24 @@ export class RouteTable {
     )
   }
 
-  /** What the broker at that address registered last. */
+  /** The data version of the broker's last registration. */
   dataVersion(clusterName: string, brokerAddr: string): DataVersion | undefined {
     return this.#live.get(keyOf({ clusterName, brokerAddr }))?.dataVersion
   }
 
-  /** The channel is gone: so is who registered by it, unless he registered by another one since. */
+  /** Removes and returns the brokers whose latest registration used `channel`. */
   channelClosed(channel: Channel): BrokerPlace[] {
     return this.#dropAll((live) => live.channel === channel)
   }
 
-  /** Takes out who was silent for too long. Returns them with their channels. */
+  /** Removes the brokers whose heartbeat timed out and returns them with their channels. */
   expire(nowMs: number): (BrokerPlace & { readonly channel: Channel })[] {
     const silent = [...this.#live.values()].filter((live) => live.lastHeardMs + live.heartbeatTimeoutMs < nowMs)
     for (const live of silent) this.#drop(live.place)
     return silent.map((live) => ({ ...live.place, channel: live.channel }))
   }
 
-  /** Undefined: no broker that is registered serves the topic. */
+  /** Returns undefined if no registered broker serves the topic. */
   route(topic: string): TopicRouteData | undefined {
     const queues = this.topics.queues(topic)
     if (queues === undefined) return undefined
@@ -244,7 +247,7 @@ export class RouteTable {
     }
   }
 
-  /** Addresses of a group by broker id; empty when there is none. */
+  /** A group's addresses by broker id; empty for an unknown group. */
   members(brokerName: string): ReadonlyMap<number, string> {
     return new Map(this.#groups.get(brokerName)?.addresses)
   }
@@ -261,7 +264,10 @@ export class RouteTable {
     return [...new Set(this.groupsOf(clusterName).flatMap((brokerName) => this.topics.namesOf(brokerName)))]
   }
 
-  /** Topics that are named after clusters and groups, and any one broker to ask for more (code 304). */
+  /**
+   * For GET_SYSTEM_TOPIC_LIST_FROM_NS: the topics named after clusters and groups, and one broker to query for the
+   * rest.
+   */
   systemTopics(): { readonly topicList: string[]; readonly brokerAddr: string | undefined } {
     const topicList = new Set([...this.#clusters()].flatMap(([cluster, names]) => [cluster, ...names]))
     const [first] = [...this.#groups.values()].flatMap((group) => [...group.addresses.values()])
@@ -302,7 +308,7 @@ export class RouteTable {
     throw limitError(`the routes would have more than ${maxRouteEntries} entries: raise maxRouteEntries`)
   }
 
-  /** Undefined: nothing speaks against the registration, or its holder has been silent for too long. */
+  /** Returns the `fenced` outcome, or undefined if there is no fence or it has expired. */
   #fence(registration: Registration, nowMs: number): RegistrationOutcome | undefined {
     const { brokerName, brokerAddr, brokerId, logId } = registration
     const { stateVersion } = registration.topics.dataVersion
@@ -318,7 +324,7 @@ export class RouteTable {
     if (own !== undefined && own.dataVersion.stateVersion > stateVersion && !areDifferentLogs(own.logId, logId)) {
       fences.push({ term: own.dataVersion.stateVersion, heardMs: own.lastHeardMs })
     }
-    // A standing rival must not slip in while the group elects its next leader.
+    // A rival with an existing claim must not take over while the group is electing a leader.
     if (group && (isOtherLog ? rival !== undefined || claim !== undefined : group.leaderStateVersion > stateVersion)) {
       fences.push({ term: group.leaderStateVersion, heardMs: group.leaderHeardMs })
     }
@@ -334,7 +340,7 @@ export class RouteTable {
     return { kind: 'fenced', newest: Math.max(...fences.map(({ term }) => term)), ...(isRival && { rival }) }
   }
 
-  /** The leader in the routes, unless that is `ownAddress`. */
+  /** The current leader, unless it is at `ownAddress`. */
   #otherLeader(group: Group, ownAddress: string): Rival | undefined {
     const address = group.addresses.get(LEADER_ID)
     if (address === undefined || address === ownAddress) return undefined
@@ -369,7 +375,7 @@ export class RouteTable {
     const isNewWriter = group.topicsChannel !== registration.channel
     group.topicsChannel = registration.channel
     const changed = isFirst || isNewWriter || previous === undefined || !sameDataVersion(previous, topics.dataVersion)
-    // Nothing that another broker registered under this name outlives a complete registration by the leader.
+    // A full registration by the leader replaces all topics that other brokers registered under this name.
     if (isNewWriter && brokerId === LEADER_ID && registration.isComplete === true) this.topics.deleteBroker(brokerName)
     const mayDelete = this.#options().deleteTopicWithBrokerRegistration && registration.isComplete !== false
     if (mayDelete && topics.topicQueueMappingInfoMap.size === 0) {

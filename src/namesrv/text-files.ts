@@ -1,4 +1,4 @@
-/** The two small files of a name server, read and written whole. Only this file of the room touches the disk. */
+/** Whole-file access to the name server's small state files. This is the module's only disk I/O. */
 import { isUtf8 } from 'node:buffer'
 import {
   accessSync,
@@ -23,12 +23,12 @@ import { errorCode } from '../lib/errors.ts'
 import { PRIVATE_DIRECTORY, PRIVATE_FILE } from '../lib/private-files.ts'
 
 export interface TextFiles {
-  /** Undefined when there is no such file. */
+  /** Returns undefined if the file does not exist. */
   read(path: string): string | undefined
   /**
-   * Replaces the file, or the one that a link of this name stands for: after a crash it holds the old text or the new one, whole. Who
-   * may read it may as before: there may be passwords in it. A file that is writable but cannot be replaced (a bind
-   * mount, a read-only directory) is overwritten in place, which is not atomic. Throws what the disk says.
+   * Atomically replaces the file, following symbolic links and preserving its permissions, since it may contain
+   * passwords. A file that is writable but cannot be replaced (a bind mount, a read-only directory) is overwritten in
+   * place, which is not atomic. Throws file system errors.
    */
   write(path: string, text: string): void
 }
@@ -38,10 +38,10 @@ export function decodeText(bytes: Buffer): string {
   return bytes.toString(isUtf8(bytes) ? 'utf8' : 'latin1')
 }
 
-/** Errors of creating a sibling or of renaming it over the file, after which the file itself may still be writable. */
+/** Errors from creating or renaming the temporary file after which the target may still be writable. */
 const NOT_REPLACEABLE: ReadonlySet<unknown> = new Set(['EBUSY', 'EXDEV', 'EACCES', 'EPERM', 'EROFS'])
 
-/** Synchronous: the files are small, changes are rare, and an answer may only leave when they are on disk. */
+/** Synchronous: the files are small, changes are rare, and a response must wait until they are durable. */
 export const nodeTextFiles: TextFiles = {
   read(path) {
     try {
@@ -57,7 +57,7 @@ export const nodeTextFiles: TextFiles = {
     const folder = dirname(file)
     const temporary = `${file}.tmp`
     mkdirSync(folder, { recursive: true, mode: PRIVATE_DIRECTORY })
-    // A rename would get around the permissions of a read-only file.
+    // A rename would bypass the permissions of a read-only file.
     if (mode !== undefined) accessSync(file, constants.W_OK)
     const isLatin1 = mode !== undefined && !isUtf8(readFileSync(file)) && !/[\u0100-\uffff]/.test(text)
     const bytes = Buffer.from(text, isLatin1 ? 'latin1' : 'utf8')
@@ -95,9 +95,9 @@ function overwrite(path: string, bytes: Buffer): void {
 function syncedWrite(path: string, bytes: Buffer, mode: number): void {
   const file = openSync(path, 'w', mode)
   try {
-    // What the process masks is taken from a mode that it asks for; and the file may be there, from before a crash.
+    // `open` applies the umask, and does not change the mode of a file left over from a crash.
     fchmodSync(file, mode)
-    // Not `writeSync`: a disk that fills up may take a part and say so, and half a file would replace a whole one.
+    // Unlike `writeSync`, this does not return after a short write on a full disk.
     writeFileSync(file, bytes)
     fsyncSync(file)
   } finally {
@@ -105,7 +105,7 @@ function syncedWrite(path: string, bytes: Buffer, mode: number): void {
   }
 }
 
-/** Makes the rename durable. Windows cannot open folders, and needs no such call. */
+/** Makes the rename durable. Windows cannot open directories and does not need this. */
 function syncFolder(path: string): void {
   let folder: number
   try {

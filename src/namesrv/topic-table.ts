@@ -3,7 +3,7 @@ import type { QueueData, TopicRouteData } from '../remoting/bodies/route.ts'
 import type { TopicConfig, TopicConfigWrapper, TopicQueueMappingInfo } from '../remoting/bodies/topic.ts'
 import { Perm, TopicFlag } from '../remoting/codes.ts'
 
-/** Which topics codes 311, 312 and 313 list, by the flags of the topic. */
+/** Predicates on topic flags for the three unit topic list requests. */
 export const unitTopics = {
   unit: (flags: number) => (flags & TopicFlag.unit) !== 0,
   withUnitSubscription: (flags: number) => (flags & TopicFlag.unitSub) !== 0,
@@ -67,7 +67,7 @@ export class TopicTable {
     this.#mappings.set(topic, byBroker.set(brokerName, mapping))
   }
 
-  /** By how much `size` would grow if `topics` were put for `brokerName`, at most. */
+  /** An upper bound on the growth of `size` if `topics` were registered for `brokerName`. */
   growth(brokerName: string, topics: TopicConfigWrapper): number {
     let growth = 0
     for (const { topicName } of topics.topicConfigTable.values()) if (!this.has(topicName, brokerName)) growth++
@@ -95,12 +95,12 @@ export class TopicTable {
     for (const topic of this.names()) this.deleteOf(topic, brokerName)
   }
 
-  /** Takes the right to write to `brokerName` out of all routes. Returns how many topics it has. */
+  /** Removes the write permission from all of a broker's topics and returns their count. */
   wipeWrite(brokerName: string): number {
     return this.#changePerm(brokerName, (perm) => perm & ~Perm.write)
   }
 
-  /** Gives it back; the other bits are lost, as in RocketMQ. */
+  /** Sets all of a broker's topics to read and write. Other permission bits are cleared, as in RocketMQ. */
   addWrite(brokerName: string): number {
     return this.#changePerm(brokerName, () => Perm.read | Perm.write)
   }

@@ -16,9 +16,9 @@ import {
   frameRecordCount,
   frameRecordsStart,
   frameTimestampMs,
+  recordInFrame,
 } from '../message/entry-frame.ts'
 import { isLost, type LostMessage } from '../message/lost-entry.ts'
-import { recordInFrame } from '../message/record-in-frame.ts'
 import type { BadRange } from './segment/corrupt-ranges.ts'
 import { type ClockStep, Timeline } from './indexes/clock-steps.ts'
 import { QueuePull, emptyResult, type PullRequest, type PullResult } from './consumequeue/consume-queue-pull.ts'

@@ -107,7 +107,7 @@ describe('consume', () => {
     const fake = await clusterWithTopic()
     fake.put('T', 0, 'broken', '', { sysFlag: 1 })
     fake.put('T', 0, 'whole')
-    const [broken, whole] = [expect.stringContaining('cannot be restored'), expect.stringContaining('whole')]
+    const [broken, whole] = [expect.stringContaining('cannot decompress'), expect.stringContaining('whole')]
     for (const words of [
       ['consume', '-g', 'G', '--count', '2'],
       ['message', 'print'],

@@ -235,7 +235,7 @@ test('a broker and a name server from files stop cleanly on SIGTERM, and -p star
   await namesrv.said('listens')
   const broker = raftmq('broker', '-c', join(dir, 'broker.conf'), '-n', `127.0.0.1:${port}`)
   await broker.said('"role":"leader"')
-  expect(broker.errors()).toContain('migrateAuthFromV1Enabled is not supported and changes nothing')
+  expect(broker.errors()).toContain('migrateAuthFromV1Enabled is not supported and is ignored')
   for (const run of [broker, namesrv]) {
     run.child.kill('SIGTERM')
     expect(await run.exit).toBe(0)

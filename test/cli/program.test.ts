@@ -116,6 +116,6 @@ test('-p is a .properties text with every key once, under what becomes of it', (
     said: parseProperties('threads=4\nstrange=x', 'f'),
   })
   expect(text).toBe(
-    '# honoured\nlistenPort=1\n\n# unknown: neither RocketMQ nor this toy has it\nstrange=x\n\n# without meaning here: no threads\nthreads=4\n\n# unsupported: no TLS\ntls=false\n',
+    '# honoured\nlistenPort=1\n\n# unknown: unknown to both RocketMQ and this toy\nstrange=x\n\n# without meaning here: no threads\nthreads=4\n\n# unsupported: no TLS\ntls=false\n',
   )
 })

@@ -1,6 +1,6 @@
 /**
- * RocketMQ's evaluation once more, word for word and without haste: every operand is evaluated, `throw` is a value, and
- * AND and OR go by their truth tables and by where a throw stands.
+ * A naive reference implementation of RocketMQ's evaluation. Every operand is evaluated, `throw` is a value, and AND
+ * and OR follow their truth tables.
  */
 import fc from 'fast-check'
 
@@ -130,7 +130,7 @@ function opposite(truth: Truth): Truth {
   return typeof truth === 'boolean' ? !truth : truth
 }
 
-/** From left to right: a throw before the deciding part is a throw. */
+/** Evaluates left to right: a throw before the short-circuiting operand propagates. */
 function joined(parts: readonly Truth[], deciding: boolean): Truth {
   const end = parts.findIndex((part) => part === deciding || part === 'throw')
   if (end >= 0) return parts[end] ?? null
@@ -159,7 +159,7 @@ function ordered(left: number | undefined, operator: string, right: number | und
   return { '=': sign === 0, '<': sign < 0, '<=': sign <= 0, '>': sign > 0, '>=': sign >= 0 }[operator] ?? 'throw'
 }
 
-/** Java Double.compare where arithmetic does not do: NaN is the highest, -0.0 is below 0.0. */
+/** The special cases of Java Double.compare: NaN is greatest and -0.0 is less than 0.0. */
 function special(left: number, right: number): number {
   if (Number.isNaN(left) || Number.isNaN(right)) return Number(Number.isNaN(left)) - Number(Number.isNaN(right))
   return Number(Object.is(right, -0)) - Number(Object.is(left, -0))

@@ -22,12 +22,12 @@ function faultOf(text: string): string {
   return 'none'
 }
 
-test('a filter is taken apart in a time that grows with its length, whatever repeats in it', () => {
-  // By the square of it, each would take a minute.
+test('tokenizes repetitive input in linear time', () => {
+  // A quadratic tokenizer would take about a minute for each.
   for (const sign of ['-', '0']) expect(tokensOf(sign.repeat(300_000))).toHaveLength(300_001)
 })
 
-describe('a filter', () => {
+describe('SqlFilter', () => {
   test.each([
     ['a = 1', { a: '1' }, true],
     ['a <> 1', { a: '2' }, true],
@@ -55,35 +55,35 @@ describe('a filter', () => {
   })
 
   test.each([
-    ['an absent property is unknown, and so is its opposite', 'a > 1 OR NOT (a > 1)', {}, false],
-    ['an absent property is not different from a value', 'a <> 1', {}, false],
-    ['a value is different from an absent property', "'x' <> a", {}, true],
+    ['a comparison with an absent property is unknown, as is its negation', 'a > 1 OR NOT (a > 1)', {}, false],
+    ['<> with an absent left operand does not match', 'a <> 1', {}, false],
+    ['<> with an absent right operand matches', "'x' <> a", {}, true],
     ['two absent properties are equal', 'a = b', {}, true],
-    ['false decides an AND whatever is unknown', 'NOT (a = 1 AND b = 2)', { b: '3' }, true],
-    ['true decides an OR whatever is unknown', 'a = 1 OR b = 2', { b: '2' }, true],
-    ['a fraction is no Integer', 'a > 5', { a: '5.5' }, false],
-    ['but a fraction is compared with a fraction', 'a > 5.0', { a: '5.5' }, true],
-    ['more than 32 bits is no Integer', 'a > 5', { a: '3000000000' }, false],
-    ['but is a Long beside a Long', 'a > 2147483648', { a: '3000000000' }, true],
-    ['a suffix does not make a Long', 'a > 5L', { a: '3000000000' }, false],
-    ['a Long is compared to its last digit', 'a = 9007199254740993', { a: '9007199254740992' }, false],
-    ['what is no number matches nothing', 'a > 5 OR NOT (a > 5)', { a: 'x' }, false],
-    ['what fails behind the deciding part does not matter', 'b = 1 OR a > 5', { a: 'x', b: '1' }, true],
-    ['what fails before it does', 'a > 5 OR b = 1', { a: 'x', b: '1' }, false],
+    ['false AND unknown is false', 'NOT (a = 1 AND b = 2)', { b: '3' }, true],
+    ['unknown OR true is true', 'a = 1 OR b = 2', { b: '2' }, true],
+    ['a fraction does not parse as Integer', 'a > 5', { a: '5.5' }, false],
+    ['a fraction compares with a Double', 'a > 5.0', { a: '5.5' }, true],
+    ['a value over 32 bits does not parse as Integer', 'a > 5', { a: '3000000000' }, false],
+    ['a value over 32 bits compares with a Long', 'a > 2147483648', { a: '3000000000' }, true],
+    ['an L suffix does not force Long', 'a > 5L', { a: '3000000000' }, false],
+    ['Longs compare exactly', 'a = 9007199254740993', { a: '9007199254740992' }, false],
+    ['a non-numeric value fails the whole filter', 'a > 5 OR NOT (a > 5)', { a: 'x' }, false],
+    ['short-circuiting skips a failing operand', 'b = 1 OR a > 5', { a: 'x', b: '1' }, true],
+    ['a failure before the short circuit fails the filter', 'a > 5 OR b = 1', { a: 'x', b: '1' }, false],
     ['two strings are ordered as numbers', 'a > b', { a: '10', b: ' 9 ' }, true],
-    ['minus zero is below zero', 'a < b', { a: '-0.0', b: '0' }, true],
+    ['-0.0 is less than 0', 'a < b', { a: '-0.0', b: '0' }, true],
     ['a negated property is unknown', '-a = 1', { a: '-1' }, false],
-    ['NOT is tighter than =', 'NOT a = 1', { a: '2' }, false],
-    ['a property alone is no truth', 'a OR NOT a', {}, false],
-    ['a truth before a string matches nothing', 'TRUE = a', { a: 'true' }, false],
-    ['nothing contains the empty string', "a CONTAINS '' OR a NOT CONTAINS ''", { a: 'x' }, false],
+    ['NOT binds tighter than =', 'NOT a = 1', { a: '2' }, false],
+    ['a bare absent property is unknown', 'a OR NOT a', {}, false],
+    ['a boolean compared with a string does not match', 'TRUE = a', { a: 'true' }, false],
+    ['CONTAINS with an empty string is always false', "a CONTAINS '' OR a NOT CONTAINS ''", { a: 'x' }, false],
     ['names are case-sensitive', 'A = 1', { a: '1' }, false],
-    ['the last of two equal names counts', 'a = 2', { a: '2' }, true],
-  ])('as RocketMQ has it: %s', (_what, text, properties, expected) => {
+    ['an integer constant matches a numeric string', 'a = 2', { a: '2' }, true],
+  ])('matches RocketMQ: %s', (_what, text, properties, expected) => {
     expect(matches(text, properties)).toBe(expected)
   })
 
-  test('reads properties where they lie, and passes over those that lie about their form', () => {
+  test('reads properties in place and skips malformed pairs', () => {
     const filter = SqlFilter.compile("a = '1' AND b IS NULL")
     for (const text of [
       'a\u00011\u0002',
@@ -97,30 +97,30 @@ describe('a filter', () => {
   })
 })
 
-describe('a bad filter', () => {
+describe('syntax errors', () => {
   test.each([
-    ['', 1, 'the expression ends'],
+    ['', 1, 'found the end of the expression'],
     ['a', 0, 'none'],
-    ['a =', 4, 'the expression ends'],
+    ['a =', 4, 'found the end of the expression'],
     ['a = = 1', 5, 'found "="'],
-    ['a > 1 AND', 10, 'the expression ends'],
+    ['a > 1 AND', 10, 'found the end of the expression'],
     ["a > 'x'", 5, 'only numbers'],
     ['a > TRUE', 5, 'only numbers'],
     ['a = NULL', 5, 'IS NULL'],
-    ['5', 1, 'no truth'],
-    ["a AND 'x'", 7, 'no truth'],
-    ['a BETWEEN 10 AND 0', 11, 'lower value first'],
-    ['a IN (1)', 7, 'a string should be'],
+    ['5', 1, 'expected a boolean expression'],
+    ["a AND 'x'", 7, 'expected a boolean expression'],
+    ['a BETWEEN 10 AND 0', 11, 'lower bound first'],
+    ['a IN (1)', 7, 'expected a string'],
     ["1 IN ('a')", 1, 'a property'],
     ["a IN ('a'", 10, ', or )'],
-    ['(a = 1', 7, ') should be'],
-    ["a = 'x", 5, 'a string that does not end'],
+    ['(a = 1', 7, 'expected )'],
+    ["a = 'x", 5, 'unterminated string'],
     ['a = 9223372036854775808', 5, '64 bits'],
     ['a = 0.0', 5, '4.9E-324'],
     ['a = 1e999', 5, '1.8E308'],
     ['a & b', 3, 'unexpected "&"'],
-    ['TRUE = 1', 8, 'a truth'],
-  ])('%s is refused at column %i', (text, column, what) => {
+    ['TRUE = 1', 8, 'a boolean cannot be compared'],
+  ])('reports %s at column %i', (text, column, what) => {
     const fault = faultOf(text)
     expect(fault).toContain(what)
     if (column > 0) expect(fault).toContain(`At line 1, column ${column}:`)
@@ -130,11 +130,11 @@ describe('a bad filter', () => {
     expect([matches(text, { a: '1' }), matches(text, { a: '2' })]).toEqual([true, false])
   })
 
-  test('names the line', () => {
+  test('reports the line number', () => {
     expect(faultOf('a = 1\n  AND\n  ?')).toContain('At line 3, column 3: unexpected "?"')
   })
 
-  test('that is enormous or deep is refused, in every way to be deep', () => {
+  test('rejects expressions that exceed the length or depth limit', () => {
     expect(faultOf(`a = '${'x'.repeat(EXPRESSION_LENGTH_MAX)}'`)).toContain('longer than')
     const deep = EXPRESSION_DEPTH_MAX + 1
     expect(faultOf(`${'('.repeat(deep)}a = 1${')'.repeat(deep)}`)).toContain('deep')
@@ -146,8 +146,8 @@ describe('a bad filter', () => {
   })
 })
 
-describe('against a naive evaluator', () => {
-  test('every filter says the same of every message', () => {
+describe('property tests', () => {
+  test('agrees with the reference evaluator', () => {
     fc.assert(
       fc.property(treeOf(), propertiesOf(), (tree: Tree, properties) => {
         expect(matches(written(tree), properties)).toBe(naive(tree, properties) === true)
@@ -156,7 +156,7 @@ describe('against a naive evaluator', () => {
     )
   })
 
-  test('no text crashes the parser', () => {
+  test('never crashes on arbitrary input', () => {
     const piece = fc.constantFrom(
       'a',
       '1',
@@ -180,7 +180,7 @@ describe('against a naive evaluator', () => {
   })
 })
 
-test('one filter looks at each message by itself, whatever the ones before had', () => {
+test('cached property values do not leak between messages', () => {
   const texts = ['ab', 'a', 'abc', 'ab', 'é', 'xb', 'ab', 'x'.repeat(33), 'ab', 'x'.repeat(32), 'x'.repeat(33)]
   for (const wanted of texts) {
     const filter = SqlFilter.compile(`p = '${wanted}'`)

@@ -8,14 +8,14 @@ function setup(): { readonly clock: ManualClock; readonly alarm: Alarm; readonly
   return { clock, alarm: new Alarm(clock, () => rings.push(clock.monotonicMs())), rings }
 }
 
-test('an alarm rings for the earliest of what was asked for, once', () => {
+test('fires once, at the earliest deadline', () => {
   const { clock, alarm, rings } = setup()
   for (const dueMs of [300, 100, 200]) alarm.before(dueMs)
   clock.advance(1_000)
   expect(rings).toEqual([100])
 })
 
-test('an alarm that rang is asked anew; for what is due already it rings at once', () => {
+test('can be rearmed, and fires immediately for a past deadline', () => {
   const { clock, alarm, rings } = setup()
   alarm.before(100)
   clock.advance(500)
@@ -26,7 +26,7 @@ test('an alarm that rang is asked anew; for what is due already it rings at once
   expect(rings).toEqual([100, 500, 600])
 })
 
-test('an alarm that is cancelled does not ring', () => {
+test('does not fire after cancel', () => {
   const { clock, alarm, rings } = setup()
   alarm.before(100)
   alarm.cancel()

@@ -3,7 +3,7 @@ import { pack, unpack } from 'msgpackr'
 import { expect, test } from 'vitest'
 import { unpackBounded } from '../../src/lib/bounded-msgpack.ts'
 
-test('decodes what the decoder does, for plain data', () => {
+test('decodes plain data like msgpackr', () => {
   const plain = fc.anything()
   fc.assert(fc.property(plain, (value) => void expect(unpackBounded(pack(value))).toEqual(unpack(pack(value)))))
   const large = {
@@ -16,13 +16,13 @@ test('decodes what the decoder does, for plain data', () => {
 
 test.each([
   ['deep nesting', Buffer.alloc(8_000_000, 0x91), 'nested deeper'],
-  ['an array length that lies', Buffer.from('ddffffffff', 'hex'), 'more than'],
-  ['a map length that lies', Buffer.from('dfffffffff', 'hex'), 'more than'],
-  ['a string length that lies', Buffer.from('dbffffffff', 'hex'), 'bytes in'],
+  ['an oversized array length', Buffer.from('ddffffffff', 'hex'), 'more than'],
+  ['an oversized map length', Buffer.from('dfffffffff', 'hex'), 'more than'],
+  ['an oversized string length', Buffer.from('dbffffffff', 'hex'), 'but the input has'],
   ['a record definition', Buffer.from('d4724090', 'hex'), 'extensions'],
   ['a typed array', Buffer.from('c7017401', 'hex'), 'extensions'],
-  ['trailing bytes', Buffer.from('0101', 'hex'), 'bytes in'],
+  ['trailing bytes', Buffer.from('0101', 'hex'), 'but the input has'],
   ['nothing', Buffer.alloc(0), 'truncated'],
-])('refuses %s before decoding', (_, bytes, reason) => {
+])('rejects %s before decoding', (_, bytes, reason) => {
   expect(() => unpackBounded(bytes)).toThrow(reason)
 })

@@ -4,8 +4,8 @@ import { type Block, BufferPool, Loan } from '../../src/lib/buffer-pool.ts'
 
 const KIB = 1024
 
-describe('a block', () => {
-  test('is used again once all who held it have let go, and not before', () => {
+describe('Block', () => {
+  test('is reused only after the last reference is released', () => {
     const blocks = new BufferPool(64 * KIB)
     const block = blocks.take(8 * KIB)
     block.hold()
@@ -15,7 +15,7 @@ describe('a block', () => {
     expect(blocks.take(8 * KIB).bytes).toBe(block.bytes)
   })
 
-  test('that is spare is the collector’s once nothing passes', () => {
+  test('is not reused after dropSpare', () => {
     const blocks = new BufferPool(64 * KIB)
     const block = blocks.take(8 * KIB)
     block.letGo()
@@ -23,7 +23,7 @@ describe('a block', () => {
     expect(blocks.take(8 * KIB).bytes).not.toBe(block.bytes)
   })
 
-  test('is neither held nor let go by who has let go', () => {
+  test('cannot be retained or released after its last release', () => {
     const block = new BufferPool(64 * KIB).take(KIB)
     block.letGo()
     expect(() => block.hold()).toThrow(expect.objectContaining({ code: 'RMQ_ASSERTION' }))
@@ -31,7 +31,7 @@ describe('a block', () => {
   })
 
   it.prop([fc.array(fc.tuple(fc.integer({ min: 1, max: 100 * KIB }), fc.boolean()))])(
-    'has room and not much more, and is nobody else’s',
+    'is large enough, not oversized, and never shared',
     (steps) => {
       const blocks = new BufferPool(256 * KIB)
       const held: Block[] = []
@@ -47,7 +47,7 @@ describe('a block', () => {
   )
 })
 
-test('of spare blocks the newest are kept, up to the limit, and none that is larger than it', () => {
+test('keeps the newest free blocks up to the limit and drops larger ones', () => {
   const blocks = new BufferPool(16 * KIB)
   const taken = [8, 8, 8, 32].map((kibibytes) => blocks.take(kibibytes * KIB))
   for (const block of taken) block.letGo()
@@ -55,7 +55,7 @@ test('of spare blocks the newest are kept, up to the limit, and none that is lar
   expect(again.map(({ bytes }) => taken.findIndex((block) => block.bytes === bytes))).toEqual([2, 1, -1, -1])
 })
 
-test('a loan holds its blocks until it ends, however often that is said', () => {
+test('a lease retains its blocks until it ends, and ending it is idempotent', () => {
   const blocks = new BufferPool(64 * KIB)
   const block = blocks.take(8 * KIB)
   const loan = new Loan()
@@ -69,7 +69,7 @@ test('a loan holds its blocks until it ends, however often that is said', () => 
   expect(blocks.take(8 * KIB).bytes).not.toBe(block.bytes)
 })
 
-test('a loan of very many blocks leaves most to the collector, and nobody else gets those', () => {
+test('blocks beyond the lease limit are never reused', () => {
   const blocks = new BufferPool(1_000 * KIB)
   const taken = Array.from({ length: 100 }, () => blocks.take(4 * KIB))
   const loan = new Loan()

@@ -6,7 +6,7 @@ import { clockOfOneNode, oncePerTurn, systemClock } from '../../src/lib/clock.ts
 import { ManualClock } from '../support/manual-clock.ts'
 import { until } from '../support/until.ts'
 
-test('what the end of a turn asks for its end comes before other input', async () => {
+test('a nested endOfTurn callback runs before the next turn', async () => {
   const seen: string[] = []
   await new Promise<void>((resolve) => {
     systemClock.endOfTurn(() => {
@@ -14,14 +14,14 @@ test('what the end of a turn asks for its end comes before other input', async (
         seen.push('next turn')
         resolve()
       })
-      systemClock.endOfTurn(() => seen.push('answer leaves'))
+      systemClock.endOfTurn(() => seen.push('response flushed'))
       seen.push('answer')
     })
   })
-  expect(seen).toEqual(['answer', 'answer leaves', 'next turn'])
+  expect(seen).toEqual(['answer', 'response flushed', 'next turn'])
 })
 
-test('who asks for the end of the turn again and again lets other input in', async () => {
+test('repeated endOfTurn calls do not starve the event loop', async () => {
   let asked = 0
   let isOver = false
   await new Promise<void>((resolve) => {
@@ -36,7 +36,7 @@ test('who asks for the end of the turn again and again lets other input in', asy
   expect(asked).toBeLessThan(10)
 })
 
-/** Node's own modules have the timers that the globals are now. */
+/** Copies the current global timers into Node's built-in modules. */
 function takeTheGlobalOnes(): void {
   const { setTimeout, clearTimeout, setInterval, clearInterval, performance } = globalThis
   Object.assign(nodeTimers, { setTimeout, clearTimeout, setInterval, clearInterval })
@@ -44,7 +44,7 @@ function takeTheGlobalOnes(): void {
   syncBuiltinESMExports()
 }
 
-/** Gives them the timers that a test moves, until it is over. */
+/** Installs fake timers in Node's built-in modules until the test ends. */
 function moveTheMachine(): void {
   vi.useFakeTimers()
   takeTheGlobalOnes()
@@ -54,7 +54,7 @@ function moveTheMachine(): void {
   })
 }
 
-test('what is due in more than 24 days is not due at once', () => {
+test('delays over 24 days do not fire immediately', () => {
   moveTheMachine()
   const run = vi.fn()
   const timers = [systemClock.after(2 ** 31, run), systemClock.every(2 ** 31, run)]
@@ -65,7 +65,7 @@ test('what is due in more than 24 days is not due at once', () => {
 
 const ahead = (ms: number) => ({ next: () => 0, integer: () => ms })
 
-test('periodic calls of two nodes in one process come at different times, those of one node together', () => {
+test('periodic calls are aligned within a node and offset between nodes', () => {
   moveTheMachine()
   const seen: string[] = []
   const [one, other] = [clockOfOneNode(ahead(0)), clockOfOneNode(ahead(20))]
@@ -76,7 +76,7 @@ test('periodic calls of two nodes in one process come at different times, those 
   expect([...new Set(seen)].sort()).toEqual(['one 0', 'one, too 0', 'other 30'])
 })
 
-test('the machine’s clock goes on where the test of a program has timers that stand still', async () => {
+test('the system clock keeps running under global fake timers', async () => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
   const began = [systemClock.nowMs(), systemClock.monotonicMs()] as const
@@ -91,7 +91,7 @@ test('the machine’s clock goes on where the test of a program has timers that 
   expect(systemClock.monotonicMs()).toBeGreaterThan(began[1])
 })
 
-test('what is done once a turn is done at its end, however often it was asked for, and again in the next one', () => {
+test('oncePerTurn coalesces calls within a turn', () => {
   const clock = new ManualClock()
   let times = 0
   const ask = oncePerTurn(clock, () => (times += 1))
@@ -105,10 +105,10 @@ test('what is done once a turn is done at its end, however often it was asked fo
 
 const holds = (): number => process.getActiveResourcesInfo().filter((name) => name === 'MessagePort').length
 
-test('what keeps the process alive does so until it is cancelled', async () => {
+test('keepAlive holds a handle until cancelled', async () => {
   const before = holds()
   const alive = systemClock.keepAlive()
   expect(holds()).toBe(before + 1)
   alive.cancel()
-  await until('it is let go', () => holds() <= before)
+  await until('the handle is released', () => holds() <= before)
 })

@@ -26,7 +26,7 @@ test('a proof is bound to its secret, purpose and parts', () => {
   expect(secretOf(NEW).verify(proof, 'a', 'bc', 'd')).toBe(false)
 })
 
-test('neighbouring steps of a rotation accept each other', () => {
+test('adjacent steps of a rotation accept each other', () => {
   const steps = [secretOf(OLD), secretOf(OLD, NEW), secretOf('# comment', NEW, '', OLD), secretOf(NEW)]
   const accepts = steps.map((verifier) =>
     steps.map((prover) => Number(verifier.verify(prover.prove('p'), 'p'))).join(''),
@@ -39,7 +39,7 @@ test('secrets appear neither in dumps nor in errors', () => {
   expect(() => secretOf(OLD, 'tiny')).toThrow(/^test contains a secret shorter than 16 characters: generate [^:]*$/)
 })
 
-test('the file wins over the environment, and an unusable source is an error', () => {
+test('the file takes precedence over the environment, and an unusable source is an error', () => {
   const clusterSecretFile = join(folder(), 'secret')
   const environment = { RAFTMQ_CLUSTER_SECRET: NEW }
   expect(() => loadClusterSecret({ clusterSecretFile }, environment)).toThrow('cannot be read')

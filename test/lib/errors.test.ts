@@ -11,15 +11,15 @@ function thrownBy(work: () => unknown): unknown {
   return undefined
 }
 
-test('a fault that nobody foresaw is told with where it came from, any other as it says itself', () => {
-  expect(faultText(new TypeError('it has no length'))).toMatch(/^TypeError: it has no length\n +at /)
+test('logs a stack trace only for unexpected errors', () => {
+  expect(faultText(new TypeError('invalid length'))).toMatch(/^TypeError: invalid length\n +at /)
   expect(faultText(thrownBy(() => assert(false, 'broken')))).toMatch(/^AssertionError: broken\n +at /)
   expect(faultText(thrownBy(() => Buffer.alloc(-1)))).toMatch(/\n +at /)
-  expect(faultText(Object.assign(new Error('no room'), { code: 'ENOSPC' }))).toBe('no room')
+  expect(faultText(Object.assign(new Error('no space left'), { code: 'ENOSPC' }))).toBe('no space left')
   expect(faultText('gone')).toBe('gone')
 })
 
-test('an error without a stack names no call, and the next one does again', () => {
+test('withoutStack omits the stack and restores the limit', () => {
   expect(withoutStack(() => new Error('busy')).stack).toBe('Error: busy')
   expect(new Error('other').stack).toContain('errors.test.ts')
 })

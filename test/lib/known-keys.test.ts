@@ -8,7 +8,7 @@ const known = knownKeys<{ topic: string; tag?: string; sendTimeoutMs?: number; r
   retries: true,
 })
 
-test('an object whose keys are all known has no fault', () => {
+test('accepts an object with only known keys', () => {
   expect(shapeFault({ topic: 'T', tag: undefined }, 'a thing', known)).toBeUndefined()
   expect(shapeFault({}, 'a thing', known)).toBeUndefined()
 })
@@ -20,7 +20,7 @@ test.each([
   [{ foo: 1 }, 'a thing has no foo'],
   [undefined, 'a thing takes an object, not undefined'],
   ['T', 'a thing takes an object, not T'],
-])('%j is told as it is', (given, fault) => {
+])('reports %j', (given, fault) => {
   expect(shapeFault(given, 'a thing', known)).toBe(fault)
 })
 
@@ -32,6 +32,6 @@ test.each([
   ['retires', 'retries'],
   ['x', undefined],
   ['x'.repeat(10_000), undefined],
-])('who writes %s means %s', (given, meant) => {
+])('for %s suggests %s', (given, meant) => {
   expect(nearestName(given, ['delayLevel', 'delayMs', 'namesrv', 'group', 'retries'])).toBe(meant)
 })

@@ -34,17 +34,17 @@ function problem(text: string): string {
   return 'nothing'
 }
 
-describe('an option table', () => {
-  test('gives the defaults where nothing is said, and an empty value says nothing', () => {
+describe('option table', () => {
+  test('uses defaults for absent and empty values', () => {
     expect(read('count=\nname=')).toEqual({ count: 5, ratio: 0.5, fast: false, mode: 'sync', name: undefined })
   })
 
-  test('gives what is said, and passes over the keys of others', () => {
+  test('parses values and ignores unknown keys', () => {
     const text = 'count=7\nratio=.25\nfast=TRUE\nmode=async\nname=abc\nother=1\ntoString=2'
     expect(read(text)).toEqual({ count: 7, ratio: 0.25, fast: true, mode: 'async', name: 'abc' })
   })
 
-  test('names file, line, key and what is allowed, for every impossible value at once', () => {
+  test('reports every invalid value with file, line, key and allowed values', () => {
     expect(problem('count=11\n\nratio=x\nfast=yes\nmode=SYNC\nname=A').split('\n')).toEqual([
       'broker.conf:1: count is "11", it must be an integer from 1 to 10',
       'broker.conf:3: ratio is "x", it must be a number from 0 to 1',
@@ -55,14 +55,14 @@ describe('an option table', () => {
   })
 
   test.each(['0', '11', '1.5', '1e1', '0x5', '5 5', 'NaN', '٣', '9'.repeat(400)])(
-    'does not take %s for a count',
+    'rejects %s as an integer in range',
     (text) => {
       expect(problem(`count=${text}`)).toContain('it must be an integer from 1 to 10')
     },
   )
 
   test.prop([fc.integer({ min: 1, max: 10 }), fc.boolean(), fc.constantFrom('sync', 'async')])(
-    'reads the effective values that it prints',
+    'round-trips the effective values',
     (count, fast, mode) => {
       const values = readOptions(table, parseProperties(`count=${count}\nfast=${fast}\nmode=${mode}`, 'f'))
       const printed = formatOptions(table, values).map(([key, value]) => `${key}=${value}`)
@@ -70,9 +70,9 @@ describe('an option table', () => {
     },
   )
 
-  test('is a page of documentation', () => {
+  test('renders as Markdown', () => {
     expect(documentOptions(table).split('\n')).toEqual([
-      '| key | default | allowed | scope | what it does |',
+      '| key | default | allowed | scope | description |',
       '| --- | --- | --- | --- | --- |',
       '| `count` | `5` | an integer from 1 to 10 | process | How many \\| of them. |',
       '| `ratio` | `0.5` | a number from 0 to 1 | process | How much. |',

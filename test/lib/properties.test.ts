@@ -2,8 +2,8 @@ import { describe, expect } from 'vitest'
 import { fc, test } from '@fast-check/vitest'
 import { formatProperties, override, parseProperties } from '../../src/lib/properties.ts'
 
-describe('a .properties text', () => {
-  test('keeps the line of every key, through comments, blank lines and continued lines', () => {
+describe('.properties parser', () => {
+  test('tracks line numbers across comments, blank lines and continuations', () => {
     const text = '# head\n\nlistenPort = 10911\n! note\nnamesrvAddr=a:1;\\\n   b:2\nbrokerName : x\n'
     expect(parseProperties(text, 'f').entries).toEqual([
       { key: 'listenPort', value: '10911', source: 'f', line: 3 },
@@ -12,18 +12,18 @@ describe('a .properties text', () => {
     ])
   })
 
-  test('names a key twice and means the last one, as Java does', () => {
+  test('uses the last duplicate key, as Java does', () => {
     expect(parseProperties('a=1\nb=2\na=3', 'f').entries).toEqual([
       { key: 'b', value: '2', source: 'f', line: 2 },
       { key: 'a', value: '3', source: 'f', line: 3, overriddenLine: 1 },
     ])
   })
 
-  test('loses white space after a value, of which Java would make an unreadable number', () => {
+  test('trims trailing white space', () => {
     expect(parseProperties('listenPort=1 \t', 'f').entries[0]?.value).toBe('1')
   })
 
-  test('lets the command line win', () => {
+  test('applies command-line overrides', () => {
     const entries = override(parseProperties('a=1\nb=2', 'f'), 'a', '9').entries
     expect(entries).toEqual([
       { key: 'b', value: '2', source: 'f', line: 2 },
@@ -40,7 +40,7 @@ describe('a .properties text', () => {
       ),
       { selector: ([key]) => key },
     ),
-  ])('is read as it was written, whatever the keys and values', (pairs) => {
+  ])('round-trips arbitrary keys and values', (pairs) => {
     const read = parseProperties(formatProperties(pairs, 'made by a test'), 'f').entries
     expect(read.map(({ key, value }) => [key, value])).toEqual(pairs)
   })

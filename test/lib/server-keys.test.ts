@@ -8,17 +8,17 @@ const keysOf = (given: Partial<ServerKeysDeps>): ServerKeys => {
   return new ServerKeys({ server: 'toy', honoured, withoutMeaning: [], unsupported: [], ...given })
 }
 
-test('a key is known in one way only', () => {
-  expect(() => keysOf({ withoutMeaning: [['no ports', 'port']] })).toThrow('port is of one class')
+test('rejects a key that is classified twice', () => {
+  expect(() => keysOf({ withoutMeaning: [['no ports', 'port']] })).toThrow('key port is classified twice')
   expect(() => keysOf({ withoutMeaning: [['no threads', 'threads']], unsupported: [['none', 'threads=1']] })).toThrow()
 })
 
-test('a key that should change something and does not is warned of, unless it says what happens anyway', () => {
+test('warns about unknown keys and unsupported non-default values', () => {
   const keys = keysOf({ withoutMeaning: [['no threads', 'threads']], unsupported: [['no TLS', 'tls=false mode=']] })
   const warnings = (text: string): readonly string[] => keys.warnings(parseProperties(text, 'f'))
   expect(warnings('port=2\nthreads=4\ntls=FALSE\nmode=\ntls=')).toEqual([])
   expect(warnings('tls=true\nPort=2')).toEqual([
-    'f:1: tls is not supported and changes nothing: no TLS',
-    'f:2: Port is not a key of a toy and changes nothing; did you mean port?',
+    'f:1: tls is not supported and is ignored: no TLS',
+    'f:2: Port is not a known toy key and is ignored; did you mean port?',
   ])
 })

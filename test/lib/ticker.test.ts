@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { Ticker } from '../../src/lib/ticker.ts'
 
-/** Time by hand, and one timer, as a beat arms no more. */
+/** A manual clock that asserts that at most one timer is armed. */
 class OneTimer {
   nowMs = 0
   wakes = 0
@@ -17,12 +17,12 @@ class OneTimer {
     },
   })
 
-  /** The timers of the process are others now: what was armed does not come. */
+  /** Drops the armed timer, as installing fake timers would. */
   lose(): void {
     this.#armed = undefined
   }
 
-  /** Wakes for what is armed until then. */
+  /** Fires all timers due up to `ms`. */
   advanceTo(ms: number): void {
     for (let armed = this.#armed; armed !== undefined && armed.atMs <= ms; armed = this.#armed) {
       this.#armed = undefined
@@ -34,7 +34,7 @@ class OneTimer {
   }
 }
 
-test('what is called every 50, 100 and 250 ms wakes the process no more often than the first alone, whenever it began', () => {
+test('periods of 50, 100 and 250 ms share wake-ups regardless of start time', () => {
   const time = new OneTimer()
   const calls = { 50: 0, 100: 0, 250: 0 }
   time.beat.every(50, () => calls[50]++)
@@ -49,7 +49,7 @@ test('what is called every 50, 100 and 250 ms wakes the process no more often th
   expect(calls).toEqual({ 50: 80, 100: 30, 250: 12 })
 })
 
-test('a call that is taken back does not come, nor does one that another call of the same turn takes back', () => {
+test('a cancelled task does not run, even if cancelled in the same tick', () => {
   const time = new OneTimer()
   const seen: string[] = []
   const ends = [time.beat.every(100, () => ends.map((end) => end())), time.beat.every(100, () => seen.push('second'))]
@@ -58,7 +58,7 @@ test('a call that is taken back does not come, nor does one that another call of
   expect(seen).toEqual(['other', 'other'])
 })
 
-test('after the process stood still each call comes once', () => {
+test('runs each task once after a pause', () => {
   const time = new OneTimer()
   let calls = 0
   time.beat.every(100, () => calls++)
@@ -69,21 +69,21 @@ test('after the process stood still each call comes once', () => {
   expect(calls).toBe(2)
 })
 
-test('where one call throws the others of its turn come none the less, and it again at its next time', () => {
+test('a throwing task does not block the others and stays scheduled', () => {
   const time = new OneTimer()
   const seen: string[] = []
   time.beat.every(100, () => {
     seen.push('throws')
-    throw new Error('of the call')
+    throw new Error('task failed')
   })
   time.beat.every(100, () => seen.push('other'))
-  expect(() => time.advanceTo(100)).toThrow('of the call')
+  expect(() => time.advanceTo(100)).toThrow('task failed')
   time.advanceTo(100)
   expect(seen).toEqual(['throws', 'other'])
-  expect(() => time.advanceTo(200)).toThrow('of the call')
+  expect(() => time.advanceTo(200)).toThrow('task failed')
 })
 
-test('calls come again with the next one that is asked for where the process had other timers for a while', () => {
+test('recovers from a lost timer when a task is added', () => {
   const time = new OneTimer()
   const seen: string[] = []
   time.beat.every(100, () => seen.push('first'))

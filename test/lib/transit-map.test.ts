@@ -2,8 +2,8 @@ import { describe, expect, test } from 'vitest'
 import { TransitMap } from '../../src/lib/transit-map.ts'
 import { collectGarbage, collectYoungGarbage } from '../support/collect-garbage.ts'
 
-describe('a map for what passes through', () => {
-  test('gives each value back once', () => {
+describe('TransitMap', () => {
+  test('take returns a value once', () => {
     const map = new TransitMap<number, { name: string }>()
     map.set(1, { name: 'one' })
     expect([map.size, map.has(1), map.get(1)?.name]).toEqual([1, true, 'one'])
@@ -11,7 +11,7 @@ describe('a map for what passes through', () => {
     expect([map.size, map.has(1), map.get(1), map.take(1)]).toEqual([0, false, undefined, undefined])
   })
 
-  test('is gone through in the order in which they came, without those that are taken meanwhile', () => {
+  test('iterates in insertion order and skips entries removed meanwhile', () => {
     const map = new TransitMap<number, { name: string }>()
     for (const [key, name] of ['a', 'b', 'c'].entries()) map.set(key, { name })
     expect(map.first()).toEqual([0, { name: 'a' }])
@@ -23,7 +23,7 @@ describe('a map for what passes through', () => {
     expect(seen).toEqual(['a', 'c'])
   })
 
-  test('lets the memory of what left it go without a look at the whole heap, as the map of the language does not', async () => {
+  test('unlike Map, lets young-generation collections free removed values', async () => {
     const own = new TransitMap<number, object>()
     const plain = new Map<number, object>()
     const ofOwn = await keptOf(own, (key) => own.take(key))
@@ -32,12 +32,12 @@ describe('a map for what passes through', () => {
   })
 })
 
-/** Bytes that are left of 24 MB which passed through, eight at a time. */
+/** Passes 24 MB through the map, eight values at a time, and returns the bytes still retained. */
 async function keptOf(
   map: { set(key: number, value: object): unknown },
   take: (key: number) => unknown,
 ): Promise<number> {
-  // Other tests ran in this process: what they left would go meanwhile, and with it what is looked for here.
+  // Collect first, so that garbage from other tests does not distort the measurement.
   await collectGarbage()
   const before = process.memoryUsage().heapUsed
   for (let key = 0; key < 3_000; key++) {

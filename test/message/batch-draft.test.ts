@@ -8,7 +8,7 @@ import { anyDraft, draft } from './drafts.ts'
 
 const PLACE = { index: 7, term: 2, offset: 2 ** 40, timestampMs: 1_763_708_400_999, previousCrc: 5, endsSegment: false }
 
-/** Written behind `at` bytes, into memory that is not clean. */
+/** Writes the entry at position `at` of a buffer filled with garbage. */
 function entryOf(records: readonly MessagesDraft[], at: number): { frame: Buffer; offsets: number[] } {
   const count = records.reduce((sum, some) => sum + draftMessages(some), 0)
   const entry = { records, queueOffsets: Array.from({ length: count }, (_, n) => 2 ** 33 + n), command: undefined }
@@ -18,17 +18,17 @@ function entryOf(records: readonly MessagesDraft[], at: number): { frame: Buffer
   return { frame: memory.subarray(at), offsets }
 }
 
-/** With the head of the first, as a part of a request that is itself a part of its memory. */
+/** Builds a batch draft inside a larger request that has a non-zero byte offset. */
 function batchOf(head: RecordDraft, contents: readonly RecordDraft[]): MessagesDraft {
   const batch = encodeBatch(contents.map((content) => ({ ...content, properties: content.properties.toString() })))
   const request = Buffer.concat([Buffer.from('before:part'), batch, Buffer.from('behind')]).subarray(7)
   return batchDraft(head, request, { start: 4, end: 4 + batch.length })
 }
 
-describe('the draft of a batch', () => {
+describe('batch draft', () => {
   const sends = fc.array(fc.tuple(anyDraft, fc.array(anyDraft, { minLength: 1, maxLength: 5 })), { maxLength: 3 })
 
-  test.prop([sends, anyDraft])('is written as the drafts of its messages are, byte for byte', (batches, alone) => {
+  test.prop([sends, anyDraft])('encodes to the same bytes as individual drafts', (batches, alone) => {
     const oneByOne = batches.flatMap(([head, contents]) =>
       contents.map(({ flag, body, properties }) => ({ ...head, flag, body, properties })),
     )
@@ -36,7 +36,7 @@ describe('the draft of a batch', () => {
     expect(entryOf([alone, ...together, alone], 3)).toEqual(entryOf([alone, ...oneByOne, alone], 0))
   })
 
-  test('is refused where its last message is not whole, before anything is written', () => {
+  test('rejects a truncated last message before writing', () => {
     const one = { flag: 0, body: Buffer.from('body'), properties: 'TAGS\u0001A\u0002' }
     const batch = encodeBatch([one, one])
     expect(() => batchDraft(draft(), batch, { start: 0, end: batch.length - 1 })).toThrow(

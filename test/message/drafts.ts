@@ -6,7 +6,7 @@ import type { Host, RecordDraft } from '../../src/message/record.ts'
 
 export const host = (...ip: number[]): Host => ({ ip: Uint8Array.from(ip), port: 10911 })
 
-/** A draft with everything set to something plain. */
+/** A draft with default values. */
 export function draft(changes: Partial<RecordDraft> = {}): RecordDraft {
   return {
     topic: 'TopicTest',
@@ -24,7 +24,7 @@ export function draft(changes: Partial<RecordDraft> = {}): RecordDraft {
   }
 }
 
-/** A draft for each of their records. */
+/** Expands batches into one draft per record. */
 export function recordDrafts(drafts: readonly MessagesDraft[]): RecordDraft[] {
   return drafts.flatMap((some) =>
     'batch' in some ? decodeBatch(some.batch, some.place).map((content) => ({ ...some.head, ...content })) : some,

@@ -64,9 +64,9 @@ function frameOf(
   return { frame, offsets: writeEntry(draft, frame, 0, length, at) }
 }
 
-describe('the frame of an entry', () => {
+describe('entry frame', () => {
   test.prop([fc.array(record, { maxLength: 5 }), fc.option(bytes(100), { nil: undefined }), place])(
-    'says what was put in',
+    'round-trips all fields',
     (records, command, at) => {
       const { frame, offsets } = frameOf(records, command, at)
       expect(frameFault(frame, 0, frame.length)).toBeUndefined()
@@ -95,7 +95,7 @@ describe('the frame of an entry', () => {
   )
 
   test.prop([fc.array(record, { maxLength: 2 }), place, fc.nat(), fc.nat(7)])(
-    'shows every flipped bit',
+    'detects any flipped bit',
     (records, at, where, bit) => {
       const { frame } = frameOf(records, Buffer.from('command'), at)
       const byte = where % frame.length
@@ -104,16 +104,16 @@ describe('the frame of an entry', () => {
     },
   )
 
-  test.prop([fc.array(record, { maxLength: 2 }), place, fc.nat()])('shows that it is cut', (records, at, where) => {
+  test.prop([fc.array(record, { maxLength: 2 }), place, fc.nat()])('detects truncation', (records, at, where) => {
     const { frame } = frameOf(records, undefined, at)
     expect(frameFault(frame, 0, where % frame.length)).toBeDefined()
   })
 
-  test.prop([bytes(200)])('is not seen in other bytes', (noise) => {
+  test.prop([bytes(200)])('rejects random bytes', (noise) => {
     expect(frameFault(noise, 0, noise.length)).toBeDefined()
   })
 
-  test.prop([place, place])('fits its own place only', (one, other) => {
+  test.prop([place, place])('detects a wrong index, offset, term or chain checksum', (one, other) => {
     const frame = Buffer.alloc(FRAME_HEADER_BYTES)
     writePlainEntry(FrameKind.empty, undefined, frame, 0, one)
     expect(frameKind(frame, 0)).toBe(FrameKind.empty)
@@ -128,7 +128,7 @@ describe('the frame of an entry', () => {
     expect(placeFault(frame, 0, { ...one, minTerm: 0, previousCrc: crc })).toBe('chain')
   })
 
-  test('of an unknown version or kind is refused though its checksum is right', async () => {
+  test('rejects an invalid version, kind or command length despite a valid checksum', async () => {
     const { crc32 } = await import('node:zlib')
     const at = { index: 1, term: 1, offset: 0, timestampMs: 1, previousCrc: 0, endsSegment: false }
     for (const [byte, value] of [
@@ -144,7 +144,7 @@ describe('the frame of an entry', () => {
     }
   })
 
-  test('is chained by the checksum that covers all of it', () => {
+  test('includes the command in the checksum', () => {
     const at = { index: 1, term: 1, offset: 0, timestampMs: 1, previousCrc: 0, endsSegment: false }
     const { frame: one } = frameOf([], Buffer.from('one'), at)
     const { frame: two } = frameOf([], Buffer.from('two'), at)

@@ -12,7 +12,7 @@ test.each([
   [-SAFE - 1n, false],
   [2n ** 63n - 1n, false],
   [-(2n ** 63n), false],
-])('%s is read as a number just where it is a safe integer', (value, isSafe) => {
+])('reads %s as a number only if it is a safe integer', (value, isSafe) => {
   const bytes = Buffer.alloc(11, 0xff)
   bytes.writeBigInt64BE(value, 3)
   expect([isSafeInt64(bytes, 3), readInt64(bytes, 3)]).toEqual([isSafe, isSafe ? Number(value) : Number.NaN])

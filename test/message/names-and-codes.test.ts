@@ -29,7 +29,7 @@ describe('tags code', () => {
   })
 
   test.prop([fc.string({ unit: 'grapheme' }), fc.string()])(
-    'is the same over bytes, and goes on from a prefix',
+    'hashes bytes like strings and continues from a seed',
     (a, b) => {
       const bytes = Buffer.from(a)
       expect(javaHashCodeOfBytes(bytes, 0, bytes.length, javaHashCode(b))).toBe(javaHashCode(b + a))
@@ -38,14 +38,14 @@ describe('tags code', () => {
 })
 
 describe('message ids', () => {
-  test('an offset id is the one that RocketMQ makes', () => {
+  test('offset ids match RocketMQ', () => {
     expect(encodeOffsetMessageId(host(127, 0, 0, 1), 0x1234567890)).toBe('7F00000100002A9F0000001234567890')
   })
 
   test.prop([
     fc.oneof(fc.uint8Array({ minLength: 4, maxLength: 4 }), fc.uint8Array({ minLength: 16, maxLength: 16 })),
     fc.maxSafeNat(),
-  ])('an offset id decodes to what it was made of', (ip, offset) => {
+  ])('offset ids round-trip', (ip, offset) => {
     const id = encodeOffsetMessageId({ ip, port: 1234 }, offset)
     expect(id).toMatch(/^[0-9A-F]+$/)
     const decoded = decodeOffsetMessageId(id)
@@ -53,16 +53,16 @@ describe('message ids', () => {
     expect([decoded.storeHost.port, decoded.offset]).toEqual([1234, offset])
   })
 
-  test.prop([fc.string({ maxLength: 60 })])('any other text is refused with a code', (text) => {
+  test.prop([fc.string({ maxLength: 60 })])('rejects malformed ids with MESSAGE_BAD_ID', (text) => {
     fc.pre(!/^([0-9a-fA-F]{32}|[0-9a-fA-F]{56})$/.test(text))
     expect(thrown(() => decodeOffsetMessageId(text))).toBe('MESSAGE_BAD_ID')
   })
 
-  test('an id whose offset is over 2^53 is refused', () => {
+  test('rejects an id whose offset exceeds 2^53', () => {
     expect(thrown(() => decodeOffsetMessageId('F'.repeat(32)))).toBe('MESSAGE_BAD_ID')
   })
 
-  test('unique ids are unique, also over the turn of a month', () => {
+  test('unique ids stay unique across a month boundary', () => {
     let nowMs = new Date(2026, 0, 31, 23, 59, 59, 999).getTime()
     const next = uniqueIds({
       clock: { ...systemClock, nowMs: () => nowMs },
@@ -80,7 +80,7 @@ describe('message ids', () => {
     expect(ids.size).toBe(10_000)
   })
 
-  test('unique ids are unique where a clock is set back, and each time comes twice', () => {
+  test('unique ids stay unique when the clock moves backward', () => {
     let nowMs = new Date(2026, 1, 1).getTime()
     const clock = { ...systemClock, nowMs: () => nowMs }
     const next = uniqueIds({ clock, random: seededRandom(1), ip: host(10, 0, 0, 1).ip, pid: 1 })
@@ -94,27 +94,27 @@ describe('message ids', () => {
   })
 })
 
-describe('the body of a batch', () => {
+describe('batch body', () => {
   const message = fc.record({
     flag: fc.integer({ min: -0x80000000, max: 0x7fffffff }),
     body: fc.uint8Array({ maxLength: 50 }).map((bytes) => Buffer.from(bytes)),
     properties: fc.string({ unit: 'grapheme', maxLength: 30 }),
   })
 
-  test('is the one that RocketMQ makes', () => {
+  test('matches the RocketMQ encoding', () => {
     const batch = encodeBatch([{ flag: 1, body: Buffer.from('ab'), properties: 'c' }])
     expect(batch.toString('hex')).toBe(
       ['00000019', '00000000', '00000000', '00000001', '000000026162', '000163'].join(''),
     )
   })
 
-  test.prop([fc.array(message, { minLength: 1, maxLength: 10 })])('decodes to what it was made of', (messages) => {
+  test.prop([fc.array(message, { minLength: 1, maxLength: 10 })])('round-trips', (messages) => {
     const decoded = decodeBatch(encodeBatch(messages))
     expect(decoded.map((one) => ({ ...one, properties: one.properties.toString() }))).toEqual(messages)
   })
 
   test.prop([fc.array(message, { minLength: 1, maxLength: 4 }), fc.nat(), fc.integer({ min: 1, max: 255 })])(
-    'with a changed byte is refused with a code or still made of whole messages',
+    'decodes or fails with MESSAGE_BAD_BATCH after a byte is corrupted',
     (messages, place, flip) => {
       const bytes = encodeBatch(messages)
       const at = place % bytes.length
@@ -124,7 +124,7 @@ describe('the body of a batch', () => {
     },
   )
 
-  test('that is empty, or of more messages than allowed, is refused', () => {
+  test('rejects empty and oversized batches', () => {
     expect(thrown(() => decodeBatch(Buffer.alloc(0)))).toBe('MESSAGE_BAD_BATCH')
     const one = { flag: 0, body: Buffer.from('x'), properties: '' }
     expect(thrown(() => decodeBatch(encodeBatch([one, one, one]), undefined, 2))).toBe('MESSAGE_BAD_BATCH')
@@ -134,27 +134,27 @@ describe('the body of a batch', () => {
 describe('compression', () => {
   const text = Buffer.from('the same again and '.repeat(1000))
 
-  test.each(['zlib', 'lz4'] as const)('%s restores what it made smaller', (type) => {
+  test.each(['zlib', 'lz4'] as const)('%s round-trips and reduces size', (type) => {
     const small = compressBody(text, type)
     expect(small.length).toBeLessThan(text.length / 5)
     expect(restoreBody(small, compressionSysFlag(type), 1_000_000)).toEqual(text)
   })
 
-  test('a body without the bit is left alone', () => {
+  test('returns the body unchanged without the compressed flag', () => {
     expect(restoreBody(text, 0x300, 10)).toBe(text)
   })
 
-  test('clients that set no type mean zlib', () => {
+  test('defaults to zlib when no type is set', () => {
     expect(restoreBody(compressBody(text, 'zlib'), 0x1, 1_000_000)).toEqual(text)
   })
 
-  test('the bits are those of RocketMQ', () => {
+  test('uses the RocketMQ flag bits', () => {
     expect(compressionSysFlag('zlib')).toBe(0x301)
     expect(compressionSysFlag('lz4')).toBe(0x101)
     expect(compressionSysFlag('zstd')).toBe(0x201)
   })
 
-  test.each(['zlib', 'lz4', 'zstd'] as const)('a %s body that restores to more than the limit is refused', (type) => {
+  test.each(['zlib', 'lz4', 'zstd'] as const)('rejects a %s body that decompresses beyond the limit', (type) => {
     const bomb = compressBody(Buffer.alloc(32 * 1024 * 1024), type)
     expect(thrown(() => restoreBody(bomb, compressionSysFlag(type), 1_000_000))).toBe('MESSAGE_BAD_COMPRESSION')
   })
@@ -162,12 +162,12 @@ describe('compression', () => {
   test.prop([
     fc.constantFrom('zlib' as const, 'lz4' as const, 'zstd' as const),
     fc.uint8Array({ minLength: 1, maxLength: 60 }),
-  ])('random bytes are refused with a code', (type, bytes) => {
+  ])('random bytes fail only with MESSAGE_BAD_COMPRESSION', (type, bytes) => {
     const code = thrown(() => restoreBody(Buffer.from(bytes), compressionSysFlag(type), 1000))
     expect([undefined, 'MESSAGE_BAD_COMPRESSION']).toContain(code)
   })
 
-  /** `text`, as the zstd tool writes it: without its size and a checksum, and with both. */
+  /** `text` compressed by the zstd CLI, without and with content size and checksum. */
   const zstdFrames = [
     'KLUv/QBY3QAAmHRoZSBzYW1lIGFnYWluIGFuZCABAEUU22cY',
     'KLUv/WQ4Sd0AAJh0aGUgc2FtZSBhZ2FpbiBhbmQgAQBFFNtnGG+GfXE=',
@@ -180,7 +180,7 @@ describe('compression', () => {
     }
   })
 
-  test('what a zstd frame declares costs no memory', () => {
+  test('does not allocate the sizes that a zstd frame declares', () => {
     const before = process.memoryUsage.rss()
     // A second frame that declares a 1 GB window.
     const greedy = hex('28b52ffd00000b00004128b52ffd00a00a0000410a0000410b000041')
@@ -219,13 +219,13 @@ describe('compression', () => {
     expect([undefined, 'MESSAGE_BAD_COMPRESSION']).toContain(code)
   })
 
-  test('an unknown type is refused', () => {
+  test('rejects an unknown compression type', () => {
     expect(thrown(() => restoreBody(text, 0x401, 10))).toBe('MESSAGE_COMPRESSION_UNSUPPORTED')
   })
 })
 
 describe('names', () => {
-  test('topics are checked as TopicValidator does', () => {
+  test('validates topics like TopicValidator', () => {
     expect(topicFault('%RETRY%group-1_a|b')).toBeUndefined()
     expect(topicFault('x'.repeat(127))).toBeUndefined()
     expect(topicFault('x'.repeat(128))).toContain('longer than topic max length: 127')
@@ -236,14 +236,14 @@ describe('names', () => {
     expect(topicFault('ü')).toContain('illegal')
   })
 
-  test('groups are at most 120 long', () => {
+  test('limits group names to 120 characters', () => {
     expect(groupFault('g'.repeat(120))).toBeUndefined()
     expect(groupFault('g'.repeat(121))).toContain('120')
     expect(groupFault('')).toBe('The specified group is blank.')
     expect(groupFault('a b')).toContain('illegal')
   })
 
-  test('system topics are known, and those that clients cannot send to', () => {
+  test('identifies system topics and topics closed to producers', () => {
     expect(isSystemTopic('rmq_sys_wheel_timer')).toBe(true)
     expect(isSystemTopic('TBW102')).toBe(true)
     expect(isSystemTopic('TopicTest')).toBe(false)

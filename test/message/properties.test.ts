@@ -14,7 +14,7 @@ import {
 import { anyProperties } from './drafts.ts'
 import { thrown } from '../support/error-code.ts'
 
-/** RocketMQ MessageDecoder.string2messageProperties, line by line. */
+/** A direct port of RocketMQ MessageDecoder.string2messageProperties. */
 function naive(text: string): Map<string, string> {
   const map = new Map<string, string>()
   let index = 0
@@ -32,7 +32,7 @@ function naive(text: string): Map<string, string> {
   return map
 }
 
-/** Texts full of separators, broken pairs and well-known names. */
+/** Strings with separators, malformed pairs and well-known names. */
 const wild = fc
   .array(fc.constantFrom('\u0001', '\u0002', 'TAGS', 'KEYS', 'UNIQ_KEY', 'a', 'b c', 'é', 'TAGSx', 'XTAGS'), {
     maxLength: 30,
@@ -40,22 +40,22 @@ const wild = fc
   .map((parts) => parts.join(''))
 
 describe('properties', () => {
-  test.prop([anyProperties])('what is encoded is what is decoded', (properties) => {
+  test.prop([anyProperties])('round-trips', (properties) => {
     expect(decodeProperties(encodeProperties(properties))).toEqual(properties)
   })
 
-  test.prop([wild])('any text is read as RocketMQ reads it', (text) => {
+  test.prop([wild])('parses arbitrary text like RocketMQ', (text) => {
     expect(parseProperties(text)).toEqual(naive(text))
   })
 
   test.prop([wild, fc.constantFrom('TAGS', 'KEYS', 'UNIQ_KEY', 'a', 'é')])(
-    'one property found in the bytes is the one that decoding finds',
+    'findProperty agrees with full decoding',
     (text, name) => {
       expect(findProperty(Buffer.from(text), name)).toBe(naive(text).get(name))
     },
   )
 
-  test.prop([wild])('what is indexed is found where decoding finds it', (text) => {
+  test.prop([wild])('locateIndexed agrees with full decoding', (text) => {
     const bytes = Buffer.concat([Buffer.from('..'), Buffer.from(text), Buffer.from('\u0002TAGS\u0001no\u0002')])
     const places = { tags: 9, tagsEnd: 9, keys: 9, keysEnd: 9, uniqueKey: 9, uniqueKeyEnd: 9 }
     locateIndexed(bytes, 2, 2 + Buffer.byteLength(text), places)
@@ -67,23 +67,26 @@ describe('properties', () => {
     expect(value(places.uniqueKey, places.uniqueKeyEnd)).toBe(expected.get('UNIQ_KEY'))
   })
 
-  test.prop([wild, fc.constantFrom('TAGS', 'KEYS', 'a')])('replacing sets one and leaves the others', (text, name) => {
-    const expected = naive(text).set(name, 'new')
-    expect(decodeProperties(replaceProperty(Buffer.from(text), name, 'new'))).toEqual(expected)
-  })
+  test.prop([wild, fc.constantFrom('TAGS', 'KEYS', 'a')])(
+    'replaceProperty changes only the named property',
+    (text, name) => {
+      const expected = naive(text).set(name, 'new')
+      expect(decodeProperties(replaceProperty(Buffer.from(text), name, 'new'))).toEqual(expected)
+    },
+  )
 
-  test.prop([wild, fc.constantFrom('TAGS', 'KEYS', 'a')])('removing leaves the others', (text, name) => {
+  test.prop([wild, fc.constantFrom('TAGS', 'KEYS', 'a')])('removeProperty keeps the other properties', (text, name) => {
     const expected = naive(text)
     expected.delete(name)
     expect(decodeProperties(removeProperty(Buffer.from(text), name))).toEqual(expected)
   })
 
-  test('removing what is not there gives the same bytes', () => {
+  test('removeProperty returns the same buffer if the name is absent', () => {
     const bytes = encodeProperties([['a', 'b']])
     expect(removeProperty(bytes, 'c')).toBe(bytes)
   })
 
-  test('the string that RocketMQ makes is the one we make', () => {
+  test('matches the RocketMQ encoding', () => {
     expect(
       encodeProperties([
         ['TAGS', 'A'],
@@ -92,7 +95,7 @@ describe('properties', () => {
     ).toBe('TAGS\u0001A\u0002KEYS\u0001k1 k2\u0002')
   })
 
-  test('separators and empty values are refused', () => {
+  test('rejects separators and empty names or values', () => {
     for (const [name, value] of [
       ['', 'x'],
       ['a', ''],
@@ -104,14 +107,14 @@ describe('properties', () => {
     }
   })
 
-  test('32,767 bytes are the most', () => {
+  test('enforces the 32,767-byte limit', () => {
     const fitting = encodeProperties([['a', 'x'.repeat(32_764)]])
     expect(fitting.length).toBe(32_767)
     expect(thrown(() => encodeProperties([['a', 'x'.repeat(32_765)]]))).toBe('MESSAGE_BAD_PROPERTIES')
     expect(thrown(() => appendProperty(fitting, 'b', 'y'))).toBe('MESSAGE_BAD_PROPERTIES')
   })
 
-  test('a pair is appended behind a text that lacks its last separator', () => {
+  test('appends after a missing final separator', () => {
     expect(decodeProperties(appendProperty(Buffer.from('a\u0001b'), 'c', 'd'))).toEqual(
       new Map([
         ['a', 'b'],
@@ -120,7 +123,7 @@ describe('properties', () => {
     )
   })
 
-  test('names are those of MessageConst', () => {
+  test('names match MessageConst', () => {
     expect(PropertyName.FIRST_POP_TIME).toBe('1ST_POP_TIME')
     expect(PropertyName.TRANSACTION_ID).toBe('__transactionId__')
   })

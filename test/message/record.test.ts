@@ -34,9 +34,9 @@ function encode(value: RecordDraft): Buffer {
   return bytes
 }
 
-describe('the stored-message record', () => {
-  // Put together by hand from RocketMQ MessageExtEncoder.encode, field by field.
-  test('an IPv4 V1 record has the bytes that RocketMQ stores', () => {
+describe('stored message record', () => {
+  // Derived by hand from RocketMQ MessageExtEncoder.encode.
+  test('an IPv4 V1 record matches the RocketMQ encoding', () => {
     const expected = [
       '00000073', // size
       'daa320a7', // magic V1
@@ -60,7 +60,7 @@ describe('the stored-message record', () => {
     expect(bytes.toString('hex')).toBe(expected)
   })
 
-  test('a topic over 127 bytes makes a V2 record with a two-byte length', () => {
+  test('uses V2 with a two-byte length for topics over 127 bytes', () => {
     const topic = '%RETRY%'.padEnd(128, 'x')
     const bytes = encode(draft({ topic }))
     expect(bytes.readUInt32BE(4)).toBe(0xdaa320ab)
@@ -77,7 +77,7 @@ describe('the stored-message record', () => {
     expect(recordSysFlag(encode(draft({ sysFlag: SysFlag.bornHostV6 | SysFlag.storeHostV6 })), 0)).toBe(0)
   })
 
-  test.prop([anyDraft])('what is written is what is decoded', (value) => {
+  test.prop([anyDraft])('round-trips', (value) => {
     const message = decodeRecord(encode(value), 0)
     const { sysFlag, bornHost, storeHost, body, properties, ...rest } = message
     const hosts = SysFlag.bornHostV6 | SysFlag.storeHostV6
@@ -98,35 +98,32 @@ describe('the stored-message record', () => {
     })
   })
 
-  test.prop([anyDraft, fc.nat(50)])(
-    'fields read in place are those of the decoded message, wherever it lies',
-    (value, at) => {
-      const bytes = Buffer.concat([Buffer.alloc(at, 0xee), encode(value), Buffer.alloc(9, 0xdd)])
-      const message = decodeRecord(bytes, at)
-      expect(recordSize(bytes, at)).toBe(message.size)
-      expect(recordBodyCrc(bytes, at)).toBe(message.bodyCrc)
-      expect(recordQueueId(bytes, at)).toBe(message.queueId)
-      expect(recordFlag(bytes, at)).toBe(message.flag)
-      expect(recordQueueOffset(bytes, at)).toBe(message.queueOffset)
-      expect(recordOffset(bytes, at)).toBe(message.offset)
-      expect(recordSysFlag(bytes, at)).toBe(message.sysFlag)
-      expect(recordBornTimestampMs(bytes, at)).toBe(message.bornTimestampMs)
-      expect(recordStoreTimestampMs(bytes, at)).toBe(message.storeTimestampMs)
-      expect(recordReconsumeTimes(bytes, at)).toBe(message.reconsumeTimes)
-      expect(recordPreparedTransactionOffset(bytes, at)).toBe(message.preparedTransactionOffset)
-      expect(recordBody(bytes, at)).toEqual(message.body)
-      expect(recordTopic(bytes, at)).toBe(message.topic)
-      expect(recordProperties(bytes, at)).toEqual(message.properties)
-    },
-  )
+  test.prop([anyDraft, fc.nat(50)])('in-place readers agree with decodeRecord at any position', (value, at) => {
+    const bytes = Buffer.concat([Buffer.alloc(at, 0xee), encode(value), Buffer.alloc(9, 0xdd)])
+    const message = decodeRecord(bytes, at)
+    expect(recordSize(bytes, at)).toBe(message.size)
+    expect(recordBodyCrc(bytes, at)).toBe(message.bodyCrc)
+    expect(recordQueueId(bytes, at)).toBe(message.queueId)
+    expect(recordFlag(bytes, at)).toBe(message.flag)
+    expect(recordQueueOffset(bytes, at)).toBe(message.queueOffset)
+    expect(recordOffset(bytes, at)).toBe(message.offset)
+    expect(recordSysFlag(bytes, at)).toBe(message.sysFlag)
+    expect(recordBornTimestampMs(bytes, at)).toBe(message.bornTimestampMs)
+    expect(recordStoreTimestampMs(bytes, at)).toBe(message.storeTimestampMs)
+    expect(recordReconsumeTimes(bytes, at)).toBe(message.reconsumeTimes)
+    expect(recordPreparedTransactionOffset(bytes, at)).toBe(message.preparedTransactionOffset)
+    expect(recordBody(bytes, at)).toEqual(message.body)
+    expect(recordTopic(bytes, at)).toBe(message.topic)
+    expect(recordProperties(bytes, at)).toEqual(message.properties)
+  })
 
-  test.prop([fc.array(anyDraft, { maxLength: 5 })])('records back to back decode in order', (drafts) => {
+  test.prop([fc.array(anyDraft, { maxLength: 5 })])('decodes concatenated records in order', (drafts) => {
     const messages = decodeRecords(Buffer.concat(drafts.map(encode)))
     expect(messages.map((message) => message.topic)).toEqual(drafts.map((value) => value.topic))
   })
 
   test.prop([anyDraft, fc.nat(), fc.integer({ min: 1, max: 255 })])(
-    'a byte that changed is refused with a code, or changes only its own field, and never reads beyond the bytes',
+    'a corrupt byte causes MESSAGE_BAD_RECORD or leaves the record size intact',
     (value, place, flip) => {
       const bytes = encode(value)
       const at = place % bytes.length
@@ -139,18 +136,18 @@ describe('the stored-message record', () => {
     },
   )
 
-  test.prop([fc.uint8Array({ maxLength: 400 })])('random bytes are refused with a code', (random) => {
+  test.prop([fc.uint8Array({ maxLength: 400 })])('rejects random bytes', (random) => {
     const bytes = Buffer.from(random)
     expect(recordFault(bytes, 0, bytes.length)).toBeTypeOf('string')
   })
 
-  test.prop([anyDraft, fc.nat()])('a record that is cut off is refused', (value, cut) => {
+  test.prop([anyDraft, fc.nat()])('rejects a truncated record', (value, cut) => {
     const bytes = encode(value)
     const kept = bytes.subarray(0, cut % bytes.length)
     expect(recordFault(kept, 0, kept.length)).toBeTypeOf('string')
   })
 
-  test('a body that changed is refused by its checksum', () => {
+  test('detects a corrupt body by its checksum', () => {
     const bytes = encode(draft())
     const body = recordBody(bytes, 0)
     body[0] = 0x48
@@ -158,15 +155,15 @@ describe('the stored-message record', () => {
     expect(recordFault(bytes, 0, bytes.length, true)).toBe('body checksum')
   })
 
-  test('the smallest record is as long as is said', () => {
+  test('the smallest record has RECORD_BYTES_MIN bytes', () => {
     const smallest = draft({ topic: '', body: Buffer.alloc(0), properties: Buffer.alloc(0) })
     expect(recordLength(smallest)).toBe(RECORD_BYTES_MIN)
     expect(recordFault(encode(smallest), 0, RECORD_BYTES_MIN)).toBeUndefined()
   })
 
-  test('a number over 2^53 is refused, not rounded', () => {
+  test('rejects an offset over 2^53 instead of rounding it', () => {
     const bytes = encode(draft())
     bytes.writeBigInt64BE(2n ** 60n, 28)
-    expect(recordFault(bytes, 0, bytes.length)).toBe('offset is no safe integer')
+    expect(recordFault(bytes, 0, bytes.length)).toBe('offset is not a safe integer')
   })
 })

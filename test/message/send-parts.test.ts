@@ -45,9 +45,9 @@ function part(topic: string, body: string): OutgoingPart {
 const isWellFormed = ({ request }: OutgoingPart): boolean =>
   [request.topic, request.properties].every((text) => Buffer.from(text).toString() === text)
 
-describe('the parts of a send to many queues', () => {
+describe('multi-queue send parts', () => {
   it.prop([fc.array(fc.record({ queue, request: fc.oneof(single, batch) }).filter(isWellFormed), { maxLength: 8 })])(
-    'are read as written',
+    'round-trips',
     (parts) => {
       const body = encoded(parts)
       const read = decodeSendParts(body)
@@ -70,23 +70,23 @@ describe('the parts of a send to many queues', () => {
   }
 
   test.each([
-    ['that end in the middle', two.subarray(0, -1)],
-    ['that begin with a size below that of any part', changed(0, 0, 0, 0, 17)],
-    ['that begin with a negative size', changed(0, 0xff)],
-    ['whose topic is longer than the part', changed(16, 0xff, 0xff)],
-    ['that were born at no time', changed(8, 0x7f, 0xff)],
-    ['of noise', Buffer.from('some text')],
-  ])('%s are MESSAGE_BAD_BATCH', (_what, body) => {
+    ['a truncated body', two.subarray(0, -1)],
+    ['a size below the minimum', changed(0, 0, 0, 0, 17)],
+    ['a negative size', changed(0, 0xff)],
+    ['a topic longer than its part', changed(16, 0xff, 0xff)],
+    ['an unsafe born timestamp', changed(8, 0x7f, 0xff)],
+    ['arbitrary text', Buffer.from('some text')],
+  ])('rejects %s with MESSAGE_BAD_BATCH', (_what, body) => {
     expect(thrown(() => decodeSendParts(body))).toBe('MESSAGE_BAD_BATCH')
   })
 
-  test('that are too many are MESSAGE_BAD_BATCH', () => {
+  test('rejects too many parts with MESSAGE_BAD_BATCH', () => {
     expect(decodeSendParts(two, 2)).toHaveLength(2)
     expect(thrown(() => decodeSendParts(two, 1))).toBe('MESSAGE_BAD_BATCH')
   })
 })
 
-describe('the answers to parts', () => {
+describe('multi-queue send results', () => {
   const stored = fc.record({
     code: fc.constantFrom(0, 10, 11, 12),
     queueId: fc.nat(),
@@ -98,18 +98,18 @@ describe('the answers to parts', () => {
     remark: fc.string({ maxLength: 20 }).filter((text) => Buffer.from(text).toString() === text),
   })
 
-  it.prop([fc.array(fc.oneof(stored, refused), { maxLength: 8 })])('are read as written', (answers) => {
+  it.prop([fc.array(fc.oneof(stored, refused), { maxLength: 8 })])('round-trips', (answers) => {
     expect(decodePartAnswers(encodePartAnswers(answers), answers.length)).toEqual(answers)
   })
 
   const body = encodePartAnswers([{ code: 16, remark: 'no' }])
 
   test.each([
-    ['that are too few', body, 2],
-    ['that are too many', Buffer.concat([body, body]), 1],
-    ['that end in the middle', body.subarray(0, -1), 1],
-    ['with a negative length', Buffer.from([0, 0, 0, 16, 0xff, 0xff, 0xff, 0xff]), 1],
-  ])('%s are MESSAGE_BAD_BATCH', (_what, bad, count) => {
+    ['too few results', body, 2],
+    ['too many results', Buffer.concat([body, body]), 1],
+    ['a truncated body', body.subarray(0, -1), 1],
+    ['a negative length', Buffer.from([0, 0, 0, 16, 0xff, 0xff, 0xff, 0xff]), 1],
+  ])('rejects %s with MESSAGE_BAD_BATCH', (_what, bad, count) => {
     expect(thrown(() => decodePartAnswers(bad, count))).toBe('MESSAGE_BAD_BATCH')
   })
 })

@@ -1,4 +1,4 @@
-/** Who may send what to a secured name server, over real sockets. */
+/** Access control of a secured name server, over real sockets. */
 import { readFileSync } from 'node:fs'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { brokerOptionTable } from '../../src/broker/config/options-table.ts'
@@ -32,7 +32,7 @@ const optionsOf = (config: string) =>
   readNamesrvOptions(parseProperties(`listenPort=0\nbindAddress=127.0.0.1\n${config}`, 'test'), { homeFolder: '/' })
     .options
 
-/** As a stock client signs: nothing names the request code. */
+/** Signs like a stock client: the signature does not cover the request code. */
 function asStockAdmin(request: Request): Request {
   const header = { ...request.header, AccessKey: 'admin' }
   return { ...request, header: { ...header, Signature: new Signatures().sign(new SigningKey('secret'), header) } }
@@ -69,7 +69,7 @@ async function start(config = '', { files = new MemoryFiles(), hasSecret = true,
   return { address, connect, report }
 }
 
-test('every request code is unsupported or classified, and only public ones are answered anonymously', async () => {
+test('every request code is unsupported or classified, and only public ones are served anonymously', async () => {
   const { code } = (await start()).connect()
   const header = { ...place, topic: 'T', cluster: 'c', namespace: 'n', key: 'k', value: 'v' }
   const rules = new Map(Object.entries(requestAccess))
@@ -82,7 +82,7 @@ test('every request code is unsupported or classified, and only public ones are 
 })
 
 describe('node identity', () => {
-  test('the cluster secret admits a broker; no secret or another one does not, and is reported', async () => {
+  test('accepts the cluster secret, and rejects and reports a missing or wrong one', async () => {
     const { connect, report } = await start()
     expect(await connect().code(registration())).toBe(NO_PERMISSION)
     expect(await connect(new ClusterSecret('fedcba9876543210', 'test')).code(registration())).toBe(NO_PERMISSION)
@@ -95,7 +95,7 @@ describe('node identity', () => {
     expect(await (await start('', { hasSecret: false })).connect(secret).code(registration())).toBe(SUCCESS)
   })
 
-  test('a captured proof is valid for no other request, content or connection, and not twice', async () => {
+  test('a captured proof cannot be replayed, modified or used on another connection', async () => {
     const { address, connect } = await start()
     const broker = connect(secret)
     await broker.send(registration())
@@ -113,14 +113,14 @@ describe('node identity', () => {
     expect([await replay({}), await replay({})]).toEqual([SUCCESS, NO_PERMISSION])
   })
 
-  test('the allowlist admits stock brokers, but neither as administrators nor to open the name server', async () => {
+  test('the allowlist lets stock brokers register but grants no admin access', async () => {
     const { code } = (await start('brokerAllowlist=10.0.0.1;127.0.0.0/8')).connect()
     expect(await code(registration({ raftmqControlsAccess: false }))).toBe(SUCCESS)
     expect(await code(wipe)).toBe(NO_PERMISSION)
     expect(await (await start('brokerAllowlist=10.0.0.1')).connect().code(registration())).toBe(NO_PERMISSION)
   })
 
-  test('under mutual TLS a node certificate is one; a client certificate, a foreign one and none are not', async () => {
+  test('mutual TLS accepts node certificates and rejects client, untrusted and missing ones', async () => {
     const files = `tls.server.certPath=${path('node.pem')}\ntls.server.keyPath=${path('node.key')}`
     const config = `tls.server.mode=enforcing\n${files}\ntls.server.trustCertPath=${path('authority.pem')}`
     const { connect } = await start(config, { hasSecret: false })
@@ -138,7 +138,7 @@ describe('node identity', () => {
 })
 
 describe('administrative requests', () => {
-  test('are open only while leaders say that they are open too, also across a restart', async () => {
+  test('need credentials unless all leaders disable access control, including after a restart', async () => {
     const files = new MemoryFiles()
     const first = await start('', { files })
     const anonymous = first.connect()
@@ -159,7 +159,7 @@ describe('administrative requests', () => {
     expect(await second.connect().code(wipe)).toBe(SUCCESS)
   })
 
-  test('are never open with authenticationEnabled', async () => {
+  test('always need credentials with authenticationEnabled', async () => {
     const { connect } = await start(`authenticationEnabled=true\n${ADMIN}`)
     await connect(secret).send(registration({ raftmqControlsAccess: false }))
     expect([await connect().code(wipe), await connect().code(asAdmin(wipe))]).toEqual([NO_PERMISSION, SUCCESS])
@@ -212,7 +212,7 @@ describe('remote configuration', () => {
     expect(settable.filter(isSensitive)).toEqual([])
   })
 
-  test('nor those of a broker', () => {
+  test('cannot set addresses, paths or security settings of a broker', () => {
     const table: OptionTable = brokerOptionTable
     expect(Object.keys(table).filter((key) => table[key]?.isLive === true && isSensitive(key))).toEqual([])
   })

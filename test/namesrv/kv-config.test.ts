@@ -10,7 +10,7 @@ import { MemoryFiles } from './memory-files.ts'
 
 const path = '/kv.json'
 
-test('what was put is there after a restart', () => {
+test('persists entries across a restart', () => {
   const files = new MemoryFiles()
   const kv = new KvConfig({ files, path })
   kv.load()
@@ -19,7 +19,7 @@ test('what was put is there after a restart', () => {
   kv.put('ns', 'a', '2')
   kv.put('other', '__proto__', 'p')
   kv.delete('ns', 'b')
-  kv.delete('ns', 'never there')
+  kv.delete('ns', 'missing')
   const again = new KvConfig({ files, path })
   again.load()
   expect(again.list('ns')).toEqual(new Map([['a', '2']]))
@@ -27,14 +27,14 @@ test('what was put is there after a restart', () => {
   expect(again.list('none')).toBeUndefined()
 })
 
-test('the file is RocketMQ’s', () => {
+test('uses the RocketMQ file format', () => {
   const files = new MemoryFiles()
   const kv = new KvConfig({ files, path })
   kv.put('ORDER_TOPIC_CONFIG', 'T', 'broker-a:4')
   expect(files.texts.get(path)).toBe('{"configTable":{"ORDER_TOPIC_CONFIG":{"T":"broker-a:4"}}}')
 })
 
-test('what cannot be written is not there', () => {
+test('does not apply a change that fails to persist', () => {
   const files = new MemoryFiles()
   const kv = new KvConfig({ files, path })
   kv.put('ns', 'a', '1')
@@ -44,13 +44,13 @@ test('what cannot be written is not there', () => {
   expect(kv.get('ns', 'a')).toBe('1')
 })
 
-test('a damaged file is not started over', () => {
+test('fails to load a corrupt file', () => {
   const files = new MemoryFiles()
   files.texts.set(path, '{"configTable":{"ns":')
   expect(thrown(() => new KvConfig({ files, path }).load())).toBe('NAMESRV_KV_UNREADABLE')
 })
 
-test('an empty file and no file are empty tables', () => {
+test('loads an empty file as an empty table', () => {
   const files = new MemoryFiles()
   files.texts.set(path, '\n')
   const kv = new KvConfig({ files, path })
@@ -58,7 +58,7 @@ test('an empty file and no file are empty tables', () => {
   expect(kv.list('ns')).toBeUndefined()
 })
 
-test('files on disk are replaced whole, folders are made, and nothing is left lying about', () => {
+test('replaces files atomically, creates directories and leaves no temporary file', () => {
   const folder = temporaryFolder()
   const file = join(folder, 'a', 'b', 'kv.json')
   expect(nodeTextFiles.read(file)).toBeUndefined()
@@ -69,7 +69,7 @@ test('files on disk are replaced whole, folders are made, and nothing is left ly
   expect(readdirSync(join(folder, 'a', 'b'))).toEqual(['kv.json'])
 })
 
-test('a file that the disk takes in pieces, as one that fills up does, is written whole', () => {
+test('completes a file despite short writes', () => {
   const folder = temporaryFolder()
   const { writeSync } = fs
   const write = vi.spyOn(fs, 'writeSync')

@@ -1,4 +1,4 @@
-/** A name server over real sockets, as brokers, clients and tools use it. */
+/** Name server requests over real sockets. */
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type Clock, nextTurn, systemClock } from '../../src/lib/clock.ts'
 import { type Log, silentLog } from '../../src/lib/log.ts'
@@ -67,7 +67,7 @@ function routeBody(brokerName: string): Buffer {
   return Buffer.from(JSON.stringify({ queueDatas: [{ brokerName, writeQueueNums: 3 }] }))
 }
 
-/** A clock that stands at `time`, and what has the name server look who was silent. */
+/** A clock controlled through `time`, and a function that triggers the heartbeat expiry scan. */
 function scanning(): { readonly clock: Clock; readonly time: { nowMs: number }; readonly scan: () => void } {
   const time = { nowMs: 0 }
   const alarms: (() => void)[] = []
@@ -89,8 +89,8 @@ const place = { clusterName: 'cluster', brokerName: 'broker-a', brokerAddr: '10.
 const registerHeader = { ...place, haServerAddr: '10.0.0.1:10912' }
 const two = RegisterBrokerBody.encode(registerBody(['T1', 'T2']))
 
-describe('a registration', () => {
-  test('plain or compressed leads to the same routes', async () => {
+describe('broker registration', () => {
+  test('produces the same routes whether plain or compressed', async () => {
     for (const [compressed, version] of [
       [false, 479],
       [true, 479],
@@ -109,9 +109,9 @@ describe('a registration', () => {
     }
   })
 
-  test('is in the log where it is news: of a node that was not there, or of one that leads now', async () => {
+  test('is logged only for a new member or a role change', async () => {
     const said: unknown[] = []
-    const log: Log = { ...silentLog, info: (fields, text) => text === 'a broker registered' && said.push(fields) }
+    const log: Log = { ...silentLog, info: (fields, text) => text === 'broker registered' && said.push(fields) }
     const { ask } = await start('', undefined, undefined, log)
     for (const brokerId of [1, 1, 0, 0]) await ask(RequestCode.REGISTER_BROKER, { ...registerHeader, brokerId }, two)
     const told = { broker: 'broker-a', address: place.brokerAddr }
@@ -121,7 +121,7 @@ describe('a registration', () => {
     ])
   })
 
-  test('whose body was damaged on the way is refused', async () => {
+  test('is rejected if its body is corrupt', async () => {
     const { ask } = await start()
     const header = { ...registerHeader, bodyCrc32: bodyCrc32(two) ^ 1 }
     expect(await ask(RequestCode.REGISTER_BROKER, header, two)).toMatchObject({ code: 1, remark: 'crc32 not match' })
@@ -132,7 +132,7 @@ describe('a registration', () => {
     expect((await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(ResponseCode.TOPIC_NOT_EXIST)
   })
 
-  test('of one topic before all the others is refused', async () => {
+  test('is rejected if a single topic precedes the full registration', async () => {
     const { ask } = await start()
     const body = RegisterBrokerBody.encode(registerBody(['T1']))
     expect(await ask(RequestCode.REGISTER_BROKER, registerHeader, body)).toMatchObject({
@@ -141,7 +141,7 @@ describe('a registration', () => {
     })
   })
 
-  test('of a follower is told the leader, and of anybody the order configuration', async () => {
+  test('returns the leader address to followers, and the order configuration', async () => {
     const { ask } = await start()
     await ask(RequestCode.PUT_KV_CONFIG, { namespace: 'ORDER_TOPIC_CONFIG', key: 'T1', value: 'broker-a:4' })
     await ask(RequestCode.REGISTER_BROKER, registerHeader, two)
@@ -151,7 +151,7 @@ describe('a registration', () => {
     expect(KvTable.decode(answer.body).table).toEqual(new Map([['T1', 'broker-a:4']]))
   })
 
-  test('of an old leader changes nothing and is answered as RocketMQ answers it', async () => {
+  test('from a stale leader is ignored but reports success, as in RocketMQ', async () => {
     const { ask } = await start()
     await ask(RequestCode.REGISTER_BROKER, registerHeader, RegisterBrokerBody.encode(registerBody(['T1', 'T2'], 7)))
     const old = { ...registerHeader, brokerAddr: '10.0.0.9:10911' }
@@ -161,7 +161,7 @@ describe('a registration', () => {
     expect(route.brokerDatas[0]?.brokerAddrs).toEqual(new Map([[0, '10.0.0.1:10911']]))
   })
 
-  test('ends with its connection', async () => {
+  test('is removed when its connection closes', async () => {
     const { ask, address } = await start()
     const broker = newClient()
     await broker.invoke(address, { code: RequestCode.REGISTER_BROKER, header: registerHeader, body: two }, 5000)
@@ -172,7 +172,7 @@ describe('a registration', () => {
     })
   })
 
-  test('ends with 104', async () => {
+  test('is removed by UNREGISTER_BROKER', async () => {
     const { ask } = await start()
     await ask(RequestCode.REGISTER_BROKER, registerHeader, two)
     expect((await ask(RequestCode.UNREGISTER_BROKER, place)).code).toBe(0)
@@ -182,7 +182,7 @@ describe('a registration', () => {
     })
   })
 
-  test('ends when the broker is silent for too long, and its connection with it', async () => {
+  test('expires on heartbeat timeout and closes the connection', async () => {
     const { clock, time, scan } = scanning()
     const { ask, address } = await start('', new MemoryFiles(), clock)
     const broker = newClient()
@@ -199,12 +199,12 @@ describe('a registration', () => {
     await vi.waitFor(() => expect(broker.existing(address)).toBeUndefined())
   })
 
-  test('outlasts a name server that stood still: what its broker said meanwhile is read first', async () => {
+  test('survives a name server pause because buffered heartbeats are read first', async () => {
     const { clock, time, scan } = scanning()
     const { ask } = await start('', new MemoryFiles(), clock)
     await ask(RequestCode.REGISTER_BROKER, { ...registerHeader, heartbeatTimeoutMillis: 1000 }, two)
     const heard = ask(RequestCode.BROKER_HEARTBEAT, place)
-    // It has left, and waits to be read.
+    // Let the heartbeat reach the server's socket buffer.
     await nextTurn(systemClock)
     time.nowMs = 60_000
     scan()
@@ -212,7 +212,7 @@ describe('a registration', () => {
     expect((await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(0)
   })
 
-  test('tells by 322 whether it is needed again', async () => {
+  test('QUERY_DATA_VERSION reports whether a new registration is needed', async () => {
     const { ask } = await start()
     const version = DataVersion.encode({ stateVersion: 1, counter: 1, timestamp: 5 })
     const before = await ask(RequestCode.QUERY_DATA_VERSION, place, version)
@@ -225,8 +225,8 @@ describe('a registration', () => {
   })
 })
 
-describe('a route', () => {
-  test('is standard JSON for clients from 4.9.4 on and for who asks for it, fastjson’s for older ones', async () => {
+describe('route lookup', () => {
+  test('returns standard JSON from 4.9.4 on or on request, and the fastjson dialect otherwise', async () => {
     const { ask } = await start()
     await ask(RequestCode.REGISTER_BROKER, registerHeader, two)
     const brokers = async (version: number, header: HeaderRecord = {}): Promise<string> => {
@@ -238,7 +238,7 @@ describe('a route', () => {
     expect(await brokers(317, { acceptStandardJsonOnly: true })).toBe('"brokerAddrs":{"0":"10.0.0.1:10911"}')
   })
 
-  test('of an unknown topic is RocketMQ’s code and remark', async () => {
+  test('returns the RocketMQ code and remark for an unknown topic', async () => {
     const { ask } = await start()
     expect(await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'nowhere' })).toMatchObject({
       code: ResponseCode.TOPIC_NOT_EXIST,
@@ -248,7 +248,7 @@ describe('a route', () => {
     })
   })
 
-  test('carries the order configuration if that is wanted', async () => {
+  test('includes the order configuration if orderMessageEnable is set', async () => {
     for (const wanted of [true, false]) {
       const { ask } = await start(`orderMessageEnable=${wanted}`)
       await ask(RequestCode.REGISTER_BROKER, registerHeader, two)
@@ -258,14 +258,14 @@ describe('a route', () => {
     }
   })
 
-  test('is refused for a while after a start if that is wanted', async () => {
+  test('is rejected after start-up if needWaitForService is set', async () => {
     const { ask } = await start('needWaitForService=true\nwaitSecondsForService=3600')
     expect((await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).remark).toBe('name server not ready')
   })
 })
 
 describe('administration', () => {
-  test('wipes and gives back write permission', async () => {
+  test('removes and restores write permission', async () => {
     const { ask } = await start()
     await ask(RequestCode.REGISTER_BROKER, registerHeader, two)
     const perm = async (): Promise<number | undefined> => {
@@ -299,7 +299,7 @@ describe('administration', () => {
     expect(clusters.clusterAddrTable).toEqual(new Map([['cluster', ['broker-a']]]))
   })
 
-  test('does not list topics when that is forbidden', async () => {
+  test('does not list topics when listing is disabled', async () => {
     const { ask } = await start('enableAllTopicList=false\nenableTopicList=false')
     const codes = [
       RequestCode.GET_ALL_TOPIC_LIST_FROM_NAMESERVER,
@@ -309,7 +309,7 @@ describe('administration', () => {
     for (const code of codes) expect(await ask(code, { cluster: 'c' })).toMatchObject({ code: 1, remark: 'disable' })
   })
 
-  test('deletes topics of a cluster or of all, and registers one', async () => {
+  test('deletes topics per cluster or globally, and registers a topic', async () => {
     const { ask } = await start()
     await ask(RequestCode.REGISTER_BROKER, registerHeader, two)
     await ask(RequestCode.DELETE_TOPIC_IN_NAMESRV, { topic: 'T1', clusterName: 'elsewhere' })
@@ -324,7 +324,7 @@ describe('administration', () => {
     expect((await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T4' })).code).toBe(17)
   })
 
-  test('keeps key-value pairs over a restart, and answers 22 for what is not there', async () => {
+  test('persists KV entries across a restart and returns QUERY_NOT_FOUND for missing ones', async () => {
     const { ask, files, namesrv } = await start()
     expect(await ask(RequestCode.GET_KV_CONFIG, { namespace: 'n', key: 'k' })).toMatchObject({
       code: ResponseCode.QUERY_NOT_FOUND,
@@ -355,7 +355,7 @@ describe('administration', () => {
     expect((await change('orderMessageEnable=perhaps')).code).toBe(1)
   })
 
-  test('leaves the other lines of its file, comments too, when the configuration is changed', async () => {
+  test('preserves other lines and comments when persisting a change', async () => {
     const { ask, files } = await start()
     const path = '/home/namesrv/namesrv.properties'
     const change = async (line: string): Promise<string | undefined> => {
@@ -367,7 +367,7 @@ describe('administration', () => {
     expect(await change('orderMessageEnable=false')).toBe('# ours\nlistenPort=9876\norderMessageEnable=false\n')
   })
 
-  test('of codes that are none is RocketMQ’s code 3, and a missing field is named', async () => {
+  test('reports unsupported request codes and missing fields like RocketMQ', async () => {
     const { ask } = await start()
     expect(await ask(99)).toMatchObject({ code: 3, remark: ' request type 99 not supported' })
     expect(await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC)).toMatchObject({
@@ -377,7 +377,7 @@ describe('administration', () => {
   })
 })
 
-test('every request code of a name server has its route', async () => {
+test('handles every name server request code', async () => {
   const { ask } = await start()
   const codes = [
     100, 101, 102, 103, 104, 105, 106, 205, 206, 216, 217, 219, 224, 304, 311, 312, 313, 318, 319, 322, 327, 901, 904,
@@ -385,7 +385,7 @@ test('every request code of a name server has its route', async () => {
   for (const code of codes) expect([code, (await ask(code)).code === 3]).toEqual([code, false])
 })
 
-test('a port in use is one clear error', async () => {
+test('fails with REMOTING_LISTEN_FAILED if the port is in use', async () => {
   const { namesrv } = await start()
   const properties = parseProperties(`listenPort=${namesrv.port}\nbindAddress=127.0.0.1`, 'test')
   const { options } = readNamesrvOptions(properties, { homeFolder: '/home' })
@@ -393,7 +393,7 @@ test('a port in use is one clear error', async () => {
   await expect(second.start()).rejects.toMatchObject({ code: 'REMOTING_LISTEN_FAILED' })
 })
 
-test('clients leave a name server some of the files that it may have open', async () => {
+test('limits connections to stay below the file descriptor limit', async () => {
   const properties = parseProperties('listenPort=0\nbindAddress=127.0.0.1', 'test')
   const { options } = readNamesrvOptions(properties, { homeFolder: '/home' })
   const parts = { files: new MemoryFiles(), clock: systemClock, log: silentLog }

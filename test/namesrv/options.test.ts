@@ -9,7 +9,7 @@ const machine = { homeFolder: '/home/mq' }
 const read = (text: string, configFile?: string): ReturnType<typeof readNamesrvOptions> =>
   readNamesrvOptions(parseProperties(text, 'namesrv.conf'), { ...machine, configFile })
 
-test('without a file the defaults are RocketMQ’s', () => {
+test('uses the RocketMQ defaults without a file', () => {
   const { options, warnings } = read('')
   expect(warnings).toEqual([])
   expect(options).toMatchObject({
@@ -24,38 +24,38 @@ test('without a file the defaults are RocketMQ’s', () => {
   })
 })
 
-test('a machine that has no IPv4 address is listened on at those of IPv6', () => {
+test('binds to :: on a host without an IPv4 address', () => {
   const { options } = readNamesrvOptions(parseProperties('', 'none'), { ...machine, localAddress: 'fd00::1' })
   expect(options.bindAddress).toBe('::')
 })
 
-test('the file given is where changes go', () => {
+test('persists changes to the -c file', () => {
   expect(read('configStorePath=/elsewhere', '/etc/namesrv.conf').options.configStorePath).toBe('/etc/namesrv.conf')
 })
 
-test('an impossible value is named with file, line, key and what is allowed', () => {
+test('reports an invalid value with file, line, key and allowed values', () => {
   expect(() => read('bindAddress=0.0.0.0\nlistenPort=99999')).toThrow(
     'namesrv.conf:2: listenPort is "99999", it must be an integer from 0 to 65535',
   )
 })
 
-test('keys that change nothing are named, those that need not change anything are not', () => {
+test('warns about unsupported and unknown keys only', () => {
   const { warnings } = read(
     'clientRequestThreadPoolNums=8\nenableControllerInNamesrv=true\nclusterTest=false\ntls.test.mode.enable=TRUE\nnonsense=1',
   )
   expect(warnings).toEqual([
-    'namesrv.conf:2: enableControllerInNamesrv is not supported and changes nothing: groups elect by Raft: no controller',
-    'namesrv.conf:4: tls.test.mode.enable is not supported and changes nothing: no certificate is made up',
-    'namesrv.conf:5: nonsense is not a key of a name server and changes nothing',
+    'namesrv.conf:2: enableControllerInNamesrv is not supported and is ignored: broker groups elect leaders with Raft and need no controller',
+    'namesrv.conf:4: tls.test.mode.enable is not supported and is ignored: self-signed test certificates are not generated',
+    'namesrv.conf:5: nonsense is not a known name server key and is ignored',
   ])
 })
 
-test('every key is known by its own letters', () => {
+test('keys are case-sensitive', () => {
   expect(namesrvKeys.of('listenPort').class).toBe('honoured')
   expect(namesrvKeys.of('listenport').class).toBe('unknown')
 })
 
-test('the effective configuration is itself a file that says the same', () => {
+test('the effective configuration round-trips through a file', () => {
   const { options } = read('listenPort=1234\nconfigBlackList=a;b')
   const text = formatNamesrvOptions(options)
     .map(([key, value]) => `${key}=${value}`)
@@ -63,7 +63,7 @@ test('the effective configuration is itself a file that says the same', () => {
   expect(read(text).options).toEqual(options)
 })
 
-test('a change counts at once and is written down, but for what the black list holds', () => {
+test('applies and persists changes, except to blacklisted keys', () => {
   const [files, path, text] = [new MemoryFiles(), '/home/mq/namesrv/namesrv.properties', 'configBlackList=listenPort\n']
   files.texts.set(path, text)
   const live = new LiveOptions({ files, options: read(text).options })
@@ -89,7 +89,7 @@ test('a change counts at once and is written down, but for what the black list h
     'the request:1: orderMessageEnable is "maybe", it must be true or false',
     'a name server has no nonsense',
     'a name server has no listenport; did you mean listenPort?',
-    'useTLS changes nothing here: a name server here calls nobody',
+    'useTLS has no effect: the name server opens no outbound connections',
     'Can not update config in black list.',
   ])
   files.failWith = new Error('read-only file system')
@@ -97,7 +97,7 @@ test('a change counts at once and is written down, but for what the black list h
   expect(live.current).toBe(before)
 })
 
-test('a name server that speaks TLS needs its files, and tells nobody their password', () => {
+test('TLS requires certificate and key files, and the key password is masked', () => {
   const files = 'tls.server.certPath=/c\ntls.server.keyPath=/k\ntls.server.keyPassword=secret'
   const { options } = read(`tls.server.mode=enforcing\n${files}`)
   const text = new LiveOptions({ files: new MemoryFiles(), options }).format()

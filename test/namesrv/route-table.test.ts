@@ -62,8 +62,8 @@ function addresses(table: RouteTable, topic = 'T1'): Record<number, string> | un
   return broker === undefined ? undefined : Object.fromEntries(broker.brokerAddrs)
 }
 
-describe('a broker that registers', () => {
-  test('is found by its topics, with its queues and addresses', () => {
+describe('registration', () => {
+  test('creates routes with queues and addresses', () => {
     const table = new RouteTable(() => off)
     expect(table.register(registration({ brokerAddr: A }), 0)).toEqual({ kind: 'registered' })
     table.register(registration({ brokerAddr: B, brokerId: 1 }), 0)
@@ -88,7 +88,7 @@ describe('a broker that registers', () => {
     expect(table.route('T3')).toBeUndefined()
   })
 
-  test('as a follower is told where the leader is', () => {
+  test('returns the leader address to a follower', () => {
     const table = new RouteTable(() => off)
     expect(table.register(registration({ brokerAddr: B, brokerId: 1 }), 0)).toEqual({ kind: 'registered' })
     table.register(registration({ brokerAddr: A }), 0)
@@ -98,13 +98,13 @@ describe('a broker that registers', () => {
     })
   })
 
-  test('as a follower brings no topics', () => {
+  test('ignores the topics of a follower', () => {
     const table = new RouteTable(() => off)
     table.register(registration({ brokerAddr: B, brokerId: 1 }), 0)
     expect(table.topics.names()).toEqual([])
   })
 
-  test('with one topic only must have registered before', () => {
+  test('rejects a single topic without a prior full registration', () => {
     const table = new RouteTable(() => off)
     const single = registration({ topics: topicsOf(['T3'], 0, 2) })
     expect(table.register(single, 0)).toEqual({ kind: 'unknown-broker' })
@@ -114,7 +114,7 @@ describe('a broker that registers', () => {
     expect(table.topics.names()).toEqual(['T1', 'T2', 'T3'])
   })
 
-  test('again with the same data version does not undo a wiped write permission; with a new one it does', () => {
+  test('restores a wiped write permission only with a new data version', () => {
     const channel = { closed: false }
     const table = new RouteTable(() => off)
     table.register(registration({ channel }), 0)
@@ -129,7 +129,7 @@ describe('a broker that registers', () => {
     expect(table.topics.wipeWrite('broker-b')).toBe(0)
   })
 
-  test('deletes the topics it no longer names, if that is wanted', () => {
+  test('deletes unlisted topics if deleteTopicWithBrokerRegistration is set', () => {
     for (const wanted of [true, false]) {
       const table = new RouteTable(() => ({ ...off, deleteTopicWithBrokerRegistration: wanted }))
       table.register(registration({}), 0)
@@ -138,7 +138,7 @@ describe('a broker that registers', () => {
     }
   })
 
-  test('under another id stands at one id only: the follower that became leader', () => {
+  test('moves an address to its new id when a follower becomes leader', () => {
     const table = new RouteTable(() => off)
     table.register(registration({ brokerAddr: A, term: 1 }), 0)
     table.register(registration({ brokerAddr: B, brokerId: 1, term: 1 }), 0)
@@ -149,7 +149,7 @@ describe('a broker that registers', () => {
   })
 })
 
-/** A led in term 4, B leads in term 5, C follows. */
+/** A was leader in term 4, B is leader in term 5, and C is a follower. */
 function withNewLeader(): RouteTable {
   const table = new RouteTable(() => off)
   table.register(registration({ brokerAddr: A, term: 4 }), 0)
@@ -158,7 +158,7 @@ function withNewLeader(): RouteTable {
   return table
 }
 
-describe('an old leader', () => {
+describe('a stale leader', () => {
   test('does not take the route back', () => {
     const table = withNewLeader()
     const old = registration({ brokerAddr: A, topics: topicsOf(['T1', 'T4'], 4, 99) })
@@ -168,7 +168,7 @@ describe('an old leader', () => {
     expect(table.dataVersion('cluster', A)).toBeUndefined()
   })
 
-  test('does not take the route while its successor is away, as long as anybody of the group is there', () => {
+  test('stays fenced without a leader while any group member is registered', () => {
     const table = withNewLeader()
     table.unregister(registration({ brokerAddr: B }))
     expect(table.register(registration({ brokerAddr: A, term: 4 }), 1)).toEqual({ kind: 'fenced', newest: 5 })
@@ -177,7 +177,7 @@ describe('an old leader', () => {
     expect(addresses(table)).toEqual({ 0: A, 3: C })
   })
 
-  test('whose word comes late does not undo what the same broker said since', () => {
+  test('cannot undo its own newer registration with a delayed one', () => {
     const table = withNewLeader()
     table.register(registration({ brokerAddr: A, brokerId: 1, term: 5 }), 1)
     expect(table.register(registration({ brokerAddr: A, term: 4 }), 2)).toEqual({ kind: 'fenced', newest: 5 })
@@ -186,27 +186,27 @@ describe('an old leader', () => {
     expect(table.dataVersion('cluster', A)?.stateVersion).toBe(5)
   })
 
-  test('that became a follower in a new term is not made leader by a late word, even if no leader of that term spoke yet', () => {
+  test('is fenced by its own newer term before a leader of that term registers', () => {
     const table = withNewLeader()
     table.register(registration({ brokerAddr: B, brokerId: 2, term: 6 }), 1)
     expect(table.register(registration({ brokerAddr: B, term: 5 }), 2)).toEqual({ kind: 'fenced', newest: 6 })
     expect(addresses(table)).toEqual({ 2: B, 3: C })
   })
 
-  test('is kept alive by no heartbeat', () => {
+  test('is not revived by a heartbeat', () => {
     const table = withNewLeader()
     table.register(registration({ brokerAddr: A, term: 4 }), 1)
     table.heartbeat('cluster', A, 1000)
     expect(table.dataVersion('cluster', A)).toBeUndefined()
   })
 
-  test('is as good as any when the whole group was away', () => {
+  test('is accepted after all members have unregistered', () => {
     const table = withNewLeader()
     for (const brokerAddr of [A, B, C]) table.unregister(registration({ brokerAddr }))
     expect(table.register(registration({ brokerAddr: A, term: 1 }), 1)).toEqual({ kind: 'registered' })
   })
 
-  test('of a group without terms is told from the new one by who came last', () => {
+  test('is replaced by the latest registration in a group without terms', () => {
     const table = new RouteTable(() => off)
     table.register(registration({ brokerAddr: A }), 0)
     table.register(registration({ brokerAddr: B }), 0)
@@ -215,7 +215,7 @@ describe('an old leader', () => {
 })
 
 describe('an address', () => {
-  test('is that of the broker which registered there last, whatever the term of another group was', () => {
+  test('belongs to the last broker that registered it, regardless of terms in other groups', () => {
     const table = new RouteTable(() => off)
     table.register(registration({ brokerName: 'broker-b', brokerAddr: A, term: 50 }), 0)
     expect(table.register(registration({ brokerAddr: A, term: 3 }), 0)).toEqual({ kind: 'registered' })
@@ -224,8 +224,8 @@ describe('an address', () => {
   })
 })
 
-describe('a broker that is gone', () => {
-  test('is taken out when its channel closes, unless it registered by another channel since', () => {
+describe('broker removal', () => {
+  test('happens when the channel closes, unless the broker re-registered on another', () => {
     const table = new RouteTable(() => off)
     const [first, second] = [{ closed: false }, { closed: false }]
     table.register(registration({ brokerAddr: A, channel: first }), 0)
@@ -243,7 +243,7 @@ describe('a broker that is gone', () => {
     expect(table.topics.names()).toEqual([])
   })
 
-  test('leaves its topics to the route while others of its group are there', () => {
+  test('keeps the topics while other members remain', () => {
     const table = new RouteTable(() => off)
     table.register(registration({ brokerAddr: A }), 0)
     table.register(registration({ brokerAddr: B, brokerId: 1 }), 0)
@@ -252,7 +252,7 @@ describe('a broker that is gone', () => {
     expect(table.route('T1')?.queueDatas[0]?.perm).toBe(6)
   })
 
-  test('is taken out when it was silent for its timeout, 120 s if it named none', () => {
+  test('happens after the heartbeat timeout, 120 s by default', () => {
     const table = new RouteTable(() => off)
     const channel = { closed: false }
     table.register(registration({ brokerAddr: A, channel }), 0)
@@ -265,7 +265,7 @@ describe('a broker that is gone', () => {
     expect(table.route('T1')).toBeUndefined()
   })
 
-  test('takes its followers’ place in no other group', () => {
+  test('does not affect other groups', () => {
     const table = new RouteTable(() => off)
     table.register(registration({ brokerAddr: A }), 0)
     table.register(registration({ brokerAddr: B, brokerName: 'broker-b' }), 0)
@@ -278,7 +278,7 @@ describe('a broker that is gone', () => {
 describe('a group with acting masters', () => {
   const acting = { enableActingMaster: true }
 
-  test('shows its lowest follower as leader to read from, if that is wanted', () => {
+  test('presents its lowest follower as a read-only master if supportActingMaster is set', () => {
     for (const wanted of [true, false]) {
       const table = new RouteTable(() => ({ ...off, supportActingMaster: wanted }))
       table.register(registration({ ...acting, brokerAddr: A }), 0)
@@ -290,15 +290,15 @@ describe('a group with acting masters', () => {
     }
   })
 
-  test('takes topics from its lowest follower, without the right to write', () => {
+  test('takes read-only topics from its lowest follower', () => {
     const table = new RouteTable(() => off)
     table.register(registration({ ...acting, brokerAddr: B, brokerId: 1 }), 0)
     expect(table.route('T1')?.queueDatas[0]?.perm).toBe(4)
   })
 })
 
-describe('the lists', () => {
-  test('name topics by cluster, clusters and groups, and topics by their unit flags', () => {
+describe('listings', () => {
+  test('list topics by cluster and unit flags, and system topics', () => {
     const table = new RouteTable(() => off)
     table.register(registration({}), 0)
     table.register(
@@ -320,23 +320,23 @@ describe('the lists', () => {
     expect(table.topics.namesByFlags(unitTopics.withUnitSubscriptionOnly)).toEqual(['U2'])
   })
 
-  test('name the filter servers of a topic’s brokers', () => {
+  test('include the filter servers of a topic’s brokers', () => {
     const table = new RouteTable(() => off)
     table.register(registration({ filterServers: ['f:1'] }), 0)
     expect(table.route('T1')?.filterServerTable).toEqual(new Map([[A, ['f:1']]]))
   })
 })
 
-/** Leaders of rising terms register in any order, are cut off, expire: the route belongs to the newest that ever spoke. */
+/** Nodes register as leader or follower, or unregister, in any order and with any term. */
 const step = fc.oneof(
   fc.record({ kind: fc.constant('leader' as const), node: fc.nat({ max: 3 }), term: fc.integer({ min: 1, max: 9 }) }),
   fc.record({ kind: fc.constant('follower' as const), node: fc.nat({ max: 3 }), term: fc.integer({ min: 1, max: 9 }) }),
   fc.record({ kind: fc.constant('gone' as const), node: fc.nat({ max: 3 }), term: fc.constant(0) }),
 )
 
-describe('whatever brokers of a group say', () => {
+describe('arbitrary registration sequences', () => {
   it.prop([fc.array(step, { maxLength: 40 })], { numRuns: 1000 })(
-    'no leader stands in the route below a term that the group has heard, and no address stands twice',
+    'never route to a stale leader or list an address twice',
     (steps) => {
       const table = new RouteTable(() => off)
       let heard = 0
@@ -359,7 +359,7 @@ describe('whatever brokers of a group say', () => {
   )
 })
 
-/** The second at which `claim`, repeated every `everyS`, is accepted; `each` runs every second. */
+/** Repeats `claim` every `everyS` seconds and returns the second at which it is accepted. `each` runs every second. */
 function acceptedAt(table: RouteTable, claim: Registration, everyS = 1, each = (_second: number): unknown => 0) {
   for (let second = 0; second < 300; second++) {
     each(second)
@@ -374,7 +374,7 @@ describe('a fence', () => {
     { brokerAddr: C, heartbeatTimeoutMs: 2 ** 50, clusterName: 'other' },
     { brokerAddr: A },
     { brokerAddr: A, brokerId: 7 },
-  ])('of a silent impostor is lifted after 15 s, and what it registered goes: %o', (change) => {
+  ])('held by an inactive impostor expires after 15 s, and its topics are removed: %o', (change) => {
     const table = new RouteTable(() => off)
     const leader = registration({ term: 2, logId: 'log', isComplete: true })
     table.register(leader, 0)
@@ -388,7 +388,7 @@ describe('a fence', () => {
   test.each([
     { everyS: 1, holderS: 5 },
     { everyS: 30, holderS: 30 },
-  ])('holds while its holder is heard every $holderS s, and the two are rivals', ({ everyS, holderS }) => {
+  ])('holds while its holder sends heartbeats every $holderS s, and reports a rival', ({ everyS, holderS }) => {
     const table = withNewLeader()
     const stale = registration({ brokerAddr: A, term: 4 })
     const beat = (second: number) => second % holderS === 2 && table.heartbeat('cluster', B, second * 1000)
@@ -396,7 +396,7 @@ describe('a fence', () => {
     expect(table.register(stale, 300_000)).toMatchObject({ kind: 'fenced', rival: { address: B } })
   })
 
-  test('holds against one late registration, however long its holder has been silent', () => {
+  test('holds against a single late registration, however long its holder has been inactive', () => {
     expect(withNewLeader().register(registration({ brokerAddr: A, term: 4 }), 100_000).kind).toBe('fenced')
   })
 
@@ -418,7 +418,7 @@ describe('a fence', () => {
     expect(table.register(registration({ brokerAddr: B, term: 2, logId: 'ours' }), 1500).kind).toBe('registered')
   })
 
-  test('does not separate stock masters of one term, which are reported once the first comes back', () => {
+  test('does not apply to stock masters with equal terms, which are reported as rivals', () => {
     const table = new RouteTable(() => off)
     table.register(registration({}), 0)
     expect(table.register(registration({ brokerAddr: B }), 1)).toEqual({ kind: 'registered' })
@@ -426,7 +426,7 @@ describe('a fence', () => {
   })
 })
 
-test('the tables are bounded, and room is freed with a broker', () => {
+test('enforces table limits and frees capacity when a broker expires', () => {
   const table = new RouteTable(() => ({ ...off, maxRouteEntries: 3 }))
   const other = registration({ brokerName: 'broker-b', brokerAddr: B })
   table.register(registration({ heartbeatTimeoutMs: 2 ** 50 }), 0)

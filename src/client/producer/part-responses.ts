@@ -1,7 +1,6 @@
 /** Reads the answer to a request of many parts: for each, what a send of its own would have been answered. */
 import { errorMessage } from '../../lib/errors.ts'
-import { decodeOffsetMessageId } from '../../message/message-id.ts'
-import { offsetMessageIds } from '../../message/offset-message-ids.ts'
+import { decodeOffsetMessageId, offsetMessageIds } from '../../message/message-id.ts'
 import { decodePartAnswers, type PartAnswer } from '../../message/send-parts.ts'
 import { ResponseCode } from '../../remoting/codes.ts'
 import type { RemotingCommand } from '../../remoting/command.ts'

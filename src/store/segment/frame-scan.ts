@@ -1,6 +1,5 @@
 /** Walks frames in a file, believing nothing: every frame is checked before it is told. */
 import { assert } from '../../lib/assert.ts'
-import { uncountedMemory } from '../../lib/uncounted-memory.ts'
 import {
   FRAME_HEADER_BYTES,
   FRAME_MAGIC,
@@ -46,7 +45,7 @@ export interface ScanEnd {
 
 /** Tells all sound frames from `from` on until `until` or the first fault. */
 export async function scanFrames(scan: Scan): Promise<ScanEnd> {
-  const { file, base, until, onFrame, memory = uncountedMemory } = scan
+  const { file, base, until, onFrame, memory = (length: number) => Buffer.allocUnsafe(length) } = scan
   const chunkBytes = scan.chunkBytes ?? SCAN_CHUNK_BYTES
   let { position, isChained } = scan.from
   // Of a part of a byte nothing is read, and a read that falls short counts as the end of the file.

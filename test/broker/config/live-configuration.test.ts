@@ -93,7 +93,7 @@ describe('the configuration of a running node', () => {
     ],
     ['that nobody knows', 'maxMessageSize=1024\ncolour=red\n', 'a broker has no colour'],
     ['that is another', 'maxmessagesize=1024\n', 'a broker has no maxmessagesize; did you mean maxMessageSize?'],
-    ['that means nothing here', 'maxMessageSize=1024\nuseTLS=true\n', 'useTLS changes nothing here: '],
+    ['that means nothing here', 'maxMessageSize=1024\nuseTLS=true\n', 'useTLS has no effect: '],
     ['with an impossible value', 'maxMessageSize=1024\nbrokerPermission=9\n', 'brokerPermission=9'],
   ])('refuses a key %s, and takes nothing of that request', (_what, text, named) => {
     const { configuration } = live()

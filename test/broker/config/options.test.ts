@@ -228,12 +228,12 @@ describe('the properties of a broker', () => {
       'migrateAuthFromV1Enabled=true\nenableControllerMode=FALSE\nlistenPrt=1\nsendMessageThreadPoolNums=1\nstoreType=defaultRocksDB\n' +
       'mapedFileSizeCommitLog=1\nmapedFileSizeConsumeQueue=1\nstorePathDLedgerCommitLog=/data'
     expect(read(text).warnings).toEqual([
-      'broker.conf:1: migrateAuthFromV1Enabled is not supported and changes nothing: ACL 1.0 files are enforced (aclEnable) but not converted to ACL 2.0 users',
-      'broker.conf:3: listenPrt is not a key of a broker and changes nothing; did you mean listenPort?',
-      'broker.conf:5: storeType is not supported and changes nothing: one store only',
-      'broker.conf:6: mapedFileSizeCommitLog is not a key of a broker and changes nothing; did you mean mappedFileSizeCommitLog?',
-      'broker.conf:7: mapedFileSizeConsumeQueue is not a key of a broker and changes nothing',
-      'broker.conf:8: storePathDLedgerCommitLog is not supported and changes nothing: the CommitLog of a group lies in storePathCommitLog, too',
+      'broker.conf:1: migrateAuthFromV1Enabled is not supported and is ignored: ACL 1.0 files are enforced (aclEnable) but not converted to ACL 2.0 users',
+      'broker.conf:3: listenPrt is not a known broker key and is ignored; did you mean listenPort?',
+      'broker.conf:5: storeType is not supported and is ignored: one store only',
+      'broker.conf:6: mapedFileSizeCommitLog is not a known broker key and is ignored; did you mean mappedFileSizeCommitLog?',
+      'broker.conf:7: mapedFileSizeConsumeQueue is not a known broker key and is ignored',
+      'broker.conf:8: storePathDLedgerCommitLog is not supported and is ignored: the CommitLog of a group lies in storePathCommitLog, too',
     ])
   })
 

@@ -1,8 +1,13 @@
 import { describe, expect, test } from 'vitest'
 import { seededRandom } from '../../../src/lib/prng.ts'
-import { frameOffset, frameRecordsStart, frameTerm, frameTimestampMs } from '../../../src/message/entry-frame.ts'
+import {
+  frameOffset,
+  frameRecordsStart,
+  frameTerm,
+  frameTimestampMs,
+  recordInFrame,
+} from '../../../src/message/entry-frame.ts'
 import { decodeRecord } from '../../../src/message/record.ts'
-import { recordInFrame } from '../../../src/message/record-in-frame.ts'
 import { readFile } from '../../../src/store/fs/file-system.ts'
 import { LOG_ORIGIN } from '../../../src/store/common/log-position.ts'
 import { codeOf } from '../../support/error-code.ts'

@@ -4,7 +4,7 @@
  */
 import type { Clock } from '../../../lib/clock.ts'
 import type { Random } from '../../../lib/prng.ts'
-import { offsetMessageIds } from '../../../message/offset-message-ids.ts'
+import { offsetMessageIds } from '../../../message/message-id.ts'
 import { encodeProperties, parseProperties, type Properties, PropertyName } from '../../../message/properties.ts'
 import type { RecordDraft } from '../../../message/record.ts'
 import { withTransactionType } from '../../../message/sys-flag.ts'

@@ -1,5 +1,5 @@
 /** Sends: 10, 310 and 320. What needs a topic or a group to be made first waits for it and goes on the same way. */
-import { offsetMessageIds } from '../../../message/offset-message-ids.ts'
+import { offsetMessageIds } from '../../../message/message-id.ts'
 import { RequestCode } from '../../../remoting/codes.ts'
 import { SendMessageRequestHeader } from '../../../remoting/headers/send.ts'
 import { type Call, type Route, route } from '../../../remoting/route.ts'
