@@ -1,78 +1,74 @@
-/** What a run of the benchmarks leaves: the JSON file, and how results of several runs are put together. */
+/** Benchmark results: terminal output and comparison with an earlier run. */
+import { machineText } from '../src/tools/report/machine.ts'
+import { median } from '../src/tools/report/statistics.ts'
+import { figure, spreadText } from '../src/tools/report/text.ts'
 import type { Environment } from './environment.ts'
-import { type Plot, thinned } from '../src/tools/report/plot.ts'
-import type { Metric } from './scenario.ts'
+import type { Measured } from './scenario.ts'
 
-const FORMAT = 1
-
-export interface Result {
+export interface Result extends Measured {
   readonly scenario: string
   readonly title: string
   readonly takenAt: string
-  readonly command: string
   readonly isQuick: boolean
   readonly environment: Environment
-  /** Of the processors' time while it was measured (`stolenFromNow`), where that is known. */
+  /** CPU steal time during the run, where the platform reports it. */
   readonly stolenPercent?: number | undefined
-  readonly metrics: readonly Metric[]
-  readonly notes: readonly string[]
-  readonly plots?: readonly Plot[]
-  /** Why there are no metrics, where that is so. */
   readonly skipped?: string
   readonly failed?: string
 }
 
-interface ResultFile {
-  readonly format: number
-  readonly results: readonly Result[]
+export function environmentText({ environment, stolenPercent, isQuick }: Result): string {
+  return [
+    `commit ${environment.commit}`,
+    machineText(environment),
+    `4 KiB write and fdatasync ${environment.fsyncMs} ms`,
+    `load average ${environment.loadBefore}`,
+    ...(stolenPercent === undefined ? [] : [`CPU steal ${stolenPercent}%`]),
+    ...(isQuick ? ['quick run: the numbers are not meaningful'] : []),
+  ].join('; ')
 }
 
-export function formatResults(results: readonly Result[]): string {
-  const rounded = results.map((result) => ({
-    ...result,
-    metrics: result.metrics.map(roundMetric),
-    ...(result.plots === undefined ? {} : { plots: result.plots.map(roundPlot) }),
-  }))
-  const file: ResultFile = { format: FORMAT, results: rounded }
-  return `${JSON.stringify(file, null, 2)}\n`
+export function resultText(result: Result): string {
+  const { scenario, metrics, notes, skipped, failed } = result
+  if (skipped !== undefined) return `${scenario}: SKIPPED: ${skipped}`
+  if (failed !== undefined) return `${scenario}: FAILED: ${failed}`
+  const rows = metrics.map((metric) => [metric.name, `${spreadText(metric)}, n=${metric.values.length}`] as const)
+  return [`${scenario}: ${environmentText(result)}`, twoColumns(rows), ...notes].join('\n')
 }
 
-/** Reads what `formatResults` wrote. */
+export function twoColumns(rows: readonly (readonly [string, string])[]): string {
+  const width = Math.max(...rows.map(([left]) => left.length))
+  return rows.map(([left, right]) => `  ${left.padEnd(width)}  ${right}`).join('\n')
+}
+
+/** Reads a file written by `--json`. */
 export function parseResults(text: string): readonly Result[] {
-  const file: unknown = JSON.parse(text)
-  if (!isResultFile(file)) throw new Error(`these are not results of format ${FORMAT}`)
-  return file.results
+  const results: unknown = JSON.parse(text)
+  if (!Array.isArray(results) || !results.every(isResult)) throw new Error('--compare needs a file written by --json')
+  return results
 }
 
-/** The format is ours and was written by this program: its number says enough. */
-function isResultFile(value: unknown): value is ResultFile {
-  return typeof value === 'object' && value !== null && 'format' in value && value.format === FORMAT
+const isResult = (value: unknown): value is Result =>
+  typeof value === 'object' && value !== null && 'metrics' in value && 'environment' in value
+
+/** Identical clusters have differed by 13%, so smaller changes are treated as noise. */
+const REGRESSION_FACTOR = 1.25
+
+/** A throughput or CPU cost has regressed if every new sample is 1.25 times slower than the old median. */
+export function compareResults(before: Result, after: Result): { text: string; regressions: readonly string[] } {
+  const machineOf = ({ environment }: Result): string => `${environment.machine.cpu}, Node.js ${environment.node}`
+  const isComparable = machineOf(before) === machineOf(after) && before.isQuick === after.isQuick
+  const regressions: string[] = []
+  const rows = after.metrics.flatMap(({ name, unit, values }) => {
+    const old = median(before.metrics.find((metric) => metric.name === name)?.values ?? [])
+    if (!(old > 0)) return []
+    const isSlower = (value: number): boolean =>
+      unit.endsWith('/s') ? value * REGRESSION_FACTOR < old : unit === 'ns' && value > old * REGRESSION_FACTOR
+    const hasRegressed = isComparable && values.every(isSlower)
+    if (hasRegressed) regressions.push(name)
+    const change = `${figure(old)} → ${figure(median(values))} ${unit} (${(median(values) / old).toFixed(2)}×)`
+    return [[name, hasRegressed ? `${change} REGRESSION` : change] as const]
+  })
+  const caveat = isComparable ? '' : '; the CPU, Node.js version or --quick differs, so regressions are not checked'
+  return { text: `${after.scenario} against ${before.environment.commit}${caveat}\n${twoColumns(rows)}`, regressions }
 }
-
-/** `fresh` results take the place of `known` ones of the same scenario; in the order of `names`. Only measured ones stay. */
-export function mergeResults(
-  known: readonly Result[],
-  fresh: readonly Result[],
-  names: readonly string[],
-): readonly Result[] {
-  const measured = [...known, ...fresh].filter(({ metrics }) => metrics.length > 0)
-  const byName = new Map(measured.map((result) => [result.scenario, result]))
-  return names.flatMap((name) => byName.get(name) ?? [])
-}
-
-function roundMetric(metric: Metric): Metric {
-  return { ...metric, values: metric.values.map((value) => Number(value.toPrecision(6))) }
-}
-
-/** Enough for a plot that is as wide as a screen. */
-const MOST_POINTS = 120
-
-function roundPlot(plot: Plot): Plot {
-  const series = plot.series.map(({ name, points }) => ({
-    name,
-    points: thinned(points, MOST_POINTS).map(([x, y]) => [short(x), short(y)] as const),
-  }))
-  return { ...plot, series }
-}
-
-const short = (value: number): number => Number(value.toPrecision(4))

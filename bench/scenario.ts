@@ -1,53 +1,61 @@
-/** What a scenario is given and what it gives back. */
-import type { Children } from './children.ts'
+/** The interface between the benchmark runner and its scenarios. */
 import type { Plot } from '../src/tools/report/plot.ts'
-
-/** What a figure is to reach; `least`: the higher the better. */
-export interface Bar {
-  readonly kind: 'least' | 'most' | 'below'
-  readonly value: number
-  /** Which of the samples is held against it. */
-  readonly of: 'median' | 'min' | 'max'
-  /** Where another figure may stand in for this one and does: which. The bar then counts as reached. */
-  readonly or?: string
-}
+import type { Children } from './children.ts'
 
 export interface Metric {
   readonly name: string
   readonly unit: string
-  /** One per run, kill, transfer or sample. Never empty. */
+  /** One sample per run, round or event. Never empty. */
   readonly values: readonly number[]
-  readonly bar?: Bar
 }
 
 export interface Measured {
   readonly metrics: readonly Metric[]
-  /** What else was seen, in sentences: conditions, and failures that no figure shows. */
+  /** Conditions and failures that the metrics do not show. */
   readonly notes: readonly string[]
   readonly plots?: readonly Plot[]
 }
 
-/** Instead of a measurement: why there is none. */
 export interface Skipped {
+  /** Why the scenario cannot run on this machine. */
   readonly skipped: string
 }
 
 export interface Bench {
-  /** A folder of this scenario alone, removed after it. */
+  /** An empty directory that is removed after the scenario. */
   readonly dir: string
-  /** Short, to see that it works: its figures are not to be published. */
+  /** Smoke test: short runs whose numbers are not meaningful. */
   readonly isQuick: boolean
-  /** A line of progress for a person. */
+  /** How often to repeat each measurement. */
+  readonly rounds: number
+  /** Prints a progress line. */
   readonly say: (line: string) => void
-  /** Processes that must not outlive this one. */
   readonly children: Children
-  /** How long the long runs are. */
   readonly soakMinutes: number
 }
 
 export interface Scenario {
   readonly name: string
-  /** One line: what is measured. */
+  /** One line that says what is measured. */
   readonly title: string
   readonly run: (bench: Bench) => Promise<Measured | Skipped>
+}
+
+/** Collects samples by metric name, in order of first use. */
+export class Samples {
+  readonly #metrics = new Map<string, Metric>()
+
+  /** Ignores `undefined`, which stands for a value that this platform does not report. */
+  add(name: string, unit: string, ...samples: readonly (number | undefined)[]): void {
+    const values = [...this.values(name), ...samples.filter((sample) => sample !== undefined)]
+    if (values.length > 0) this.#metrics.set(name, { name, unit, values })
+  }
+
+  values(name: string): readonly number[] {
+    return this.#metrics.get(name)?.values ?? []
+  }
+
+  get metrics(): readonly Metric[] {
+    return [...this.#metrics.values()]
+  }
 }

@@ -2,7 +2,7 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { errorMessage } from '../src/lib/errors.ts'
-import { replaceBetween } from '../bench/tables.ts'
+import { replaceBetween } from './generated-section.ts'
 import { runCampaign } from './campaign.ts'
 import { addReports, nothingYet, type ChunkReport } from './chunk.ts'
 import { ChunksInOrder } from './chunks-in-order.ts'

@@ -31,8 +31,6 @@ export interface LoadRun {
   /** The measured time of a workload begins. */
   readonly onBegin?: (name: string, pid: number) => void
   readonly onEnd?: (name: string, figures: LoadFigures, pid: number) => void
-  /** Asked at the end of each workload: whether those that follow are not needed any more. */
-  readonly isEnough?: () => boolean
 }
 
 /** A load program that says nothing for so long beyond a workload's own time hangs. */
@@ -73,13 +71,11 @@ export async function runLoad(run: LoadRun): Promise<ReadonlyMap<string, LoadFig
     if (line?.event !== 'end') return
     results.set(line.name, line.figures)
     run.onEnd?.(line.name, line.figures, child.pid ?? 0)
-    if (run.isEnough?.() === true) child.kill('SIGKILL')
   })
   const code = await new Promise<number | null>((resolve, reject) => {
     child.once('error', reject)
     child.once('close', resolve)
   }).finally(() => clearTimeout(timer))
-  if (run.isEnough?.() === true) return results
   const missing = workloads.find(({ name }) => !results.has(name))
   if (code !== 0 || missing !== undefined) throw new Error(`the load program ended with ${code}: ${said.trim()}`)
   return results

@@ -1,11 +1,11 @@
-/** Scenario `micro`: parts of the product by themselves, in this process. What `baseline.json` is compared with. */
+/** Scenario `micro`: parts of the product by themselves, in this process. */
 import { join } from 'node:path'
-import { benchAppend, benchOpen, benchRead, type CommitLogResult } from '../commit-log.ts'
-import { benchConsumeQueue, type ConsumeQueueResult } from '../consume-queue.ts'
-import type { MicroFigure } from '../micro-figure.ts'
-import { benchRaftCore } from '../raft-core.ts'
-import { benchRecord } from '../record.ts'
-import { benchRemoting } from '../remoting.ts'
+import { benchAppend, benchOpen, benchRead, type CommitLogResult } from '../micro/commit-log.ts'
+import { benchConsumeQueue, type ConsumeQueueResult } from '../micro/consume-queue.ts'
+import type { MicroFigure } from '../micro/micro-figure.ts'
+import { benchRaftCore } from '../micro/raft-core.ts'
+import { benchRecord } from '../micro/record.ts'
+import { benchRemoting } from '../micro/remoting.ts'
 import type { Bench, Measured, Metric, Scenario } from '../scenario.ts'
 
 const SAMPLES = 9

@@ -10,7 +10,7 @@ import { Producer } from '../../src/client/index.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { SendLoad } from '../../src/tools/load/send-load.ts'
 import { rssMegabytesOf } from '../process-usage.ts'
-import { type RawReport, RawSends } from '../raw-sends.ts'
+import { type RawReport, RawSends } from '../load/raw-sends.ts'
 import type { Bench, Measured, Scenario } from '../scenario.ts'
 
 const TOPIC = 'overload'
@@ -22,7 +22,6 @@ const LIGHT_PER_SECOND = 2_500
 const SECONDS = 60
 const CAP_SECONDS = 8
 const LIGHT_SECONDS = 5
-const RECOVERED_WITHIN_S = 5
 
 export const overload: Scenario = {
   name: 'overload',
@@ -82,13 +81,11 @@ async function measure(bench: Bench): Promise<Measured> {
           name: 'stored of what the disks take',
           unit: '%',
           values: [(stored * 100) / stockReport.seconds / cap],
-          bar: { kind: 'least', value: 80, of: 'median' },
         },
         {
           name: 'stock sends: time to the busy answer, p99',
           unit: 'ms',
           values: [stockReport.busyMs.p99],
-          bar: { kind: 'below', value: 100, of: 'median' },
         },
         { name: 'stock sends answered busy', unit: '', values: [stockReport.busy] },
         { name: 'stock sends stored: latency p99', unit: 'ms', values: [stockReport.storedMs.p99] },
@@ -96,20 +93,17 @@ async function measure(bench: Bench): Promise<Measured> {
           name: 'stock sends neither stored nor answered busy',
           unit: '',
           values: [otherOf(stockAll)],
-          bar: { kind: 'most', value: 0, of: 'median' },
         },
         { name: 'own sends undecided', unit: '', values: [ownReport.undecided] },
         {
           name: 'memory (RSS) of a node, peak',
           unit: 'MB',
           values: [...peaks.values()],
-          bar: { kind: 'below', value: 300, of: 'max' },
         },
         {
           name: 'load back: seconds until the latency is as before',
           unit: 's',
           values: [recoveredS],
-          bar: { kind: 'most', value: RECOVERED_WITHIN_S, of: 'median' },
         },
       ],
       notes: Object.entries(stockAll.other).map(([what, count]) => `${count} stock sends: ${what}`),

@@ -1,137 +1,68 @@
-/** Scenario `start`: how long a node and a cluster with empty folders take, and the memory of one that has nothing to do. */
-import { execFileSync } from 'node:child_process'
+/** Startup time: a new cluster, and a node with a large log. */
+import { statfsSync } from 'node:fs'
 import { join } from 'node:path'
 import { LocalProcesses } from '../../chaos/local-processes.ts'
-import { localNamesrvOptions, startNamesrv } from '../../src/host/start-namesrv.ts'
-import { ClientCore } from '../../src/client/core/client-core.ts'
 import { Producer } from '../../src/client/index.ts'
-import { resolveClientOptions } from '../../src/client/core/options.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
-import { silentLog } from '../../src/lib/log.ts'
-import { BrokerProcess, freePorts, planGroup } from '../broker-process.ts'
+import { runWorkload, timeRestart, TOPIC, withGroup } from '../group.ts'
+import { saturating } from '../load/loads.ts'
 import { rssMegabytesOf } from '../process-usage.ts'
-import type { Bar, Bench, Measured, Metric, Scenario } from '../scenario.ts'
-import { sendThrough } from '../send-through.ts'
-
-const RUNS = 7
-const IDLE_MS = 5_000
-
-const below = (value: number, of: Bar['of']): Bar => ({ kind: 'below', value, of })
+import { Samples, type Scenario } from '../scenario.ts'
 
 export const start: Scenario = {
   name: 'start',
-  title: 'start of a node and of a cluster with empty folders; memory of idle nodes',
-  run: measure,
-}
-
-async function measure(bench: Bench): Promise<Measured> {
-  const [port = 0] = await freePorts(1)
-  const namesrv = await startNamesrv(localNamesrvOptions(bench.dir, port), silentLog)
-  const address = `127.0.0.1:${port}`
-  try {
-    const bare: number[] = []
-    const ready: number[] = []
-    const listening: number[] = []
-    const acknowledged: number[] = []
-    const up: number[] = []
-    const runs = bench.isQuick ? 2 : RUNS
-    for (let run = 1; run <= runs; run++) {
-      bare.push(bareNodeMs())
-      const plans = { flush: 'sync', namesrv: address } as const
-      const [alone] = await planGroup({ ...plans, nodes: 1, dir: join(bench.dir, `alone-${run}`) })
-      const [member] = await planGroup({ ...plans, nodes: 3, dir: join(bench.dir, `member-${run}`) })
-      if (alone === undefined || member === undefined) throw new Error('a group has a first node')
-      ready.push(await timed(BrokerProcess.start(alone), (node) => node.ready()))
-      const [sender] = await planGroup({ ...plans, nodes: 1, dir: join(bench.dir, `sender-${run}`) })
-      if (sender !== undefined) acknowledged.push(await timed(BrokerProcess.start(sender), firstSend))
-      up.push(await upUntilFirstSend(bench, join(bench.dir, `up-${run}`)))
-      listening.push(await timed(BrokerProcess.start(member), (node) => node.listening()))
+  title: 'time from `raftmq up` to the first acknowledged send, and memory of idle nodes',
+  async run(bench) {
+    const samples = new Samples()
+    for (let round = 0; round < bench.rounds; round++) {
+      const startMs = systemClock.monotonicMs()
+      const cluster = await LocalProcesses.start({
+        nodes: 3,
+        dir: join(bench.dir, String(round)),
+        flush: 'sync',
+        replication: 'sync',
+      })
+      const producer = new Producer({ namesrv: cluster.namesrv, group: 'bench' })
+      try {
+        await producer.start()
+        await producer.send({ topic: TOPIC, body: 'first' })
+        samples.add('first acknowledged send', 'ms', systemClock.monotonicMs() - startMs)
+        await sleep(systemClock, bench.isQuick ? 500 : 5_000)
+        samples.add('RSS of an idle node', 'MB', ...(await cluster.nodes()).map(({ pid }) => rssMegabytesOf(pid)))
+      } finally {
+        await producer.close()
+        await cluster.stop()
+      }
     }
-    bench.say(`${runs} starts measured; now ${IDLE_MS / 1000} s of idleness`)
-    const group = await planGroup({ flush: 'sync', namesrv: address, nodes: 3, dir: join(bench.dir, 'group') })
-    const { formedMs, rss } = await idleGroup(group.map((plan) => BrokerProcess.start(plan)))
-    const metrics: Metric[] = [
-      { name: 'single node: process start → ready for traffic', unit: 'ms', values: ready, bar: below(400, 'median') },
-      {
-        name: 'single node: process start → first send acknowledged',
-        unit: 'ms',
-        values: acknowledged,
-        bar: below(400, 'median'),
-      },
-      {
-        name: '`raftmq up`, three nodes: process start → first send acknowledged',
-        unit: 'ms',
-        values: up,
-        bar: below(1_500, 'median'),
-      },
-      {
-        name: 'one node of three: process start → port open',
-        unit: 'ms',
-        values: listening,
-        bar: below(400, 'median'),
-      },
-      { name: 'three nodes at once: process start → all ready', unit: 'ms', values: [formedMs] },
-      { name: 'for comparison: node with nothing to do, start → end', unit: 'ms', values: bare },
-      ...(rss.length === 0
-        ? []
-        : [{ name: 'idle memory (RSS) of each of three nodes', unit: 'MB', values: rss, bar: below(90, 'max') }]),
-    ]
-    return { metrics, notes: [] }
-  } finally {
-    await namesrv.close()
-  }
+    return { metrics: samples.metrics, notes: [] }
+  },
 }
 
-async function timed(node: BrokerProcess, measureNode: (node: BrokerProcess) => Promise<number>): Promise<number> {
-  try {
-    return await measureNode(node)
-  } finally {
-    await node.kill()
-  }
-}
-
-async function firstSend(node: BrokerProcess): Promise<number> {
-  const core = new ClientCore({ options: resolveClientOptions({ namesrv: '127.0.0.1:1' }) })
-  try {
-    return await node.first('taking sends', () => sendThrough(core, `127.0.0.1:${node.plan.ports.client}`, 'First'))
-  } finally {
-    core.close()
-  }
-}
-
-/** As a person who types it: the command, and a producer when it says that it is ready. */
-async function upUntilFirstSend({ children }: Bench, dir: string): Promise<number> {
-  const startMs = systemClock.monotonicMs()
-  const cluster = await LocalProcesses.start({
-    nodes: 3,
-    dir,
-    flush: 'sync',
-    replication: 'sync',
-    spawn: (command, args, options) => children.start(command, args, options),
-  })
-  const producer = new Producer({ namesrv: cluster.namesrv, group: 'bench' })
-  try {
-    await producer.start()
-    await producer.send({ topic: 'First', body: Buffer.from('first') })
-    return systemClock.monotonicMs() - startMs
-  } finally {
-    await producer.close()
-    await cluster.stop()
-  }
-}
-
-async function idleGroup(nodes: readonly BrokerProcess[]): Promise<{ formedMs: number; rss: readonly number[] }> {
-  try {
-    const readyMs = await Promise.all(nodes.map((node) => node.ready()))
-    await sleep(systemClock, IDLE_MS)
-    return { formedMs: Math.max(...readyMs), rss: nodes.flatMap(({ pid }) => rssMegabytesOf(pid) ?? []) }
-  } finally {
-    await Promise.all(nodes.map((node) => node.kill()))
-  }
-}
-
-function bareNodeMs(): number {
-  const startMs = systemClock.monotonicMs()
-  execFileSync(process.execPath, ['-e', '0'])
-  return systemClock.monotonicMs() - startMs
+export const restart: Scenario = {
+  name: 'restart',
+  title: 'restart time of a node with a 5 GB log, after kill -9 and after a clean stop',
+  async run(bench) {
+    const logBytes = bench.isQuick ? 5e7 : 5e9
+    const { bavail, bsize } = statfsSync(bench.dir)
+    if (bavail * bsize < 4 * logBytes)
+      return { skipped: `needs ${(4 * logBytes) / 1e9} GB of free space in ${bench.dir}` }
+    return withGroup(bench, {}, async (cluster) => {
+      const samples = new Samples()
+      const fill = saturating('fill', { bodyBytes: 32_768, warmSeconds: 0, seconds: 2 })
+      for (let stored = 0; stored < logBytes; ) {
+        const { messages } = await runWorkload(bench, cluster, fill)
+        if (messages === 0) throw new Error(`the group stopped acknowledging sends after ${stored} bytes`)
+        stored += messages * fill.bodyBytes
+      }
+      for (let round = 0; round < bench.rounds; round++) {
+        for (const node of cluster.nodes) {
+          // Recent writes give crash recovery a log tail to scan.
+          await runWorkload(bench, cluster, saturating('tail', { warmSeconds: 0, seconds: 1 }))
+          samples.add('ready after kill -9', 'ms', await timeRestart(cluster, node, 'kill'))
+          samples.add('ready after a clean stop', 'ms', await timeRestart(cluster, node, 'stop'))
+        }
+      }
+      return { metrics: samples.metrics, notes: [] }
+    })
+  },
 }

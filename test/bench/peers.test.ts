@@ -1,64 +1,9 @@
-import { fc, test } from '@fast-check/vitest'
-import { describe, expect } from 'vitest'
-import { isClose, LEAST_ROUNDS, MOST_ROUNDS, needsRound, ratiosOf } from '../../bench/rounds.ts'
+import { describe, expect, test } from 'vitest'
 import { comparisons } from '../../bench/peers/comparisons.ts'
-import { readOptions } from '../../bench/peers/options.ts'
-import {
-  quickWorkload,
-  readLoadLine,
-  readWorkloadArgument,
-  type Workload,
-  workloadArgument,
-} from '../../bench/load/workload.ts'
-import { median } from '../../src/tools/report/statistics.ts'
-import type { Bar } from '../../bench/scenario.ts'
-
-const twice: Bar = { kind: 'least', value: 2, of: 'median' }
-const rates = fc.array(fc.double({ noNaN: true, min: 1, max: 1e6 }), { minLength: 1, maxLength: 9 })
-
-describe('a ratio', () => {
-  test('is taken inside a round; a round in which one is missing says nothing', () => {
-    expect(ratiosOf([10, 20, 30], [5, 5, 5])).toEqual([2, 4, 6])
-    expect(ratiosOf([10, undefined, 30], [5, 5, undefined])).toEqual([2])
-    expect(ratiosOf([10, 20], [0, 5])).toEqual([4])
-  })
-
-  test.prop([rates, fc.double({ noNaN: true, min: 0.1, max: 10 })])(
-    'does not move when the machine drifts from round to round',
-    (ours, drift) => {
-      const theirs = ours.map((rate) => rate / 3)
-      const drifted = (all: readonly number[]): number[] => all.map((rate, round) => rate * drift ** round)
-      expect(median(ratiosOf(drifted(ours), drifted(theirs)))).toBeCloseTo(3, 6)
-    },
-  )
-
-  test('is close to its bar when it is near, or when the rounds disagree', () => {
-    expect(isClose([2.2, 2.2, 2.2], twice)).toBe(true)
-    expect(isClose([1.8, 1.8, 1.8], twice)).toBe(true)
-    expect(isClose([1.5, 3, 3], twice)).toBe(true)
-    expect(isClose([3, 3.2, 3.4], twice)).toBe(false)
-    expect(isClose([1, 1.2, 1.4], twice)).toBe(false)
-    expect(isClose([], twice)).toBe(false)
-  })
-})
-
-describe('rounds', () => {
-  const clear = { ratios: [4, 4, 4], bar: twice }
-  const near = { ratios: [2, 2.1, 2.2], bar: twice }
-
-  test('are three at least, more while a ratio is close to its bar, nine at most', () => {
-    expect(needsRound(LEAST_ROUNDS - 1, [clear])).toBe(true)
-    expect(needsRound(LEAST_ROUNDS, [clear])).toBe(false)
-    expect(needsRound(LEAST_ROUNDS, [clear, near])).toBe(true)
-    expect(needsRound(MOST_ROUNDS, [near])).toBe(false)
-  })
-
-  test('are as many as were asked for', () => {
-    expect(needsRound(0, [], 1)).toBe(true)
-    expect(needsRound(1, [near], 1)).toBe(false)
-    expect(needsRound(3, [clear], 5)).toBe(true)
-  })
-})
+import { outcomeOf } from '../../bench/peers/outcome.ts'
+import type { TurnResult } from '../../bench/peers/turn.ts'
+import { quickWorkload, readLoadLine, readWorkloadArgument, workloadArgument } from '../../bench/load/workload.ts'
+import { present } from '../../src/lib/assert.ts'
 
 describe('workloads', () => {
   const all = comparisons.flatMap(({ entrants }) => entrants.flatMap(({ workloads }) => workloads))
@@ -70,16 +15,6 @@ describe('workloads', () => {
     }
     expect(() => readWorkloadArgument('x:1:1')).toThrow('this is no workload: x:1:1')
     expect(() => readWorkloadArgument('x:1:1:128:0:a:1:0')).toThrow('this is no workload')
-  })
-
-  test('of one name are the same everywhere in a comparison', () => {
-    for (const { entrants } of comparisons) {
-      const byName = new Map<string, Workload>()
-      for (const workload of entrants.flatMap(({ workloads }) => workloads)) {
-        expect(byName.get(workload.name) ?? workload).toBe(workload)
-        byName.set(workload.name, workload)
-      }
-    }
   })
 
   test('of a quick run are short', () => {
@@ -96,30 +31,39 @@ describe('workloads', () => {
   })
 })
 
-describe('comparisons', () => {
-  test('hold only entrants against each other that have a turn with that workload', () => {
-    for (const { name, entrants, relations } of comparisons) {
-      const takes = (key: string, workload: Workload): boolean =>
-        entrants.some((entrant) => entrant.key === key && entrant.workloads.includes(workload))
-      for (const { of, to, workload, orShareOf } of relations) {
-        expect(
-          [of, to].filter((key) => !takes(key, workload)),
-          `${name}: ${workload.title}`,
-        ).toEqual([])
-        if (orShareOf !== undefined) expect(takes(orShareOf.ceiling, workload)).toBe(true)
-      }
-    }
+describe('a comparison', () => {
+  const dledger = present(
+    comparisons.find(({ name }) => name === 'dledger'),
+    'dledger exists',
+  )
+
+  function turn(rate: number, failed = 0): TurnResult {
+    const figures = { messages: rate * 10, failed, seconds: 10, p50: 1, p99: 2, p999: 3, max: 4 }
+    const result = { figures, cpu: [], stolenPercent: undefined, compilingPercent: undefined }
+    return { workloads: new Map([['sync64', result]]), memory: [] }
+  }
+
+  test('takes ratios within each round and reports failed sends', () => {
+    const { metrics, notes } = outcomeOf(dledger, [
+      [turn(300), turn(100)],
+      [turn(40), turn(10, 2)],
+    ])
+    expect(metrics[0]).toEqual({
+      name: '64 synchronous threads, throughput: RaftMQ ÷ DLedger',
+      unit: '×',
+      values: [3, 4],
+    })
+    expect(notes).toEqual(['DLedger: 64 synchronous threads: 2 messages failed'])
   })
 
-  test('are chosen by name, with as many rounds as asked for', () => {
-    const names = comparisons.map(({ name }) => name)
-    expect(readOptions([], names)).toMatchObject({ only: names, rounds: undefined, quick: false })
-    expect(readOptions(['--only', 'nats, dledger', '--pairs', '9'], names)).toMatchObject({
-      only: ['nats', 'dledger'],
-      rounds: 9,
-    })
-    expect(() => readOptions(['--only', 'kafka'], names)).toThrow('there is no comparison kafka; there are dledger')
-    expect(() => readOptions(['--pairs', '0'], names)).toThrow('--pairs is a number from 1 to 99')
-    expect(() => readOptions(['--quick', '--write-readme'], names)).toThrow('not published')
+  test('gives both systems the same workloads and the other system at least as much warm-up', () => {
+    for (const [ours, theirs] of comparisons.map(({ entrants }) => entrants)) {
+      expect(theirs.workloads).toEqual(
+        ours.workloads.map((workload) => ({
+          ...workload,
+          warmSeconds: expect.toSatisfy((seconds: number) => seconds >= workload.warmSeconds),
+        })),
+      )
+    }
   })
 })

@@ -5,7 +5,6 @@ import { cpuTicks, memory, rssMegabytes } from '../../bench/process-usage.ts'
 import { readReport } from '../../bench/scenarios/failover.ts'
 import { stolenFromNow } from '../../bench/stolen-time.ts'
 import { topicNames } from '../../bench/load/topic-names.ts'
-import { progressOf } from '../../bench/scenarios/send.ts'
 
 describe('what benchmarks read', () => {
   test('the processor time of a process whose name holds blanks and parentheses', () => {
@@ -42,12 +41,6 @@ describe('what benchmarks read', () => {
     expect(topicNames('Bench*3')).toEqual(['Bench-0', 'Bench-1', 'Bench-2'])
   })
 
-  test('the messages of a line of progress', () => {
-    expect(progressOf('   3 s  80,123/s, p99 51 ms')).toBe(80_123)
-    expect(progressOf('  12 s  0/s, p99 51 ms, 1 failed, 0 undecided')).toBe(0)
-    expect(progressOf('broker-a n0 leads (term 2)')).toBeUndefined()
-  })
-
   test('a number of a document, and never another value for it', () => {
     expect(numberAt('{"latencyMs":{"p99":1.5}}', 'latencyMs', 'p99')).toBe(1.5)
     expect(() => numberAt('{"latencyMs":{}}', 'latencyMs', 'p99')).toThrow('no number at latencyMs.p99')
@@ -62,34 +55,19 @@ describe('what benchmarks read', () => {
   })
 })
 
-describe('the command line', () => {
+describe('options', () => {
   const names = ['send', 'start', 'micro']
   const options = (...args: string[]) => readOptions(args, names)
 
-  test('all scenarios without --only, those named with it', () => {
-    expect(options()).toMatchObject({ only: names, quick: false, writeReadme: false })
+  test('default to three rounds of every scenario', () => {
+    expect(options()).toMatchObject({ only: names, rounds: 3, minutes: 30 })
+    expect(options('--quick')).toMatchObject({ rounds: 1 })
     expect(options('--only', 'start, micro', '--only=send')).toMatchObject({ only: ['start', 'micro', 'send'] })
-    expect(options('--help')).toBe('help')
   })
 
-  test('refuses what it does not know, and says what there is', () => {
-    expect(() => options('--only', 'sned')).toThrow('there is no scenario sned; there are send, start, micro')
-    expect(() => options('--fast')).toThrow("Unknown option '--fast'")
-  })
-
-  test('quick figures are not published', () => {
-    expect(() => options('--quick', '--write-readme')).toThrow('--quick')
-    expect(() => options('--quick', '--write-baseline')).toThrow('--quick')
-  })
-
-  test('a soak has a length', () => {
-    expect(options()).toMatchObject({ minutes: 30 })
-    expect(options('--minutes', '0.5')).toMatchObject({ minutes: 0.5 })
-    expect(() => options('--minutes', 'long')).toThrow('--minutes is a number above 0')
-  })
-
-  test('a baseline is not compared with nothing', () => {
-    expect(() => options('--only', 'send', '--compare', 'x.json')).toThrow('needs the scenario micro')
-    expect(options('--only', 'micro', '--compare', 'x.json')).toMatchObject({ compare: 'x.json' })
+  test('reject invalid values', () => {
+    expect(() => options('--only', 'sned')).toThrow('unknown scenario sned; choose from send, start, micro')
+    expect(() => options('--rounds', '0')).toThrow('--rounds must be a positive integer, got 0')
+    expect(() => options('--minutes', 'long')).toThrow('--minutes must be positive, got long')
   })
 })

@@ -2,7 +2,6 @@ import { spawn } from 'node:child_process'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { describe, expect, test } from 'vitest'
 import { type LoadRun, runLoad } from '../../bench/load/load-process.ts'
-import { comparisons, wantsWarmJvms } from '../../bench/peers/comparisons.ts'
 import { compilingFromNow, untilCompiled } from '../../bench/peers/compilers.ts'
 import { type Thread, threadsOf } from '../../bench/process-usage.ts'
 import { ManualClock } from '../support/manual-clock.ts'
@@ -45,11 +44,6 @@ describe('the compilers of JVMs', () => {
   test.skipIf(process.platform !== 'linux')('would be found among the threads of a process', () => {
     expect(threadsOf(process.pid).find(({ id }) => id === process.pid)?.ticks).toBeGreaterThan(0)
     expect(threadsOf(0)).toEqual([])
-  })
-
-  test('are not passed over by any sends that have a bar', () => {
-    const barred = comparisons.flatMap(({ relations }) => relations).filter(({ bar }) => bar !== undefined)
-    expect(barred.filter(({ workload }) => !wantsWarmJvms(workload.name))).toEqual([])
   })
 })
 

@@ -1,6 +1,6 @@
 /** What a stored record costs by itself: encoding it where it will lie, and reading it back. */
-import { decodeRecord, type RecordDraft } from '../src/message/record.ts'
-import { recordLength, writeRecord } from '../src/message/record-writer.ts'
+import { decodeRecord, type RecordDraft } from '../../src/message/record.ts'
+import { recordLength, writeRecord } from '../../src/message/record-writer.ts'
 import type { MicroFigure } from './micro-figure.ts'
 
 const ROUNDS = 100_000

@@ -2,14 +2,14 @@
  * The CommitLog alone on this machine's disk: entries of 1,000 records of 128 bytes, appended and made stable as a leader
  * does it, some entries ahead; then the log read back; then the time to open it after a clean stop and after a kill.
  */
-import { systemClock } from '../src/lib/clock.ts'
-import type { EntryDraft } from '../src/message/entry-frame.ts'
-import type { RecordDraft } from '../src/message/record.ts'
-import type { CommitLog } from '../src/store/commitlog/commit-log.ts'
-import { DataFolder } from '../src/store/directory/data-directory.ts'
-import type { FlushMode } from '../src/store/commitlog/group-commit.ts'
-import { nodeFileSystem } from '../src/store/fs/node-file-system.ts'
-import { type CommitLogOptions, DEFAULT_COMMIT_LOG_OPTIONS, openCommitLog } from '../src/store/recovery/open-log.ts'
+import { systemClock } from '../../src/lib/clock.ts'
+import type { EntryDraft } from '../../src/message/entry-frame.ts'
+import type { RecordDraft } from '../../src/message/record.ts'
+import type { CommitLog } from '../../src/store/commitlog/commit-log.ts'
+import { DataFolder } from '../../src/store/directory/data-directory.ts'
+import type { FlushMode } from '../../src/store/commitlog/group-commit.ts'
+import { nodeFileSystem } from '../../src/store/fs/node-file-system.ts'
+import { type CommitLogOptions, DEFAULT_COMMIT_LOG_OPTIONS, openCommitLog } from '../../src/store/recovery/open-log.ts'
 
 const RECORDS_PER_ENTRY = 1000
 

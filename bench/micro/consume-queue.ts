@@ -2,14 +2,14 @@
  * Consume queues: dispatching committed records into queues and key index, and putting pull responses together, all in
  * memory.
  */
-import { systemClock } from '../src/lib/clock.ts'
-import { silentLog } from '../src/lib/log.ts'
-import { entryLength, frameOffset, writeEntry } from '../src/message/entry-frame.ts'
-import { encodeProperties } from '../src/message/properties.ts'
-import type { RecordDraft } from '../src/message/record.ts'
-import type { LogSource } from '../src/store/consumequeue/log-source.ts'
-import { MessageStore } from '../src/store/message-store.ts'
-import { nodeFileSystem } from '../src/store/fs/node-file-system.ts'
+import { systemClock } from '../../src/lib/clock.ts'
+import { silentLog } from '../../src/lib/log.ts'
+import { entryLength, frameOffset, writeEntry } from '../../src/message/entry-frame.ts'
+import { encodeProperties } from '../../src/message/properties.ts'
+import type { RecordDraft } from '../../src/message/record.ts'
+import type { LogSource } from '../../src/store/consumequeue/log-source.ts'
+import { MessageStore } from '../../src/store/message-store.ts'
+import { nodeFileSystem } from '../../src/store/fs/node-file-system.ts'
 
 const RECORDS_PER_ENTRY = 64
 

@@ -1,12 +1,12 @@
 /** What headers and frames cost, in processor time, so that a busy machine disturbs little. */
-import { present } from '../src/lib/assert.ts'
-import { SerializeType } from '../src/remoting/codes.ts'
-import { decodeCommand } from '../src/remoting/command.ts'
-import type { Fields, HeaderRecord } from '../src/remoting/fields.ts'
-import { encodeFrame, FrameWriter } from '../src/remoting/frame-writer.ts'
-import { FrameSplitter } from '../src/remoting/frame.ts'
-import { PullMessageRequestHeader } from '../src/remoting/headers/pull.ts'
-import { SendMessageRequestHeader } from '../src/remoting/headers/send.ts'
+import { present } from '../../src/lib/assert.ts'
+import { SerializeType } from '../../src/remoting/codes.ts'
+import { decodeCommand } from '../../src/remoting/command.ts'
+import type { Fields, HeaderRecord } from '../../src/remoting/fields.ts'
+import { encodeFrame, FrameWriter } from '../../src/remoting/frame-writer.ts'
+import { FrameSplitter } from '../../src/remoting/frame.ts'
+import { PullMessageRequestHeader } from '../../src/remoting/headers/pull.ts'
+import { SendMessageRequestHeader } from '../../src/remoting/headers/send.ts'
 import type { MicroFigure } from './micro-figure.ts'
 
 const ROUNDS = 200_000

@@ -2,13 +2,13 @@
  * Sends as a stock client writes them (310, JSON headers), each one once: what a broker says to a request shows here, and
  * not what a producer makes of it. An open loop: latency counts from the time a send was due.
  */
-import { systemClock } from '../src/lib/clock.ts'
-import { silentLog } from '../src/lib/log.ts'
-import { GapMeter } from '../src/tools/load/gap.ts'
-import { LatencyMeter, type LatencySummary } from '../src/tools/load/latency.ts'
-import { openLoop, type Loop } from '../src/tools/load/rate.ts'
-import { RemotingClient } from '../src/remoting/client.ts'
-import { RequestCode, ResponseCode } from '../src/remoting/codes.ts'
+import { systemClock } from '../../src/lib/clock.ts'
+import { silentLog } from '../../src/lib/log.ts'
+import { GapMeter } from '../../src/tools/load/gap.ts'
+import { LatencyMeter, type LatencySummary } from '../../src/tools/load/latency.ts'
+import { openLoop, type Loop } from '../../src/tools/load/rate.ts'
+import { RemotingClient } from '../../src/remoting/client.ts'
+import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 
 export interface RawSendsDeps {
   /** `host:port` of the broker. */

@@ -2,13 +2,13 @@
  * What Raft costs by itself: three replicas (core and driver) in one process over ports that do nothing. Every turn the
  * leader proposes some entries; processor time is that of all three nodes together, until the entry is committed on the leader.
  */
-import type { Clock } from '../src/lib/clock.ts'
-import { silentLog } from '../src/lib/log.ts'
-import { seededRandom } from '../src/lib/prng.ts'
-import { raftConfig } from '../src/raft/protocol/config.ts'
-import type { EntryBytes, Envelope, LogStore, StableStore } from '../src/raft/protocol/ports.ts'
-import { Replica } from '../src/raft/driver/replica.ts'
-import { emptyHardState } from '../src/raft/protocol/types.ts'
+import type { Clock } from '../../src/lib/clock.ts'
+import { silentLog } from '../../src/lib/log.ts'
+import { seededRandom } from '../../src/lib/prng.ts'
+import { raftConfig } from '../../src/raft/protocol/config.ts'
+import type { EntryBytes, Envelope, LogStore, StableStore } from '../../src/raft/protocol/ports.ts'
+import { Replica } from '../../src/raft/driver/replica.ts'
+import { emptyHardState } from '../../src/raft/protocol/types.ts'
 import type { MicroFigure } from './micro-figure.ts'
 
 const ENTRIES = 20_000
