@@ -8,7 +8,7 @@ import { decodeCommand, Flag } from '../../src/remoting/command.ts'
 import type { Request } from '../../src/remoting/connection.ts'
 import { encodeFrame } from '../../src/remoting/frame-writer.ts'
 import type { FieldTable } from '../../src/remoting/header.ts'
-import { parseJson } from '../../src/remoting/json-dialect.ts'
+import { parseJson } from '../../src/net/json-dialect.ts'
 import { chance, costlyJson, edgeNumbers, edgeTexts, mutateBytes, mutateValue, pick } from './mutations.ts'
 
 /** The topic and group that generated requests name. The checked traffic uses others. */

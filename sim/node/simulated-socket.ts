@@ -1,7 +1,7 @@
 /** One end of a simulated connection: a Node stream, so that it behaves as a socket does. */
 import { Duplex } from 'node:stream'
 import { assert } from '../../src/lib/assert.ts'
-import type { StreamSocket } from '../../src/remoting/sockets.ts'
+import type { StreamSocket } from '../../src/net/sockets.ts'
 import type { Endpoint, StreamNetwork } from './stream-network.ts'
 
 export interface Link {

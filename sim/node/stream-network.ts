@@ -9,7 +9,7 @@
  */
 import { crc32 } from 'node:zlib'
 import type { Random } from '../../src/lib/prng.ts'
-import type { ListenDeps, Listener, Place, Sockets, StreamSocket } from '../../src/remoting/sockets.ts'
+import type { ListenDeps, Listener, Place, Sockets, StreamSocket } from '../../src/net/sockets.ts'
 import type { Counts } from '../world/counts.ts'
 import { Cuts } from '../world/cuts.ts'
 import type { ProcessClock } from '../world/process-clock.ts'

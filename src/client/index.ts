@@ -49,7 +49,7 @@ export type { RebalanceEvent, ReceiveEvent, RouteEvent, SendEvent } from './core
 export type { MessageContext, MessageHandler } from './consumer/message-context.ts'
 export type { GroupChange, GroupMemberNode, GroupMembers } from './admin/member-admin.ts'
 export type { Log } from '../lib/log.ts'
-export type { Credentials } from '../remoting/signature.ts'
+export type { Credentials } from '../net/signing-key.ts'
 export { clientErrors, isClientError, mayBeStored, responseCodeOf } from './core/errors.ts'
 export type { BrokerAnswer, ClientError, ClientErrorCode } from './core/errors.ts'
 export type { MessageQueue } from './core/message-queue.ts'

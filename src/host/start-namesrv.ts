@@ -6,7 +6,7 @@ import { Namesrv } from '../namesrv/namesrv.ts'
 import { parseProperties, propertiesOf } from '../lib/properties.ts'
 import { readNamesrvOptions, type NamesrvOptions } from '../namesrv/options.ts'
 import { nodeTextFiles } from '../namesrv/text-files.ts'
-import { nodeSockets, type Sockets } from '../remoting/sockets.ts'
+import { nodeSockets, type Sockets } from '../net/sockets.ts'
 import { HOST } from '../cluster/cluster-plan.ts'
 import { loadClusterSecret } from './cluster-secret-file.ts'
 import { openFilesMax } from './open-files.ts'
@@ -21,7 +21,7 @@ export async function startNamesrv(options: NamesrvOptions, log: Log): Promise<N
 }
 
 async function speakingTls(options: NamesrvOptions, log: Log): Promise<Sockets> {
-  const { serverSockets } = await import('../remoting/tls/server-sockets.ts')
+  const { serverSockets } = await import('../net/tls/server-sockets.ts')
   return serverSockets({ options, isDialling: false, sockets: nodeSockets, clock: systemClock, log }).clientsAndNodes
 }
 

@@ -1,8 +1,8 @@
 /** Access control for name server requests (docs/operations/name-servers.md). */
 import { assert } from '../lib/assert.ts'
 import type { ClusterSecret } from '../lib/cluster-secret.ts'
-import { AddressRanges } from '../remoting/address-ranges.ts'
-import type { AuthThrottle } from '../remoting/auth-throttle.ts'
+import { AddressRanges } from '../net/address-ranges.ts'
+import type { AuthThrottle } from '../net/auth-throttle.ts'
 import { RequestCode, requestCodeName, ResponseCode } from '../remoting/codes.ts'
 import { ProofVerifier } from '../remoting/node-proof.ts'
 import type { Call, Origin, Reply, Route } from '../remoting/route.ts'
@@ -114,7 +114,12 @@ export class NamesrvAccess {
     const remark =
       `${requestCodeName(call.code)} needs a node identity, and ${why}: give the broker this name server's cluster secret ` +
       `or a node certificate, or add ${connection.remoteHost} to brokerAllowlist`
-    this.#deps.throttle.record('failed', call, '', remark)
+    this.#deps.throttle.record(
+      'failed',
+      { request: requestCodeName(call.code), connection: call.connection },
+      '',
+      remark,
+    )
     if (call.code === RequestCode.REGISTER_BROKER) this.#deps.refused(call, `no node identity: ${why}`)
     return { code: ResponseCode.NO_PERMISSION, remark }
   }

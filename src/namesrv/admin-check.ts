@@ -7,14 +7,15 @@
 import { errorMessage } from '../lib/errors.ts'
 import { forgetOldest } from '../lib/evict-oldest.ts'
 import type { Log } from '../lib/log.ts'
-import { type AuthThrottle, THROTTLED, WRONG_SIGNATURE } from '../remoting/auth-throttle.ts'
+import { type AuthThrottle, THROTTLED, WRONG_SIGNATURE } from '../net/auth-throttle.ts'
 import { VerifyAdminBody } from '../remoting/bodies/namesrv.ts'
 import { RequestCode, requestCodeName, ResponseCode, VERIFY_ADMIN } from '../remoting/codes.ts'
 import type { Call, Origin, Reply } from '../remoting/route.ts'
-import { AccessField, isSigningField, Signatures, SigningKey } from '../remoting/signature.ts'
+import { AccessField, isSigningField, Signatures } from '../remoting/signature.ts'
 import { namesrvErrors } from './errors.ts'
 import type { NamesrvOptions } from './options.ts'
 import type { TextFiles } from './text-files.ts'
+import { SigningKey } from '../net/signing-key.ts'
 
 export interface AdminRule {
   /** The only fields allowed besides the user name and the signature. */
@@ -114,7 +115,7 @@ export class AdminCheck {
     const { throttle } = this.#deps
     const username = call.fields.get(AccessField.accessKey) ?? ''
     const refuse = (kind: 'failed' | 'throttled', why: string): Reply => {
-      throttle.record(kind, call, username, why)
+      throttle.record(kind, { request: requestCodeName(call.code), connection: call.connection }, username, why)
       return {
         code: ResponseCode.NO_PERMISSION,
         remark: `${requestCodeName(call.code)} needs admin credentials: ${why}`,

@@ -2,7 +2,7 @@
  * A persistent string map by namespace and key (RocketMQ KVConfigManager). Changes apply only after they are durable.
  */
 import { errorMessage } from '../lib/errors.ts'
-import { defineBody, mapOf, text, withDefault } from '../remoting/shape.ts'
+import { defineBody, mapOf, text, withDefault } from '../net/shape.ts'
 import { namesrvErrors } from './errors.ts'
 import type { TextFiles } from './text-files.ts'
 

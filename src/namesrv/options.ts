@@ -15,9 +15,9 @@ import {
 } from '../lib/options.ts'
 import { type Properties, propertiesOf } from '../lib/properties.ts'
 import { ServerKeys } from '../lib/server-keys.ts'
-import { isAddressRange } from '../remoting/address-ranges.ts'
-import { userOption } from '../remoting/user-option.ts'
-import { tlsConfigFileRefusal, tlsOptions, tlsRules } from '../remoting/tls/options.ts'
+import { isAddressRange } from '../net/address-ranges.ts'
+import { userOption } from '../net/user-option.ts'
+import { tlsConfigFileRefusal, tlsOptions, tlsRules } from '../net/tls/options.ts'
 
 export const namesrvOptionTable = {
   listenPort: integer({ default: 9876, max: 65_535, doc: 'The port for brokers and clients; 0 selects a free port.' }),

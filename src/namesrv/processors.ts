@@ -8,7 +8,7 @@ import {
   RegisterBrokerBody,
 } from '../remoting/bodies/register-broker.ts'
 import { ClusterInfo, GetBrokerMemberGroupResponseBody, TopicList, TopicRouteData } from '../remoting/bodies/route.ts'
-import { RequestCode, ResponseCode, Version } from '../remoting/codes.ts'
+import { RequestCode, ResponseCode } from '../remoting/codes.ts'
 import { EmptyHeader } from '../remoting/header.ts'
 import {
   BrokerHeartbeatRequestHeader,
@@ -29,7 +29,7 @@ import { type Call, type Origin, type Reply, type Route, route } from '../remoti
 import type { Log } from '../lib/log.ts'
 import type { Clock } from '../lib/clock.ts'
 import { errorCode, errorMessage } from '../lib/errors.ts'
-import type { AuthThrottle } from '../remoting/auth-throttle.ts'
+import type { AuthThrottle } from '../net/auth-throttle.ts'
 import { NamesrvReport } from '../remoting/bodies/namesrv.ts'
 import type { NamesrvAccess } from './access.ts'
 import type { AdminCheck } from './admin-check.ts'
@@ -38,6 +38,7 @@ import type { KvConfig } from './kv-config.ts'
 import type { LiveOptions } from './live-options.ts'
 import type { Registration, RegistrationOutcome, RouteTable } from './route-table.ts'
 import { unitTopics } from './topic-table.ts'
+import { Version } from '../lib/client-versions.ts'
 
 export interface ProcessorDeps {
   readonly table: RouteTable

@@ -11,9 +11,9 @@ import { forgetOldest } from '../lib/evict-oldest.ts'
 import { noDataVersion, sameDataVersion, type DataVersion } from '../remoting/bodies/data-version.ts'
 import type { BrokerData, ClusterInfo, QueueData, TopicRouteData } from '../remoting/bodies/route.ts'
 import type { TopicConfigWrapper } from '../remoting/bodies/topic.ts'
-import { Perm } from '../remoting/codes.ts'
 import { namesrvErrors } from './errors.ts'
 import { TopicTable } from './topic-table.ts'
+import { Perm } from '../message/topic-flags.ts'
 
 const LEADER_ID = 0
 /** RocketMQ DEFAULT_BROKER_CHANNEL_EXPIRED_TIME. Brokers may only request a shorter timeout. */

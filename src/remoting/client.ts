@@ -7,14 +7,15 @@ import type { Log } from '../lib/log.ts'
 import { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
 import type { RemotingCommand } from './command.ts'
 import { Connection, type Request } from './connection.ts'
-import { remotingErrors } from './errors.ts'
+import { remotingErrors } from '../net/errors.ts'
 import type { OnResponse } from './invocations.ts'
 import { type ConnectionLimits, defaultConnectionLimits, SWEEP_MS } from './limits.ts'
 import { SharedLoad } from './requests-in-flight.ts'
 import { Router } from './route.ts'
-import { type Credentials, requestSigner } from './signature.ts'
-import { nodeSockets, type Sockets, type StreamSocket } from './sockets.ts'
+import { requestSigner } from './signature.ts'
+import { nodeSockets, type Sockets, type StreamSocket } from '../net/sockets.ts'
 import { Sweeper } from './sweeper.ts'
+import type { Credentials } from '../net/signing-key.ts'
 
 export interface ClientDeps {
   readonly clock: Clock

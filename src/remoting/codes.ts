@@ -260,53 +260,15 @@ export const ResponseCode = {
   POLICY_NOT_EXIST: 3002,
 } as const
 
-export const LanguageCode = {
-  JAVA: 0,
-  CPP: 1,
-  DOTNET: 2,
-  PYTHON: 3,
-  DELPHI: 4,
-  ERLANG: 5,
-  RUBY: 6,
-  OTHER: 7,
-  HTTP: 8,
-  GO: 9,
-  PHP: 10,
-  OMS: 11,
-  RUST: 12,
-  NODE_JS: 13,
-} as const
-
 /** How a command's header is written (RocketMQ SerializeType). A reply is written as its request was. */
 export const SerializeType = { JSON: 0, ROCKETMQ: 1 } as const
 export type SerializeType = (typeof SerializeType)[keyof typeof SerializeType]
 
-/** Bits of what may be done with a topic, or with all of a broker's (RocketMQ PermName). A new topic may inherit the first. */
-export const Perm = { read: 4, write: 2, inherit: 1 } as const
-
-/** Bits of `topicSysFlag` (RocketMQ TopicSysFlag): of messages of an isolated unit, or read by a consumer of one. */
-export const TopicFlag = { unit: 1, unitSub: 2 } as const
-
 /** Bits of a pull's `sysFlag` (RocketMQ PullSysFlag): it brings an offset to commit, may wait, and says what it wants. */
 export const PullFlag = { commitOffset: 1, suspend: 2, subscription: 4 } as const
 
-/** Ordinals of RocketMQ MQVersion that behaviour hangs on. */
-export const Version = {
-  /** The last version whose clients mark a query by unique key behind their signature (RocketMQ MQAdminImpl). */
-  V4_9_3: 399,
-  /** The first version whose clients parse routes in standard JSON (RocketMQ ClientRequestProcessor). */
-  V4_9_4: 401,
-  V5_0_0: 413,
-  V5_3_3: 479,
-} as const
-
-/** The version this implementation speaks as; its commands carry it, and brokers register with it. */
-export const PROTOCOL_VERSION: number = Version.V5_3_3
-
 const requestNames = namesOf(RequestCode)
 const responseNames = namesOf(ResponseCode)
-const languageNames = namesOf(LanguageCode)
-const languageCodes: ReadonlyMap<string, number> = new Map(Object.entries(LanguageCode))
 
 /** `SEND_MESSAGE_V2` for 310; the number itself when it has no name. */
 export function requestCodeName(code: number): string {
@@ -315,15 +277,6 @@ export function requestCodeName(code: number): string {
 
 export function responseCodeName(code: number): string {
   return responseNames.get(code) ?? String(code)
-}
-
-/** The name under which JSON carries a language; `OTHER` for a number without one. */
-export function languageName(code: number): string {
-  return languageNames.get(code) ?? 'OTHER'
-}
-
-export function languageCode(name: string): number {
-  return languageCodes.get(name) ?? LanguageCode.OTHER
 }
 
 function namesOf(codes: Readonly<Record<string, number>>): ReadonlyMap<number, string> {

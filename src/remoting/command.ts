@@ -9,11 +9,12 @@
  * All integers are big-endian. Bodies and ROCKETMQ fields are views of the frame.
  */
 import { errorMessage } from '../lib/errors.ts'
-import { languageCode, SerializeType } from './codes.ts'
-import { remotingErrors } from './errors.ts'
+import { SerializeType } from './codes.ts'
+import { remotingErrors } from '../net/errors.ts'
 import { Fields, noFields, readLength } from './fields.ts'
 import { JsonHeaderReader } from './json-header-reader.ts'
-import { checkJsonLimits, JsonValuesMax } from './json-limits.ts'
+import { checkJsonLimits, JsonValuesMax } from '../net/json-limits.ts'
+import { languageCode } from '../lib/client-versions.ts'
 
 const HEADER_WORD_BYTES = 4
 const BINARY_FIXED_BYTES = 21

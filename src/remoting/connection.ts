@@ -13,7 +13,7 @@ import type { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
 import { Activity } from './activity.ts'
 import { ResponseCode, type SerializeType } from './codes.ts'
 import { decodeCommand, Flag, type RemotingCommand } from './command.ts'
-import { isBadFrame, remotingErrors } from './errors.ts'
+import { isBadFrame, remotingErrors } from '../net/errors.ts'
 import type { HeaderRecord } from './fields.ts'
 import type { Body } from './frame-writer.ts'
 import { IncomingCall } from './incoming-call.ts'
@@ -24,7 +24,7 @@ import { Outgoing } from './outgoing.ts'
 import { SlowReaderTimeout } from './slow-reader-timeout.ts'
 import { type SharedLoad, RequestsInFlight } from './requests-in-flight.ts'
 import { CALL_OVERHEAD_BYTES, type Origin, type Reply, type Router } from './route.ts'
-import { plainHost, type StreamSocket } from './sockets.ts'
+import { plainHost, type StreamSocket } from '../net/sockets.ts'
 
 export interface Request {
   /** A RequestCode. */

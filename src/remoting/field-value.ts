@@ -1,6 +1,6 @@
 /** One field's text to its value, by kind; the errors name the field. */
 import { unreachable } from '../lib/assert.ts'
-import { remotingErrors } from './errors.ts'
+import { remotingErrors } from '../net/errors.ts'
 
 /** `string` values come again and again; `text` values differ from request to request. */
 export type FieldKind = 'string' | 'text' | 'int' | 'long' | 'boolean' | 'double'

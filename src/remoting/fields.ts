@@ -4,9 +4,9 @@
  *   ROCKETMQ form   repeated `[2 key length][key][4 value length][value]` (RocketMQ RocketMQSerializable)
  *   JSON form       `"key":"value","key":"value"`, as `json-header.ts` found it; a record where it looked different
  */
-import { remotingErrors } from './errors.ts'
+import { remotingErrors } from '../net/errors.ts'
 import { type JsonHead, type JsonPair, jsonText } from './json-header.ts'
-import { JsonValuesMax } from './json-limits.ts'
+import { JsonValuesMax } from '../net/json-limits.ts'
 
 /** Field values by name; `undefined` fields are not sent. */
 export type HeaderRecord = Readonly<Record<string, string | number | boolean | undefined>>

@@ -6,9 +6,9 @@ import { Buffer } from 'node:buffer'
 import type { Block, BufferPool } from '../lib/buffer-pool.ts'
 import type { Clock, Timer } from '../lib/clock.ts'
 import type { BufferBudget, BufferHolder } from './buffer-budget.ts'
-import { FrameSplitter, type OnFrame } from './frame.ts'
+import { FrameSplitter, type OnFrame } from '../net/frame.ts'
 import type { Reader, ReadScheduler } from './read-scheduler.ts'
-import type { StreamSocket } from './sockets.ts'
+import type { StreamSocket } from '../net/sockets.ts'
 
 /** The memory and processor time that a class of connections shares. */
 export interface Pool {

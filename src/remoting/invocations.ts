@@ -1,7 +1,7 @@
 /** Requests of ours that wait for their answer, by opaque. Deadlines are swept, not timed one by one. */
 import { TransitMap } from '../lib/transit-map.ts'
 import type { RemotingCommand } from './command.ts'
-import { remotingErrors } from './errors.ts'
+import { remotingErrors } from '../net/errors.ts'
 
 /** Called once, with exactly one of the two. */
 export type OnResponse = (error: Error | undefined, response: RemotingCommand | undefined) => void

@@ -5,9 +5,9 @@
  *   {"code":0,"extFields":{"queueId":"3","queueOffset":"1207","TRACE_ON":"true"},"flag":1,…,"opaque":5113,…}
  *                                    ^^^               ^^^^^^                                        ^^^^
  */
-import { languageName } from './codes.ts'
 import type { HeaderRecord } from './fields.ts'
 import { NUMBER_BYTES_MAX, writeBytes, writeQuoted, writeValue } from './frame-text.ts'
+import { languageName } from '../lib/client-versions.ts'
 
 /** What every header says. */
 export interface HeaderNumbers {

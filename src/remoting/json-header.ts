@@ -7,8 +7,8 @@
  *
  * What looks different in any way is left to JSON.parse: these functions then say -1 or undefined.
  */
-import { languageCode } from './codes.ts'
 import { INT_MAX } from './field-value.ts'
+import { languageCode } from '../lib/client-versions.ts'
 
 const QUOTE = 0x22
 const COMMA = 0x2c

@@ -5,12 +5,13 @@
 import type { Loan } from '../lib/buffer-pool.ts'
 import { type Clock, oncePerTurn } from '../lib/clock.ts'
 import type { Activity } from './activity.ts'
-import { LanguageCode, PROTOCOL_VERSION, SerializeType } from './codes.ts'
+import { SerializeType } from './codes.ts'
 import { Flag, type RemotingCommand } from './command.ts'
 import type { Request } from './connection.ts'
 import { FrameWriter } from './frame-writer.ts'
 import type { Reply } from './route.ts'
-import { type StreamSocket, writeAll } from './sockets.ts'
+import { type StreamSocket, writeAll } from '../net/sockets.ts'
+import { LanguageCode, PROTOCOL_VERSION } from '../lib/client-versions.ts'
 
 export interface OutgoingDeps {
   readonly socket: StreamSocket

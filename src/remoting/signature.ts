@@ -2,10 +2,11 @@
  * How a client proves who it is (RocketMQ AclClientRPCHook, AclUtils): HMAC-SHA1 by its secret key over the values of all
  * fields in the order of their names, and over the body behind them.
  */
-import { createHmac, hash, timingSafeEqual } from 'node:crypto'
+import { timingSafeEqual } from 'node:crypto'
 import type { Request } from './connection.ts'
 import type { HeaderRecord } from './fields.ts'
 import { type Body, partsOf } from './frame-writer.ts'
+import { SigningKey, type Credentials } from '../net/signing-key.ts'
 
 /** Names of the fields that say who asks (RocketMQ SessionCredentials). */
 export const AccessField = { accessKey: 'AccessKey', securityToken: 'SecurityToken', signature: 'Signature' } as const
@@ -42,15 +43,6 @@ export interface SignedRequest {
  */
 export function unsigned(fields: Readonly<Record<string, string>>): Readonly<Record<string, string>> {
   return Object.fromEntries(Object.entries(fields).filter(([name]) => !accessFields.has(name)))
-}
-
-export interface Credentials {
-  /** The name of the user. */
-  readonly accessKey: string
-  /** Its password. */
-  readonly secretKey: string
-  /** Sent and signed where there is one; a broker does not ask for it. */
-  readonly securityToken?: string | undefined
 }
 
 interface NameOrder {
@@ -106,55 +98,6 @@ function isSame(known: readonly string[], given: readonly string[]): boolean {
   if (known.length !== given.length) return false
   for (let i = 0; i < given.length; i++) if (known[i] !== given[i]) return false
   return true
-}
-
-const BLOCK_BYTES = 64
-const DIGEST_BYTES = 20
-/** Longer messages are not copied. */
-const COPIED_BYTES_MAX = 8_192
-const UTF8_BYTES_MAX = 3
-
-/** Where small messages are put together: one after the other, so one is enough for all keys. */
-let desk: Buffer | undefined
-
-/**
- * A secret key, made ready. HMAC is a digest of a digest (RFC 2104): for small messages two plain ones cost half of what an
- * Hmac of Node does, which is made anew for each.
- */
-export class SigningKey {
-  readonly #secret: Buffer
-  /** What stands before a message. */
-  readonly #inner = Buffer.alloc(BLOCK_BYTES, 0x36)
-  /** What stands before its digest, with room for that. */
-  readonly #outer = Buffer.alloc(BLOCK_BYTES + DIGEST_BYTES, 0x5c)
-
-  constructor(secretKey: string) {
-    this.#secret = Buffer.from(secretKey)
-    const key = this.#secret.length > BLOCK_BYTES ? hash('sha1', this.#secret, 'buffer') : this.#secret
-    for (const [at, byte] of key.entries()) {
-      this.#inner[at] = byte ^ 0x36
-      this.#outer[at] = byte ^ 0x5c
-    }
-  }
-
-  /** HMAC-SHA1 of `text` and `parts` behind it, in base64. */
-  sign(text: string, parts: readonly Buffer[]): string {
-    let bytes = text.length * UTF8_BYTES_MAX
-    for (const part of parts) bytes += part.length
-    if (bytes > COPIED_BYTES_MAX) return this.#signLong(text, parts)
-    desk ??= Buffer.allocUnsafeSlow(BLOCK_BYTES + COPIED_BYTES_MAX)
-    let at = this.#inner.copy(desk)
-    at += desk.write(text, at)
-    for (const part of parts) at += part.copy(desk, at)
-    this.#outer.write(hash('sha1', desk.subarray(0, at), 'binary'), BLOCK_BYTES, 'binary')
-    return hash('sha1', this.#outer, 'base64')
-  }
-
-  #signLong(text: string, parts: readonly Buffer[]): string {
-    const hmac = createHmac('sha1', this.#secret).update(text)
-    for (const part of parts) hmac.update(part)
-    return hmac.digest('base64')
-  }
 }
 
 type Sign = (request: Request) => Request

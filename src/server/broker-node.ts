@@ -31,7 +31,7 @@ import type { BrokerParts, BrokerStatus, RunningBroker } from './running-broker.
 import { TimerRemovals } from '../broker/schedule/timer-removals.ts'
 import type { AppliedEntry } from '../broker/replication/state-machine.ts'
 import type { DataFolder } from '../store/directory/data-directory.ts'
-import { AuthThrottle } from '../remoting/auth-throttle.ts'
+import { AuthThrottle } from '../net/auth-throttle.ts'
 
 const LOCK_LEASE_MS = 60_000
 const DRAIN_MS = 1_000

@@ -1,7 +1,7 @@
 import { ResyncingNode } from './resyncing-node.ts'
 import { SlaveNode } from './slave-node.ts'
-import { nodeSockets } from '../remoting/sockets.ts'
-import type { NodeNames } from '../remoting/tls/checks.ts'
+import { nodeSockets } from '../net/sockets.ts'
+import type { NodeNames } from '../net/tls/checks.ts'
 import { logAbout } from '../lib/log.ts'
 import { invalidOptions } from '../lib/options.ts'
 import { controlsAccess } from '../broker/config/options-access.ts'
@@ -71,7 +71,7 @@ function nodeNamesOf(options: BrokerOptions, parts: BrokerParts): NodeNames | un
 async function speakingTls(options: BrokerOptions, parts: BrokerParts): Promise<BrokerParts> {
   const { clock, log, sockets = nodeSockets } = parts
   // Loaded only where it is asked for: a node starts sooner without it.
-  const { serverSockets } = await import('../remoting/tls/server-sockets.ts')
+  const { serverSockets } = await import('../net/tls/server-sockets.ts')
   const { clients, nodes, inMode } = serverSockets({
     options,
     isDialling: dialsByTls(options),

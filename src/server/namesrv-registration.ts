@@ -11,11 +11,12 @@ import { errorCode, errorMessage } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 import { DataVersion } from '../remoting/bodies/data-version.ts'
 import type { NamesrvRejections } from '../remoting/bodies/namesrv.ts'
-import { Perm, RequestCode, ResponseCode } from '../remoting/codes.ts'
+import { RequestCode, ResponseCode } from '../remoting/codes.ts'
 import type { Request } from '../remoting/connection.ts'
 import type { RemotingCommand } from '../remoting/command.ts'
 import type { TopicConfig } from '../broker/metadata/topics.ts'
 import { registerRequest, type RegisteredSelf } from './register-request.ts'
+import { Perm } from '../message/topic-flags.ts'
 
 export interface RegistrationDeps {
   readonly client: {

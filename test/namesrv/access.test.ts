@@ -15,11 +15,12 @@ import { RemotingClient } from '../../src/remoting/client.ts'
 import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 import type { Request } from '../../src/remoting/connection.ts'
 import { ProvingClient } from '../../src/remoting/node-proof.ts'
-import { requestSigner, Signatures, SigningKey } from '../../src/remoting/signature.ts'
-import { nodeSockets } from '../../src/remoting/sockets.ts'
-import { diallingByTls, fixedContext } from '../../src/remoting/tls/dialer.ts'
-import { serverSockets } from '../../src/remoting/tls/server-sockets.ts'
+import { requestSigner, Signatures } from '../../src/remoting/signature.ts'
+import { nodeSockets } from '../../src/net/sockets.ts'
+import { diallingByTls, fixedContext } from '../../src/net/tls/dialer.ts'
+import { serverSockets } from '../../src/net/tls/server-sockets.ts'
 import { MemoryFiles } from './memory-files.ts'
+import { SigningKey } from '../../src/net/signing-key.ts'
 
 const { SUCCESS, NO_PERMISSION } = ResponseCode
 const secret = new ClusterSecret('0123456789abcdef', 'test')

@@ -9,7 +9,7 @@ import { ConsumeStats, GetConsumerStatusBody, ResetOffsetBody } from '../../src/
 import { decodeCompressed, encodeCompressed, RegisterBrokerBody } from '../../src/remoting/bodies/register-broker.ts'
 import { TopicRouteData } from '../../src/remoting/bodies/route.ts'
 import { TopicConfig } from '../../src/remoting/bodies/topic.ts'
-import { anything, bodyOf, decimal, flag, integer, listOf, mapOf, text } from '../../src/remoting/shape.ts'
+import { anything, bodyOf, decimal, flag, integer, listOf, mapOf, text } from '../../src/net/shape.ts'
 
 const queue = { brokerName: 'b', queueId: 3, topic: 't' }
 const body = (json: string): Buffer => Buffer.from(json)

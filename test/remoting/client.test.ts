@@ -8,7 +8,7 @@ import type { Connection } from '../../src/remoting/connection.ts'
 import { EmptyHeader } from '../../src/remoting/header.ts'
 import { route, Router } from '../../src/remoting/route.ts'
 import { RemotingServer } from '../../src/remoting/server.ts'
-import { nodeSockets, type Sockets } from '../../src/remoting/sockets.ts'
+import { nodeSockets, type Sockets } from '../../src/net/sockets.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { until } from '../support/until.ts'
 

@@ -2,12 +2,13 @@ import { readFileSync, readdirSync } from 'node:fs'
 import { fc, it } from '@fast-check/vitest'
 import { describe, expect, test } from 'vitest'
 import { errorCode } from '../../src/lib/errors.ts'
-import { LanguageCode, SerializeType } from '../../src/remoting/codes.ts'
+import { SerializeType } from '../../src/remoting/codes.ts'
 import { decodeCommand } from '../../src/remoting/command.ts'
 import { encodeFrame, type FrameHead, FrameWriter } from '../../src/remoting/frame-writer.ts'
 import type { HeaderRecord } from '../../src/remoting/fields.ts'
 import { SendMessageRequestHeader } from '../../src/remoting/headers/send.ts'
 import { thrown } from '../support/error-code.ts'
+import { LanguageCode } from '../../src/lib/client-versions.ts'
 
 const int32 = fc.integer({ min: -2147483648, max: 2147483647 })
 const int16 = fc.integer({ min: -32768, max: 32767 })

@@ -1,6 +1,7 @@
 import { createHmac } from 'node:crypto'
 import { expect, test } from 'vitest'
-import { requestSigner, Signatures, SigningKey } from '../../src/remoting/signature.ts'
+import { requestSigner, Signatures } from '../../src/remoting/signature.ts'
+import { SigningKey } from '../../src/net/signing-key.ts'
 
 const hmac = (secret: string, text: string): string => createHmac('sha1', secret).update(text).digest('base64')
 const user = { accessKey: 'app', secretKey: 'secret' }

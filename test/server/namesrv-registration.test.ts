@@ -5,7 +5,7 @@ import { silentLog } from '../../src/lib/log.ts'
 import { RequestCode, ResponseCode, SerializeType } from '../../src/remoting/codes.ts'
 import { RemotingCommand } from '../../src/remoting/command.ts'
 import type { Request } from '../../src/remoting/connection.ts'
-import { remotingErrors } from '../../src/remoting/errors.ts'
+import { remotingErrors } from '../../src/net/errors.ts'
 import { Fields, noFields } from '../../src/remoting/fields.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 

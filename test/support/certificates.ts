@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import type { ClientTls } from '../../src/client/core/client-tls.ts'
-import type { CertificatePaths } from '../../src/remoting/tls/certificate-files.ts'
+import type { CertificatePaths } from '../../src/net/tls/certificate-files.ts'
 
 type Name = 'authority' | 'node' | 'renewed' | 'client' | 'stranger'
 

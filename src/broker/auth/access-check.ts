@@ -3,15 +3,17 @@
  * `authorizer.ts`) against this node's tables, and by ACL 1.0 (`plain-acl.ts`). If both are enabled, both must agree.
  */
 import { randomBytes } from 'node:crypto'
-import { errorCode } from '../../lib/errors.ts'
-import { type AuthRefusal, type AuthThrottle, THROTTLED, WRONG_SIGNATURE } from '../../remoting/auth-throttle.ts'
-import { RaftmqCode, ResponseCode, Version } from '../../remoting/codes.ts'
-import type { Call, Origin, Reply } from '../../remoting/route.ts'
-import { AccessField, Signatures, SigningKey } from '../../remoting/signature.ts'
-import type { User } from '../metadata/users.ts'
 import { type AskedRight, askedRights } from '../../gateway/remoting/required-permissions.ts'
-import type { PlainAcl } from './plain-acl.ts'
+import { Version } from '../../lib/client-versions.ts'
+import { errorCode } from '../../lib/errors.ts'
+import { type AuthRefusal, type AuthThrottle, THROTTLED, WRONG_SIGNATURE } from '../../net/auth-throttle.ts'
+import { SigningKey } from '../../net/signing-key.ts'
+import { RaftmqCode, ResponseCode } from '../../remoting/codes.ts'
+import type { Call, Origin, Reply } from '../../remoting/route.ts'
+import { AccessField, Signatures } from '../../remoting/signature.ts'
+import type { User } from '../metadata/users.ts'
 import { Authorizer, type AuthorizerDeps, type UsersCall } from './authorizer.ts'
+import type { PlainAcl } from './plain-acl.ts'
 
 export interface AccessCheckDeps extends AuthorizerDeps {
   readonly options: AccessOptions
@@ -64,7 +66,13 @@ export class AccessCheck {
     const refused = this.#byPlainAcl(call) ?? this.#byUsers(call)
     if (refused === undefined) return undefined
     const [kind, remark] = refused
-    if (isFinal) this.#deps.authThrottle.record(kind, call, usernameOf(call), remark)
+    if (isFinal)
+      this.#deps.authThrottle.record(
+        kind,
+        { request: String(call.code), connection: call.connection },
+        usernameOf(call),
+        remark,
+      )
     // The producer then sends each message on its own, and learns which of them is refused.
     const isOfMany = call.code === RaftmqCode.SEND_TO_MANY_QUEUES
     return { code: isOfMany ? ResponseCode.REQUEST_CODE_NOT_SUPPORTED : ResponseCode.NO_PERMISSION, remark }

@@ -1,6 +1,6 @@
 /** What one user may do, by its policies: the entry that speaks of a request most exactly decides. */
 import type { Policy, PolicyEntry } from '../metadata/acls.ts'
-import { AddressRanges } from '../../remoting/address-ranges.ts'
+import { AddressRanges } from '../../net/address-ranges.ts'
 import type { AskedRight } from '../../gateway/remoting/required-permissions.ts'
 import { covers, parseResource, type Resource, vagueness } from './resource.ts'
 

@@ -2,6 +2,7 @@
  * Requests that name a message by its place in the log, held against what lies there. RocketMQ goes by the topic that the
  * request names, if it names one: whoever is let in reads all messages so, and ends the transactions of others.
  */
+import { type AskedRight, ofPopped, ofTopic } from '../../gateway/remoting/required-permissions.ts'
 import { findProperty, PropertyName } from '../../message/properties.ts'
 import { realPlace } from '../../message/real-destination.ts'
 import { decodeRecord, type StoredMessage } from '../../message/record.ts'
@@ -9,7 +10,6 @@ import { isClosedForSend, isRetryTopic } from '../../message/topic-name.ts'
 import { AccessField } from '../../remoting/signature.ts'
 import { refusal } from '../common/errors.ts'
 import type { AccessCheckDeps, AccessOptions } from './access-check.ts'
-import { type AskedRight, ofPopped, ofTopic } from '../../gateway/remoting/required-permissions.ts'
 import { Authorizer, type AuthorizerDeps, type UsersCall } from './authorizer.ts'
 
 export interface MessagePermissionsDeps extends Partial<Pick<AccessCheckDeps, 'authThrottle' | 'plainAcl'>> {
@@ -59,7 +59,12 @@ export class MessagePermissions {
       plainAcl?.current.forbiddenBecause(call, rights) ??
       (isAuthorizing ? this.#rights.forbiddenBecause(call, rights) : undefined)
     if (why === undefined) return
-    authThrottle?.record('denied', call, call.fields.get(AccessField.accessKey) ?? '', why)
+    authThrottle?.record(
+      'denied',
+      { request: String(call.code), connection: call.connection },
+      call.fields.get(AccessField.accessKey) ?? '',
+      why,
+    )
     throw refusal('BROKER_NO_PERMISSION', why)
   }
 }

@@ -5,11 +5,12 @@
  * RocketMQ 4.9 checks only nine requests, so a batch send or a POP would bypass every topic permission. Here the resources of a
  * request come from `required-permissions.ts`, which covers all of them. docs/operations/security.md lists the differences.
  */
-import { RETRY_TOPIC_PREFIX, SystemTopic } from '../../message/topic-name.ts'
-import { RequestCode, requestCodeName } from '../../remoting/codes.ts'
-import { AccessField, type SigningKey } from '../../remoting/signature.ts'
-import type { AddressPattern } from './address-patterns.ts'
 import type { AskedRight } from '../../gateway/remoting/required-permissions.ts'
+import { RETRY_TOPIC_PREFIX, SystemTopic } from '../../message/topic-name.ts'
+import type { SigningKey } from '../../net/signing-key.ts'
+import { RequestCode, requestCodeName } from '../../remoting/codes.ts'
+import { AccessField } from '../../remoting/signature.ts'
+import type { AddressPattern } from './address-patterns.ts'
 import type { UsersCall } from './authorizer.ts'
 
 /** Bits; 0 is DENY. */

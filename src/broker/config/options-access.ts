@@ -1,8 +1,7 @@
 /** Options of access control (RocketMQ AuthConfig); a part of `options-table.ts`. */
 import { clusterSecretOptions } from '../../lib/cluster-secret.ts'
 import { boolean, type Option, option, optional, string } from '../../lib/options.ts'
-import { SessionCredentials } from '../../remoting/bodies/auth.ts'
-import { decoded, userOption } from '../../remoting/user-option.ts'
+import { SessionCredentials, decoded, userOption } from '../../net/user-option.ts'
 
 export const accessOptions = {
   authenticationEnabled: boolean({

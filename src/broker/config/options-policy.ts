@@ -1,6 +1,6 @@
 /** Which broker settings may fall back, and which ignored RocketMQ keys stop start-up (`lib/file-policy.ts`). */
 import { type FilePolicy, isRequested, type Refusal, type Setting } from '../../lib/file-policy.ts'
-import { tlsConfigFileRefusal } from '../../remoting/tls/options.ts'
+import { tlsConfigFileRefusal } from '../../net/tls/options.ts'
 
 const lenient = `
   listenPort haListenPort serverChannelMaxIdleTimeSeconds channelExpiredTimeout registerNameServerPeriod

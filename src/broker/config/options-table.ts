@@ -9,7 +9,7 @@ import { defaultRaftConfig } from '../../raft/protocol/config.ts'
 import { messageOptions } from './options-messages.ts'
 import { metricsOptions } from './options-metrics.ts'
 import { slaveOptions } from './options-slaves.ts'
-import { tlsOptions } from '../../remoting/tls/options.ts'
+import { tlsOptions } from '../../net/tls/options.ts'
 import { timedOptions } from './options-timed.ts'
 import {
   address,

@@ -17,7 +17,7 @@ import { placeOf, type Properties, type PropertyEntry } from '../../lib/properti
 import { ServerKeys } from '../../lib/server-keys.ts'
 import { brokerFileRules } from './options-policy.ts'
 import { unsupported, withoutMeaning } from './options-rocketmq.ts'
-import { tlsRules } from '../../remoting/tls/options.ts'
+import { tlsRules } from '../../net/tls/options.ts'
 import { brokerOptionTable } from './options-table.ts'
 import { parseAddress, type Address, type PeerPlace } from './options-values.ts'
 

@@ -1,6 +1,7 @@
 /** Tells consumers to go on at other places (220): those that set their offsets by themselves (RocketMQ Broker2Client.resetOffset). */
+import { LanguageCode } from '../../lib/client-versions.ts'
 import { ResetOffsetBody, ResetOffsetBodyForC } from '../../remoting/bodies/queue.ts'
-import { LanguageCode, RequestCode } from '../../remoting/codes.ts'
+import { RequestCode } from '../../remoting/codes.ts'
 import type { ResetOffsetRequestHeader } from '../../remoting/headers/client.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
 import type { ClientRelay } from '../sessions/client-relay.ts'

@@ -1,7 +1,8 @@
 /** The queues of a topic over all broker groups of the cluster, as name servers know them (RocketMQ TopicRouteInfoManager). */
 import type { Clock } from '../../lib/clock.ts'
+import { Perm } from '../../message/topic-flags.ts'
 import { TopicRouteData } from '../../remoting/bodies/route.ts'
-import { Perm, RequestCode, ResponseCode } from '../../remoting/codes.ts'
+import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import type { RemotingCommand } from '../../remoting/command.ts'
 import type { Request } from '../../remoting/connection.ts'
 import { isReadable, type Topics } from '../metadata/topics.ts'

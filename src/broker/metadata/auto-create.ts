@@ -3,8 +3,8 @@
  * heartbeat (RocketMQ createTopicInSendMessageMethod, createTopicInSendMessageBackMethod, findSubscriptionGroupConfig).
  * What is there is answered at once; what must be made is a command, one however many ask meanwhile.
  */
+import { Perm } from '../../message/topic-flags.ts'
 import { dlqTopic, groupFault, retryTopic, SystemTopic } from '../../message/topic-name.ts'
-import { Perm } from '../../remoting/codes.ts'
 import type { Command, Proposals } from '../common/ports.ts'
 import { type SubscriptionGroup, type SubscriptionGroups, subscriptionGroup } from './subscription-groups.ts'
 import { TOPIC_QUEUES_MAX, type TopicConfig, type Topics, topicConfig } from './topics.ts'

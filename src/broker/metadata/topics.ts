@@ -3,8 +3,8 @@
  * whose creation was answered is there after every failover.
  */
 import type { RecordDraft } from '../../message/record.ts'
+import { Perm } from '../../message/topic-flags.ts'
 import { replyTopic, SystemTopic } from '../../message/topic-name.ts'
-import { Perm } from '../../remoting/codes.ts'
 import type { Attributes } from './attributes.ts'
 import { ConfigTable } from './config-table.ts'
 

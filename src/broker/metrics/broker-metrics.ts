@@ -3,20 +3,20 @@
  * and those of its Raft group. Each is counted where it happens, so that sums over the nodes of a group hold: sends, deliveries
  * and lags by the leader, connections by the node that has them.
  */
+import { languageName } from '../../lib/client-versions.ts'
 import { nextTurn } from '../../lib/clock.ts'
 import { isDlqTopic, isRetryTopic, isSystemGroup, isSystemTopic } from '../../message/topic-name.ts'
-import type { AuthRefusal } from '../../remoting/auth-throttle.ts'
-import { languageName } from '../../remoting/codes.ts'
+import type { AuthRefusal } from '../../net/auth-throttle.ts'
 import { usedRatio } from '../../store/fs/file-system.ts'
-import type { Clients, Member } from '../sessions/clients.ts'
-import type { Leadership } from '../replication/leadership.ts'
-import type { BrokerStats, StatName } from './broker-stats.ts'
 import type { BrokerOptions } from '../config/options.ts'
-import type { NodeRuntime } from './runtime-table.ts'
 import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
 import type { Topics } from '../metadata/topics.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import type { Clients, Member } from '../sessions/clients.ts'
+import type { BrokerStats, StatName } from './broker-stats.ts'
 import { type ConsumerLag, type ConsumerLagDeps, consumerLags } from './consumer-lag.ts'
 import { exposition, type Metric, type Sample } from './exposition.ts'
+import type { NodeRuntime } from './runtime-table.ts'
 
 export interface BrokerMetricsDeps extends ConsumerLagDeps {
   readonly stats: Pick<BrokerStats, 'sums'>

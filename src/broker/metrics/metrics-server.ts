@@ -7,8 +7,8 @@ import { getBuiltinModule } from 'node:process'
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
-import { ConnectionLimiter } from '../../remoting/connection-limiter.ts'
-import { type Listener, plainHost, type Sockets, type StreamSocket } from '../../remoting/sockets.ts'
+import { ConnectionLimiter } from '../../net/connection-limiter.ts'
+import { type Listener, plainHost, type Sockets, type StreamSocket } from '../../net/sockets.ts'
 import { CONTENT_TYPE } from './exposition.ts'
 
 export interface MetricsServerDeps {

@@ -2,15 +2,15 @@
  * What a node tells of itself, under RocketMQ's keys (AdminBrokerProcessor.prepareRuntimeInfo, StoreStatsService,
  * ScheduleMessageService.buildRunningStats). Tools parse most of the values as numbers: all are always there.
  */
+import { PROTOCOL_VERSION } from '../../lib/client-versions.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
-import type { Admission } from '../replication/admission.ts'
-import type { BrokerStats, CounterName } from './broker-stats.ts'
-import type { DelayOffsets } from '../schedule/delay-offsets.ts'
-import { delayQueueId } from '../schedule/delay-levels.ts'
-import type { PullHold } from '../consume/pull-hold.ts'
-import { PROTOCOL_VERSION } from '../../remoting/codes.ts'
 import { type DiskSpace, usedRatio } from '../../store/fs/file-system.ts'
 import type { MessageStore } from '../../store/message-store.ts'
+import type { PullHold } from '../consume/pull-hold.ts'
+import type { Admission } from '../replication/admission.ts'
+import { delayQueueId } from '../schedule/delay-levels.ts'
+import type { DelayOffsets } from '../schedule/delay-offsets.ts'
+import type { BrokerStats, CounterName } from './broker-stats.ts'
 
 export interface FollowerRuntime {
   readonly id: string

@@ -3,7 +3,7 @@
  * that the log may need.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
-import type { StreamSocket } from '../../remoting/sockets.ts'
+import type { StreamSocket } from '../../net/sockets.ts'
 
 const HANDSHAKE_MS = 10_000
 /** One more evicts the oldest of the host that has the most, so that a flood from one host cannot keep the others out. */

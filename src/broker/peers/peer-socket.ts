@@ -3,7 +3,7 @@ import { nextTick } from 'node:process'
 import { BufferPool, type Loan } from '../../lib/buffer-pool.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { toError } from '../../lib/errors.ts'
-import { plainHost, type Sockets, type StreamSocket, writeAll } from '../../remoting/sockets.ts'
+import { plainHost, type Sockets, type StreamSocket, writeAll } from '../../net/sockets.ts'
 import { encodePeerFrame, type PeerFrame, PeerFrameKind, PeerFrameSplitter } from './peer-wire.ts'
 import { HandshakeTimeout } from './handshake-timeout.ts'
 

@@ -16,8 +16,8 @@ import type { Block, BufferPool } from '../../lib/buffer-pool.ts'
 import { unpackBounded } from '../../lib/bounded-msgpack.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import type { Guard } from '../../lib/guards.ts'
-import { isBadFrame } from '../../remoting/errors.ts'
-import { FrameSplitter, type OnFrame } from '../../remoting/frame.ts'
+import { isBadFrame } from '../../net/errors.ts'
+import { FrameSplitter, type OnFrame } from '../../net/frame.ts'
 import { peerErrors } from './peer-errors.ts'
 
 /** Version of this framing and of the log's frames; nodes that differ do not talk. */

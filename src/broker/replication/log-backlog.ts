@@ -33,15 +33,8 @@ const SHORT_MS = LOG_MS / 4
 const CALM_MS = 1_000
 /** Not looked at for so long though something waits: the process stood still, and the log with it. */
 const STILL_MS = 1_000
-/** A log that decides within this time is waited for by what is little beside what it holds. */
-const QUICK_MS = 5
 /** How often those that wait for the log are looked at. */
 export const SWEEP_PERIOD_MS = 20
-/** Where it stalls that wait ends with the next sweep. It must not be taken for a log that takes nothing. */
-const GATHERED_MS = QUICK_MS + SWEEP_PERIOD_MS
-/** With less in the log, a handful of small messages, nobody is busy enough to gain by waiting; more than the second is no small entry. */
-const GATHER_FROM_BYTES = 2 * 1024
-const GATHER_TO_BYTES = 128 * 1024
 
 export class LogBacklog {
   readonly #waitMs: number
@@ -60,8 +53,6 @@ export class LogBacklog {
   #lookedMs = 0
   /** When it was begun to be measured anew. */
   #restartMs = 0
-  /** How long what was decided last had been in the log. */
-  #decidedInMs = Infinity
 
   /** `waitMs`: how long anything may wait in the queue before the log takes it. Infinity: any time. */
   constructor(waitMs: number) {
@@ -84,18 +75,6 @@ export class LogBacklog {
   /** How long what came may wait in the queue now. */
   get patienceMs(): number {
     return this.#isBehind ? this.#waitMs * BEHIND_SHARE : this.#waitMs
-  }
-
-  /**
-   * Whether what is queued had better wait for more, or for the log to decide what it has. Each entry costs all nodes together
-   * as much as dozens of messages in it do, and on the disks it would wait behind the one before anyway. Callers that each wait
-   * for their answer so fall into two halves which take turns (docs/internals/decisions/0023). Where deciding takes long, waiting for it
-   * would cost more than an entry does.
-   */
-  isGathering(nowMs: number): boolean {
-    if (this.#waitMs * STUCK_SHARE <= GATHERED_MS) return false
-    if (this.#isBehind || this.#decidedInMs > QUICK_MS || nowMs - this.#movedMs > QUICK_MS) return false
-    return this.#loggedBytes >= GATHER_FROM_BYTES && this.#queuedBytes < Math.min(this.#loggedBytes, GATHER_TO_BYTES)
   }
 
   /** Whether `bytes` that came now can expect to be stored in time. */
@@ -143,7 +122,6 @@ export class LogBacklog {
     this.#loggedBytes -= bytes
     assert(this.#loggedBytes >= 0, 'what drains was in the log')
     this.#emptySinceMs = nowMs
-    this.#decidedInMs = nowMs - sinceMs
     this.#rate.drained(bytes, nowMs)
     this.waited(sinceMs, nowMs)
     this.#calm(nowMs)

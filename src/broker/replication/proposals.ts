@@ -211,10 +211,8 @@ export class LocalProposals implements Proposals {
 
   /** Turns the queue into entries until it is empty or the log takes no more now. */
   #propose(): void {
-    const { log, leadership, replication, clock } = this.#deps
+    const { log, leadership, clock } = this.#deps
     const nowMs = clock.monotonicMs()
-    // Asked again when more comes, when something is decided, and by the sweep.
-    if (leadership.isReady && replication() === 'sync' && this.#backlog.isGathering(nowMs)) return
     let isProposed = false
     while (!this.#queue.isEmpty) {
       const refusal = leadership.isReady ? log.proposeRefusal() : 'notLeader'

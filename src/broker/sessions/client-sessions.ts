@@ -3,17 +3,18 @@
  * leader makes their groups and retry topics and tells the members of a group that changed; a follower tells the leader.
  */
 import type { Clock } from '../../lib/clock.ts'
+import { TopicFlag } from '../../message/topic-flags.ts'
 import { retryTopic } from '../../message/topic-name.ts'
 import type { ConsumerData } from '../../remoting/bodies/client.ts'
-import { RequestCode, TopicFlag } from '../../remoting/codes.ts'
+import { RequestCode } from '../../remoting/codes.ts'
 import type { Origin } from '../../remoting/route.ts'
+import type { Proposals } from '../common/ports.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
+import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
+import type { Topics } from '../metadata/topics.ts'
 import type { ClientRelay } from './client-relay.ts'
 import type { Clients, Heartbeat } from './clients.ts'
 import { subscribedApart } from './subscription-mismatch.ts'
-import type { Proposals } from '../common/ports.ts'
-import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
-import type { Topics } from '../metadata/topics.ts'
 
 export interface ClientSessionsDeps {
   readonly clients: Clients

@@ -1,9 +1,9 @@
 /** What a consumer wants of a topic (RocketMQ SubscriptionData, FilterAPI, ExpressionMessageFilter). */
 import { SqlFilter } from '../../filter/sql-filter.ts'
+import { LanguageCode } from '../../lib/client-versions.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { javaHashCode } from '../../message/tags-code.ts'
 import type { SubscriptionData } from '../../remoting/bodies/client.ts'
-import { LanguageCode } from '../../remoting/codes.ts'
 import { refusal } from '../common/errors.ts'
 
 export interface Subscription {

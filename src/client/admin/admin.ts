@@ -1,30 +1,36 @@
 /** Administration: topics, groups, brokers. What `raftmq topic`, `group`, `status` and `transfer-leader` stand on. */
 import { errorMessage } from '../../lib/errors.ts'
 import { clientErrors, responseCodeOf } from '../core/errors.ts'
-import { Perm, RaftmqCode, RequestCode } from '../../remoting/codes.ts'
+import { RaftmqCode, RequestCode } from '../../remoting/codes.ts'
 import { checkText, checkTexts, checkWithin } from '../core/call-options.ts'
 import { succeeded } from '../core/broker-api.ts'
 import { field, integerOf, listOf, parseBody, rowsOf, textOf } from '../core/java-json.ts'
-import { compareQueues, compareText } from '../core/message-queue.ts'
-import type { MessageQueue } from '../core/message-queue.ts'
+import { compareQueues, compareText, type MessageQueue } from '../core/message-queue.ts'
 import { checkGroupName, checkTopicName } from '../core/names.ts'
-import { checkKeys, checkOneOf } from '../core/options.ts'
-import type { ClientOptions } from '../core/options.ts'
+import { checkKeys, checkOneOf, type ClientOptions } from '../core/options.ts'
 import type { BrokerGroup, TopicRoute } from '../core/topic-route.ts'
-import { createTopicKeys, transferKeys } from './admin-types.ts'
-import type {
-  BrokerNode,
-  CreateTopicOptions,
-  GroupConfig,
-  GroupQueueStats,
-  LeaderTransfer,
-  QueueStats,
+import {
+  createTopicKeys,
+  transferKeys,
+  type BrokerNode,
+  type CreateTopicOptions,
+  type GroupConfig,
+  type GroupQueueStats,
+  type LeaderTransfer,
+  type QueueStats,
 } from './admin-types.ts'
 import { AdminConnection } from './connection.ts'
-import { changeMembers, checkChange, listMembers } from './member-admin.ts'
-import type { GroupChange, GroupMembers, MemberAdminDeps } from './member-admin.ts'
+import {
+  changeMembers,
+  checkChange,
+  listMembers,
+  type GroupChange,
+  type GroupMembers,
+  type MemberAdminDeps,
+} from './member-admin.ts'
 import { changeSettings } from './node-settings.ts'
 import { OrderedTopics } from './ordered-topics.ts'
+import { Perm } from '../../message/topic-flags.ts'
 
 export type {
   CreateTopicOptions,

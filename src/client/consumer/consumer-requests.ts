@@ -4,7 +4,7 @@
  */
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import { defineHeader, string } from '../../remoting/header.ts'
-import { toJson } from '../../remoting/json-dialect.ts'
+import { toJson } from '../../net/json-dialect.ts'
 import { route } from '../../remoting/route.ts'
 import type { Route } from '../../remoting/route.ts'
 import type { Clock } from '../../lib/clock.ts'

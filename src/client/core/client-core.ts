@@ -2,33 +2,39 @@
  * What producers, consumers and the admin client share: connections, name servers, routes, heartbeats. Knows nothing of
  * messages.
  */
-import { sleep } from '../../lib/clock.ts'
-import type { Timer } from '../../lib/clock.ts'
+import { sleep, type Timer } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
 import { RemotingClient } from '../../remoting/client.ts'
-import { LanguageCode, RequestCode } from '../../remoting/codes.ts'
+import { RequestCode } from '../../remoting/codes.ts'
 import type { RemotingCommand } from '../../remoting/command.ts'
 import type { Connection } from '../../remoting/connection.ts'
-import { Router } from '../../remoting/route.ts'
-import type { Route } from '../../remoting/route.ts'
-import { heartbeat, queryRoute, succeeded, unregister } from './broker-api.ts'
-import type { GroupNews, HeartbeatData, Invoke, InvokeOptions, Request, Unregistration } from './broker-api.ts'
+import { Router, type Route } from '../../remoting/route.ts'
+import {
+  heartbeat,
+  queryRoute,
+  succeeded,
+  unregister,
+  type GroupNews,
+  type HeartbeatData,
+  type Invoke,
+  type InvokeOptions,
+  type Request,
+  type Unregistration,
+} from './broker-api.ts'
 import { credentialsOf } from './credentials.ts'
-import { channels } from './diagnostics.ts'
-import type { RouteEvent } from './diagnostics.ts'
+import { channels, type RouteEvent } from './diagnostics.ts'
 import { abortedError, clientErrors, isElsewhere, ownError } from './errors.ts'
-import { newClientId } from './identity.ts'
-import type { Identity } from './identity.ts'
+import { newClientId, type Identity } from './identity.ts'
 import { parseBody } from './java-json.ts'
 import { NamesrvSelector } from './namesrv-selector.ts'
 import type { ResolvedClientOptions } from './options.ts'
 import { RouteCache } from './route-cache.ts'
 import { RouteRefresher } from './route-refresher.ts'
 import { controllerForMany } from './signals.ts'
-import { LEADER_ID, leaderOf, parseBrokerGroups } from './topic-route.ts'
-import type { TopicRoute } from './topic-route.ts'
+import { LEADER_ID, leaderOf, parseBrokerGroups, type TopicRoute } from './topic-route.ts'
 import type { FailureReporterDeps } from './failure-reporter.ts'
+import { LanguageCode } from '../../lib/client-versions.ts'
 
 export interface ClientCoreDeps {
   readonly options: ResolvedClientOptions

@@ -3,8 +3,8 @@ import type { Clock } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
-import type { Credentials } from '../../remoting/signature.ts'
 import { clientErrors } from './errors.ts'
+import type { Credentials } from '../../net/signing-key.ts'
 
 type Said = { readonly [Name in keyof Credentials]?: Credentials[Name] | undefined }
 

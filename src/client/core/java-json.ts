@@ -1,6 +1,6 @@
 /** Reads fields out of the JSON bodies of RocketMQ's servers, trusting nothing. */
 import { errorMessage } from '../../lib/errors.ts'
-import { parseJson } from '../../remoting/json-dialect.ts'
+import { parseJson } from '../../net/json-dialect.ts'
 import { clientErrors } from './errors.ts'
 
 /** Reads standard JSON and fastjson's dialect, whose maps with object keys become `Map`s. Errors: `CLIENT_PROTOCOL`. */

@@ -1,9 +1,8 @@
 /** Where a topic lives, as a name server tells it (RocketMQ TopicRouteData). */
-import { Perm } from '../../remoting/codes.ts'
 import { field, integerOf, isObject, listOf, parseBody, rowsOf, textOf } from './java-json.ts'
 import { clientErrors } from './errors.ts'
-import { compareQueues } from './message-queue.ts'
-import type { MessageQueue } from './message-queue.ts'
+import { compareQueues, type MessageQueue } from './message-queue.ts'
+import { Perm } from '../../message/topic-flags.ts'
 
 /** One broker group. */
 export interface BrokerGroup {

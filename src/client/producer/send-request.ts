@@ -1,11 +1,12 @@
 /** What a send is asked with, and what it ends with. */
 import { SystemTopic } from '../../message/topic-name.ts'
-import { LanguageCode, RequestCode, SerializeType } from '../../remoting/codes.ts'
+import { RequestCode, SerializeType } from '../../remoting/codes.ts'
 import type { HeaderRecord } from '../../remoting/fields.ts'
 import type { MessageQueue } from '../core/message-queue.ts'
 import type { Namespace } from '../core/namespace.ts'
 import type { OutgoingMessage, PreparedMessage } from './outgoing-message.ts'
 import type { SendStatus } from './send-retry.ts'
+import { LanguageCode } from '../../lib/client-versions.ts'
 
 /** How a send's queue is chosen. Undefined: in turn. */
 export type QueueChoice = MessageQueue | string | undefined

@@ -10,7 +10,7 @@ import { oncePerTurn } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { encodeSendParts, sendPartLength } from '../../message/send-parts.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
-import { LanguageCode, RaftmqCode, ResponseCode } from '../../remoting/codes.ts'
+import { RaftmqCode, ResponseCode } from '../../remoting/codes.ts'
 import type { Request } from '../../remoting/connection.ts'
 import type { OnResponse } from '../../remoting/invocations.ts'
 import type { ClientCore } from '../core/client-core.ts'
@@ -24,6 +24,7 @@ import { sendCommand, type SendRequest } from './send-request.ts'
 import { sendStatus } from './send-retry.ts'
 import type { Send } from './send.ts'
 import type { FailureDetector } from './failure-detector.ts'
+import { LanguageCode } from '../../lib/client-versions.ts'
 
 export interface SendTransportDeps {
   readonly core: Pick<ClientCore, 'remoting' | 'askSilent'>

@@ -2,7 +2,7 @@
 import type { AclInfo } from '../../remoting/bodies/auth.ts'
 import { refusal } from '../../broker/common/errors.ts'
 import type { Policy, PolicyEntry } from '../../broker/metadata/acls.ts'
-import { isAddressRange } from '../../remoting/address-ranges.ts'
+import { isAddressRange } from '../../net/address-ranges.ts'
 import { actions } from './required-permissions.ts'
 import { parseResource, resourceText } from '../../broker/auth/resource.ts'
 

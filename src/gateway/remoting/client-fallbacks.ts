@@ -9,8 +9,9 @@
  * | 38 | Go | nobody is in the group: its consumer gives up all its queues | nothing in time |
  * | 400 | Java 5.0 to 5.3.1 | brokers share out no queues: the consumer pulls as long as it runs, also where its group pops | no list |
  */
+import { LanguageCode } from '../../lib/client-versions.ts'
 import type { Clock } from '../../lib/clock.ts'
-import { LanguageCode, RequestCode, ResponseCode, UNREADABLE_OFFSET } from '../../remoting/codes.ts'
+import { RequestCode, ResponseCode, UNREADABLE_OFFSET } from '../../remoting/codes.ts'
 import { type Call, type Reply, retainedBytes } from '../../remoting/route.ts'
 
 const unsaid: ReadonlyMap<number, Reply> = new Map<number, Reply>([

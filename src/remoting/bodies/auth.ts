@@ -1,16 +1,5 @@
 /** Users and rights (ACL v2). */
-import {
-  bodyOf,
-  defineBody,
-  defineRequestBody,
-  listOf,
-  objectOf,
-  type Of,
-  optional,
-  required,
-  text,
-  withDefault,
-} from '../shape.ts'
+import { bodyOf, defineRequestBody, listOf, objectOf, type Of, optional, text, withDefault } from '../../net/shape.ts'
 
 /** 3001, 3002 and the answer to 3004. */
 export const UserInfo = defineRequestBody({
@@ -20,13 +9,6 @@ export const UserInfo = defineRequestBody({
   username: optional(text),
 })
 export type UserInfo = Of<typeof UserInfo>
-
-/** As `innerClientAuthenticationCredentials` of a file says them. */
-export const SessionCredentials = defineBody({
-  accessKey: required(text),
-  secretKey: required(text),
-  securityToken: optional(text),
-})
 
 /** Answers 3005. */
 export const UserInfoList = bodyOf(listOf(UserInfo))

@@ -11,7 +11,7 @@ import {
   optional,
   text,
   withDefault,
-} from '../shape.ts'
+} from '../../net/shape.ts'
 import { SubscriptionData } from './client.ts'
 
 /** Answers 28, 103 and 219: any table of texts. */

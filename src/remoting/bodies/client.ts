@@ -15,7 +15,7 @@ import {
   required,
   text,
   withDefault,
-} from '../shape.ts'
+} from '../../net/shape.ts'
 import { MessageQueue } from './queue.ts'
 
 /** RocketMQ SubscriptionData. `expressionType` is TAG or SQL92; `codeSet` are the hash codes of `tagsSet`. */

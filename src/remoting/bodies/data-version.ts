@@ -1,4 +1,4 @@
-import { defineRequestBody, integer, type Of, withDefault } from '../shape.ts'
+import { defineRequestBody, integer, type Of, withDefault } from '../../net/shape.ts'
 
 /** RocketMQ DataVersion. `stateVersion` is the term of the leader that made the change. */
 export const DataVersion = defineRequestBody({

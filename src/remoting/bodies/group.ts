@@ -13,7 +13,7 @@ import {
   required,
   text,
   withDefault,
-} from '../shape.ts'
+} from '../../net/shape.ts'
 import { DataVersion, noDataVersion } from './data-version.ts'
 
 const GroupRetryPolicy = objectOf({

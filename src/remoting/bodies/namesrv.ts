@@ -11,7 +11,7 @@ import {
   required,
   text,
   withDefault,
-} from '../shape.ts'
+} from '../../net/shape.ts'
 
 /** VERIFY_ADMIN: a client's request to a name server, for a broker to authenticate and authorize as if it had `code`. */
 export const VerifyAdminBody = defineBody({

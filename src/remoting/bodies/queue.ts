@@ -15,7 +15,7 @@ import {
   required,
   text,
   withDefault,
-} from '../shape.ts'
+} from '../../net/shape.ts'
 import { DataVersion } from './data-version.ts'
 
 /** RocketMQ MessageQueue. */

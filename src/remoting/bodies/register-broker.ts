@@ -8,13 +8,13 @@
  */
 import { crc32, deflateSync, inflateSync } from 'node:zlib'
 import { errorMessage } from '../../lib/errors.ts'
-import { Version } from '../codes.ts'
-import { remotingErrors } from '../errors.ts'
-import { toJson } from '../json-dialect.ts'
-import { checkJsonLimits, JsonValuesMax } from '../json-limits.ts'
-import { bodyOf, defineRequestBody, listOf, mapOf, type Of, text, withDefault } from '../shape.ts'
+import { remotingErrors } from '../../net/errors.ts'
+import { toJson } from '../../net/json-dialect.ts'
+import { checkJsonLimits, JsonValuesMax } from '../../net/json-limits.ts'
+import { bodyOf, defineRequestBody, listOf, mapOf, type Of, text, withDefault } from '../../net/shape.ts'
 import { DataVersion, noDataVersion } from './data-version.ts'
 import { TopicConfig, TopicConfigWrapper, TopicQueueMappingInfo } from './topic.ts'
+import { Version } from '../../lib/client-versions.ts'
 
 const noTopics: TopicConfigWrapper = {
   dataVersion: noDataVersion,

@@ -12,7 +12,7 @@ import {
   required,
   text,
   withDefault,
-} from '../shape.ts'
+} from '../../net/shape.ts'
 import { TopicQueueMappingInfo } from './topic.ts'
 
 const QueueData = objectOf({

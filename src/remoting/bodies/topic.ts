@@ -13,7 +13,7 @@ import {
   required,
   text,
   withDefault,
-} from '../shape.ts'
+} from '../../net/shape.ts'
 import { DataVersion, noDataVersion } from './data-version.ts'
 
 /** RocketMQ TopicConfig. `topicFilterType` is SINGLE_TAG or MULTI_TAG. */

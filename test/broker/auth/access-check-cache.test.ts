@@ -1,8 +1,9 @@
 /** What the control of access remembers of requests, to be quick with the next ones. */
 import { expect, test } from 'vitest'
 import { AclPolicy } from '../../../src/broker/auth/acl-policy.ts'
-import { Signatures, SigningKey } from '../../../src/remoting/signature.ts'
+import { Signatures } from '../../../src/remoting/signature.ts'
 import { collectGarbage } from '../../support/collect-garbage.ts'
+import { SigningKey } from '../../../src/net/signing-key.ts'
 
 const MiB = 1024 * 1024
 

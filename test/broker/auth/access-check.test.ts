@@ -9,7 +9,7 @@ import { RaftmqCode, RequestCode } from '../../../src/remoting/codes.ts'
 import { Fields } from '../../../src/remoting/fields.ts'
 import { requestSigner } from '../../../src/remoting/signature.ts'
 import { silentLog } from '../../../src/lib/log.ts'
-import { AuthThrottle } from '../../../src/remoting/auth-throttle.ts'
+import { AuthThrottle } from '../../../src/net/auth-throttle.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 
 type Entry = Partial<PolicyEntry> & { readonly resource: string }

@@ -5,7 +5,7 @@ import { brokerOptionTable } from '../../../src/broker/config/options-table.ts'
 import { brokerKeys, readBrokerOptions, type BrokerConfiguration } from '../../../src/broker/config/options.ts'
 import { errorMessage } from '../../../src/lib/errors.ts'
 import { parseProperties } from '../../../src/lib/properties.ts'
-import { tlsOptions } from '../../../src/remoting/tls/options.ts'
+import { tlsOptions } from '../../../src/net/tls/options.ts'
 import { machine } from '../../support/machine.ts'
 
 /** What a broker that speaks TLS has at least. */

@@ -4,7 +4,7 @@ import { connect, type Socket } from 'node:net'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { type PeerSocket, streamPeerNetwork } from '../../../src/broker/peers/peer-socket.ts'
 import { encodePeerFrame, PeerFrameKind } from '../../../src/broker/peers/peer-wire.ts'
-import { nodeSockets } from '../../../src/remoting/sockets.ts'
+import { nodeSockets } from '../../../src/net/sockets.ts'
 import { StandingClock } from '../../support/standing-clock.ts'
 
 test('a handshake at the peer port has ten seconds, and at most 64 are pending', async () => {

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { peerRequestsMax, peerSocketLimits } from '../../../src/broker/peers/peer-limits.ts'
 import { type PeerSocket, streamPeerNetwork } from '../../../src/broker/peers/peer-socket.ts'
 import { PeerFrameKind } from '../../../src/broker/peers/peer-wire.ts'
-import type { Sockets } from '../../../src/remoting/sockets.ts'
+import type { Sockets } from '../../../src/net/sockets.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 
 const MIB = 1024 * 1024

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
-import { nodeSockets, type Sockets } from '../../../src/remoting/sockets.ts'
+import { nodeSockets, type Sockets } from '../../../src/net/sockets.ts'
 import { opened } from '../../support/open.ts'
 import { clusterWithTopic } from '../../support/sending.ts'
 import { until } from '../../support/until.ts'

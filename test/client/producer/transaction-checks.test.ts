@@ -5,7 +5,7 @@ import type { TransactionProducerOptions } from '../../../src/client/producer/tr
 import { systemClock, type Clock } from '../../../src/lib/clock.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
-import { nodeSockets, type Sockets } from '../../../src/remoting/sockets.ts'
+import { nodeSockets, type Sockets } from '../../../src/net/sockets.ts'
 import { opened } from '../../support/open.ts'
 import { clusterWithTopic, isSend } from '../../support/sending.ts'
 import { until } from '../../support/until.ts'

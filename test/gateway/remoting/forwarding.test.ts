@@ -8,13 +8,14 @@ import { systemClock } from '../../../src/lib/clock.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { encodeSendParts, sendPartLength } from '../../../src/message/send-parts.ts'
 import { RemotingClient } from '../../../src/remoting/client.ts'
-import { LanguageCode, RaftmqCode, RequestCode } from '../../../src/remoting/codes.ts'
+import { RaftmqCode, RequestCode } from '../../../src/remoting/codes.ts'
 import { Fields } from '../../../src/remoting/fields.ts'
 import { EmptyHeader } from '../../../src/remoting/header.ts'
 import { type Call, type Reply, route } from '../../../src/remoting/route.ts'
 import { RemotingServer } from '../../../src/remoting/server.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { FakeOrigin } from './processors/harness.ts'
+import { LanguageCode } from '../../../src/lib/client-versions.ts'
 
 const WITHIN_MS = 2_500
 

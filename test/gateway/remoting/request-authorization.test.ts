@@ -4,12 +4,13 @@ import { RequestDispatcher } from '../../../src/gateway/remoting/request-dispatc
 import { LeaderLocator } from '../../../src/broker/cluster/leader-locator.ts'
 import type { ServiceHandler } from '../../../src/broker/peers/service-handlers.ts'
 import { silentLog } from '../../../src/lib/log.ts'
-import { LanguageCode, RequestCode } from '../../../src/remoting/codes.ts'
+import { RequestCode } from '../../../src/remoting/codes.ts'
 import { Fields } from '../../../src/remoting/fields.ts'
 import { EmptyHeader } from '../../../src/remoting/header.ts'
 import { type Reply, route } from '../../../src/remoting/route.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { FakeOrigin } from './processors/harness.ts'
+import { LanguageCode } from '../../../src/lib/client-versions.ts'
 
 const refusal = { code: 16, remark: 'check signature failed.' }
 const done = { code: 0 }

@@ -1,19 +1,20 @@
 /** Who is connected: 203, 204, 328 (RocketMQ AdminBrokerProcessor). */
+import { refusal } from '../../../broker/common/errors.ts'
+import type { Clients, Member } from '../../../broker/sessions/clients.ts'
+import { languageName } from '../../../lib/client-versions.ts'
 import {
   type ClientConnection,
   ConsumerConnection,
   ProducerConnection,
   ProducerTableInfo,
 } from '../../../remoting/bodies/client.ts'
-import { languageName, RequestCode, ResponseCode } from '../../../remoting/codes.ts'
+import { RequestCode, ResponseCode } from '../../../remoting/codes.ts'
 import { EmptyHeader } from '../../../remoting/header.ts'
 import {
   GetConsumerConnectionListRequestHeader,
   GetProducerConnectionListRequestHeader,
 } from '../../../remoting/headers/client.ts'
 import { type Reply, type Route, route } from '../../../remoting/route.ts'
-import type { Clients, Member } from '../../../broker/sessions/clients.ts'
-import { refusal } from '../../../broker/common/errors.ts'
 
 export interface ConnectionsDeps {
   readonly clients: Pick<Clients, 'consumerGroup' | 'consumers' | 'producers' | 'producerGroups'>

@@ -1,21 +1,8 @@
 /** Whether a pull is answered at all, and which messages of its topic the consumer wants (RocketMQ PullMessageProcessor). */
-import { Perm, PullFlag } from '../../../remoting/codes.ts'
-import type { PullMessageRequestHeader } from '../../../remoting/headers/pull.ts'
-import type { Call } from '../../../remoting/route.ts'
-import { FilterCache } from '../../../broker/consume/filter-cache.ts'
-import type { Clients } from '../../../broker/sessions/clients.ts'
-import type { MissingTopics } from '../../../broker/consume/missing-topics.ts'
-import {
-  checkExpressionType,
-  isTagExpression,
-  looksAtTags,
-  parseSubscription,
-  type Subscription,
-} from '../../../broker/sessions/subscription.ts'
 import { refusal } from '../../../broker/common/errors.ts'
-import type { Leadership } from '../../../broker/replication/leadership.ts'
 import type { BrokerIdentity } from '../../../broker/common/identity.ts'
-import { ownRetries } from '../../../broker/pop/retry-topics.ts'
+import { FilterCache } from '../../../broker/consume/filter-cache.ts'
+import type { MissingTopics } from '../../../broker/consume/missing-topics.ts'
 import type { AutoCreate } from '../../../broker/metadata/auto-create.ts'
 import type { GroupForbidden } from '../../../broker/metadata/group-forbidden.ts'
 import {
@@ -24,6 +11,20 @@ import {
   subscriptionGroup,
 } from '../../../broker/metadata/subscription-groups.ts'
 import { isReadable, type TopicConfig, type Topics } from '../../../broker/metadata/topics.ts'
+import { ownRetries } from '../../../broker/pop/retry-topics.ts'
+import type { Leadership } from '../../../broker/replication/leadership.ts'
+import type { Clients } from '../../../broker/sessions/clients.ts'
+import {
+  checkExpressionType,
+  isTagExpression,
+  looksAtTags,
+  parseSubscription,
+  type Subscription,
+} from '../../../broker/sessions/subscription.ts'
+import { Perm } from '../../../message/topic-flags.ts'
+import { PullFlag } from '../../../remoting/codes.ts'
+import type { PullMessageRequestHeader } from '../../../remoting/headers/pull.ts'
+import type { Call } from '../../../remoting/route.ts'
 
 export interface PullChecksDeps {
   readonly topics: Topics

@@ -2,12 +2,25 @@
  * What a send becomes in the log: its topic is checked, or made first, and its messages are drafts of records (RocketMQ
  * SendMessageProcessor, AbstractSendMessageProcessor, HookUtils). One way for every request that sends.
  */
+import { refusal } from '../../../broker/common/errors.ts'
+import type { BrokerIdentity } from '../../../broker/common/identity.ts'
+import type { AckWhen } from '../../../broker/common/ports.ts'
+import type { AutoCreate } from '../../../broker/metadata/auto-create.ts'
+import { checkMessageType, MESSAGE_TYPE } from '../../../broker/metadata/message-types.ts'
+import type { QueueLocks } from '../../../broker/metadata/queue-locks.ts'
+import { checkGroupOfRetries, groupNotThere } from '../../../broker/metadata/subscription-groups.ts'
+import type { TopicConfig, Topics } from '../../../broker/metadata/topics.ts'
+import { encodeRecallHandle } from '../../../broker/schedule/recall-handle.ts'
+import type { ScheduledMessages } from '../../../broker/schedule/scheduled-messages.ts'
+import { bornHost } from '../../../broker/sessions/born-host.ts'
+import { halfDraft } from '../../../broker/transaction/half-messages.ts'
 import type { Random } from '../../../lib/prng.ts'
-import { type BatchPlace, bodyLengthInBatch } from '../../../message/batch.ts'
 import { type BatchDraft, batchDraft, type MessagesDraft } from '../../../message/batch-draft.ts'
+import { type BatchPlace, bodyLengthInBatch } from '../../../message/batch.ts'
 import { findProperty, PropertyName, parseProperties } from '../../../message/properties.ts'
 import { PROPERTIES_BYTES_MAX, type RecordDraft, type RecordHead } from '../../../message/record.ts'
 import { SysFlag, transactionType, withTransactionType } from '../../../message/sys-flag.ts'
+import { Perm, TopicFlag } from '../../../message/topic-flags.ts'
 import {
   isClosedForSend,
   isRetryTopic,
@@ -15,21 +28,8 @@ import {
   SystemTopic,
   topicFault,
 } from '../../../message/topic-name.ts'
-import { Perm, TopicFlag } from '../../../remoting/codes.ts'
 import type { SendMessageRequestHeader } from '../../../remoting/headers/send.ts'
 import type { Call } from '../../../remoting/route.ts'
-import type { AutoCreate } from '../../../broker/metadata/auto-create.ts'
-import { bornHost } from '../../../broker/sessions/born-host.ts'
-import { refusal } from '../../../broker/common/errors.ts'
-import { halfDraft } from '../../../broker/transaction/half-messages.ts'
-import { checkMessageType, MESSAGE_TYPE } from '../../../broker/metadata/message-types.ts'
-import type { BrokerIdentity } from '../../../broker/common/identity.ts'
-import { encodeRecallHandle } from '../../../broker/schedule/recall-handle.ts'
-import type { QueueLocks } from '../../../broker/metadata/queue-locks.ts'
-import { checkGroupOfRetries, groupNotThere } from '../../../broker/metadata/subscription-groups.ts'
-import type { TopicConfig, Topics } from '../../../broker/metadata/topics.ts'
-import type { ScheduledMessages } from '../../../broker/schedule/scheduled-messages.ts'
-import type { AckWhen } from '../../../broker/common/ports.ts'
 import { lastProperty, propertyBytes, propertyText, waitsForStore } from './property-text.ts'
 
 type Header = SendMessageRequestHeader

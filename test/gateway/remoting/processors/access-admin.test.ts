@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { RequestCode } from '../../../../src/remoting/codes.ts'
-import { parseJson } from '../../../../src/remoting/json-dialect.ts'
+import { parseJson } from '../../../../src/net/json-dialect.ts'
 import { createHarness, type TestReply } from './harness.ts'
 
 const json = (reply: TestReply): unknown => (reply.bytes.length === 0 ? undefined : parseJson(reply.bytes.toString()))

@@ -5,7 +5,7 @@ import { decodeRecord } from '../../../../src/message/record.ts'
 import { withStoreHost } from '../../../../src/message/record-writer.ts'
 import { RemotingCommand } from '../../../../src/remoting/command.ts'
 import { noFields } from '../../../../src/remoting/fields.ts'
-import { parseJson } from '../../../../src/remoting/json-dialect.ts'
+import { parseJson } from '../../../../src/net/json-dialect.ts'
 import { mayRepeat, placedCodes, whereHandled } from '../../../../src/gateway/remoting/routing-policy.ts'
 import { createHarness, FakeOrigin, type Harness, pullHeader, sendHeader, type TestReply } from './harness.ts'
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { QueryConsumeQueueResponseBody } from '../../../../src/remoting/bodies/broker.ts'
 import { QueryConsumeTimeSpanBody, QueryCorrectionOffsetBody } from '../../../../src/remoting/bodies/queue.ts'
-import { parseJson } from '../../../../src/remoting/json-dialect.ts'
+import { parseJson } from '../../../../src/net/json-dialect.ts'
 import { subscriptionGroup } from '../../../../src/broker/metadata/subscription-groups.ts'
 import { topicConfig } from '../../../../src/broker/metadata/topics.ts'
 import { createHarness, FakeOrigin, type Harness, pullHeader, sendHeader } from './harness.ts'

@@ -7,7 +7,6 @@ import type { Clock, Timer } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
 import { ConnectionLimiter } from '../connection-limiter.ts'
-import { defaultConnectionLimits } from '../limits.ts'
 import { type Listener, type ListenDeps, plainHost, type Sockets, type StreamSocket } from '../sockets.ts'
 import type { CertificateFiles, Certificates } from './certificate-files.ts'
 import { reasonOf } from './pem.ts'
@@ -39,7 +38,7 @@ const HANDSHAKE_MS = 10_000
 /** Each blocks the event loop for a millisecond or more, and thousands may arrive at once. */
 const HANDSHAKES_PER_TURN = 16
 /** Some connect to see who is there, and say nothing for as long as a connection may be idle. */
-const SILENT_MS = defaultConnectionLimits.idleMs
+const SILENT_MS = 120_000
 
 /** Those who have not come in yet, by all ports that are opened together. */
 interface Arriving {

@@ -13,7 +13,6 @@ import type { Clock } from '../lib/clock.ts'
 import { forgetOldest } from '../lib/evict-oldest.ts'
 import type { Log } from '../lib/log.ts'
 import { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
-import { requestCodeName } from './codes.ts'
 
 export interface AuthThrottleDeps {
   readonly clock: Clock
@@ -21,9 +20,13 @@ export interface AuthThrottleDeps {
 }
 
 export interface AuthAttempt {
-  readonly code: number
   /** Compared by identity. */
   readonly connection: { readonly remoteHost: string }
+}
+
+export interface RefusedAttempt extends AuthAttempt {
+  /** The name of the request, for the log. */
+  readonly request: string
 }
 
 /** `failed`: missing or wrong credentials. `throttled`: not verified. `denied`: the user lacks a permission. */
@@ -91,9 +94,9 @@ export class AuthThrottle {
   }
 
   /** Counts a refused request, and logs each kind at most once a minute. `reason` must not contain a secret. */
-  record(kind: AuthRefusal, { code, connection }: AuthAttempt, username: string, reason: string): void {
+  record(kind: AuthRefusal, { request, connection }: RefusedAttempt, username: string, reason: string): void {
     const total = ++this.counts[kind]
-    const fields = { address: connection.remoteHost, user: clipped(username), request: requestCodeName(code) }
+    const fields = { address: connection.remoteHost, user: clipped(username), request }
     this.#warnings.warn({ ...fields, reason: clipped(reason), total }, MESSAGES[kind])
   }
 }

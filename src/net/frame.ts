@@ -10,7 +10,6 @@
 import { Buffer } from 'node:buffer'
 import type { Block, BufferPool } from '../lib/buffer-pool.ts'
 import { remotingErrors } from './errors.ts'
-import { readLength } from './fields.ts'
 
 const LENGTH_BYTES = 4
 const HEADER_WORD_BYTES = 4
@@ -92,7 +91,7 @@ export class FrameSplitter {
   /** Returns where in `chunk` it goes on, as the next one does. */
   #takeLength(chunk: Buffer, at: number): number {
     const bytes = this.#lengthBytes === 0 && chunk.length - at >= LENGTH_BYTES ? LENGTH_BYTES : 1
-    this.#length = bytes === 1 ? this.#length * 256 + chunk.readUInt8(at) : readLength(chunk, at) >>> 0
+    this.#length = bytes === 1 ? this.#length * 256 + chunk.readUInt8(at) : chunk.readUInt32BE(at)
     this.#lengthBytes += bytes
     if (this.#lengthBytes === LENGTH_BYTES) this.#checkLength()
     return at + bytes

@@ -1,11 +1,13 @@
 /** The option `initAuthenticationUser`, shared by brokers and name servers. */
 import { type Option, option, optional, type Row } from '../lib/options.ts'
-import { UserInfo } from './bodies/auth.ts'
+import { defineBody, required, optional as optionalField, text as textField } from './shape.ts'
 
 type User = {
   readonly username: string
   readonly password: string
 }
+
+const UserJson = defineBody({ username: optionalField(textField), password: optionalField(textField) })
 
 export function userOption(row: Pick<Row<User>, 'scope' | 'doc'>): Option<User | undefined> {
   return optional(
@@ -14,7 +16,7 @@ export function userOption(row: Pick<Row<User>, 'scope' | 'doc'>): Option<User |
       default: { username: '', password: '' },
       allowed: '{"username":"…","password":"…"}',
       parse(text) {
-        const { username = '', password = '' } = decoded(UserInfo, text) ?? {}
+        const { username = '', password = '' } = decoded(UserJson, text) ?? {}
         return username.trim() === '' || password.trim() === '' ? undefined : { username, password }
       },
       format: (user) => JSON.stringify(user),
@@ -31,3 +33,10 @@ export function decoded<Value>(body: { decode(bytes: Buffer): Value }, text: str
     return undefined
   }
 }
+
+/** The value of the option `innerClientAuthenticationCredentials`. */
+export const SessionCredentials = defineBody({
+  accessKey: required(textField),
+  secretKey: required(textField),
+  securityToken: optionalField(textField),
+})

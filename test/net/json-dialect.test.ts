@@ -1,8 +1,8 @@
 import { fc, it } from '@fast-check/vitest'
 import { describe, expect, test } from 'vitest'
 import { errorCode } from '../../src/lib/errors.ts'
-import { parseJson, toJson } from '../../src/remoting/json-dialect.ts'
-import { JSON_DEPTH_MAX } from '../../src/remoting/json-limits.ts'
+import { parseJson, toJson } from '../../src/net/json-dialect.ts'
+import { JSON_DEPTH_MAX } from '../../src/net/json-limits.ts'
 
 const queue = { brokerName: 'b', queueId: 0, topic: 't' }
 

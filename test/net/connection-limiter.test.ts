@@ -2,12 +2,12 @@
 import { Duplex } from 'node:stream'
 import { expect, onTestFinished, test } from 'vitest'
 import { systemClock } from '../../src/lib/clock.ts'
-import { ConnectionLimiter } from '../../src/remoting/connection-limiter.ts'
+import { ConnectionLimiter } from '../../src/net/connection-limiter.ts'
 import { encodeFrame } from '../../src/remoting/frame-writer.ts'
 import { EmptyHeader } from '../../src/remoting/header.ts'
 import { route, Router } from '../../src/remoting/route.ts'
 import { RemotingServer, type ServerDeps } from '../../src/remoting/server.ts'
-import { nodeSockets, type StreamSocket } from '../../src/remoting/sockets.ts'
+import { nodeSockets, type StreamSocket } from '../../src/net/sockets.ts'
 import { RecordedLog } from '../support/recorded-log.ts'
 
 const MANY_BYTES = 9_000

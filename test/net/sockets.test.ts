@@ -3,7 +3,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { present } from '../../src/lib/assert.ts'
 import { BufferPool, Loan } from '../../src/lib/buffer-pool.ts'
 import { deferred } from '../../src/lib/deferred.ts'
-import { nodeSockets, type StreamSocket, writeAll } from '../../src/remoting/sockets.ts'
+import { nodeSockets, type StreamSocket, writeAll } from '../../src/net/sockets.ts'
 
 interface Pair {
   readonly dialled: StreamSocket

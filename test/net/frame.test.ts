@@ -2,7 +2,7 @@ import { fc, it } from '@fast-check/vitest'
 import { describe, expect, test } from 'vitest'
 import { type Block, BufferPool } from '../../src/lib/buffer-pool.ts'
 import { errorCode } from '../../src/lib/errors.ts'
-import { FrameSplitter } from '../../src/remoting/frame.ts'
+import { FrameSplitter } from '../../src/net/frame.ts'
 import { defaultConnectionLimits } from '../../src/remoting/limits.ts'
 
 const { frameBytesMax: FRAME_MAX_BYTES } = defaultConnectionLimits

@@ -1,0 +1,43 @@
+/** How RocketMQ numbers the languages and versions of clients. */
+
+export const LanguageCode = {
+  JAVA: 0,
+  CPP: 1,
+  DOTNET: 2,
+  PYTHON: 3,
+  DELPHI: 4,
+  ERLANG: 5,
+  RUBY: 6,
+  OTHER: 7,
+  HTTP: 8,
+  GO: 9,
+  PHP: 10,
+  OMS: 11,
+  RUST: 12,
+  NODE_JS: 13,
+} as const
+
+/** Ordinals of RocketMQ MQVersion that behaviour hangs on. */
+export const Version = {
+  /** The last version whose clients mark a query by unique key behind their signature (RocketMQ MQAdminImpl). */
+  V4_9_3: 399,
+  /** The first version whose clients parse routes in standard JSON (RocketMQ ClientRequestProcessor). */
+  V4_9_4: 401,
+  V5_0_0: 413,
+  V5_3_3: 479,
+} as const
+
+/** The version this implementation speaks as; its commands carry it, and brokers register with it. */
+export const PROTOCOL_VERSION: number = Version.V5_3_3
+
+const languageCodes: ReadonlyMap<string, number> = new Map(Object.entries(LanguageCode))
+const languageNames: ReadonlyMap<number, string> = new Map([...languageCodes].map(([name, code]) => [code, name]))
+
+/** The name of a language in JSON; `OTHER` for an unknown code. */
+export function languageName(code: number): string {
+  return languageNames.get(code) ?? 'OTHER'
+}
+
+export function languageCode(name: string): number {
+  return languageCodes.get(name) ?? LanguageCode.OTHER
+}

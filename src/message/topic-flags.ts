@@ -1,0 +1,7 @@
+/** Bit flags of a topic's configuration. */
+
+/** Permission bits of a topic or broker (RocketMQ PermName). With `inherit`, a topic is a template for auto-created ones. */
+export const Perm = { read: 4, write: 2, inherit: 1 } as const
+
+/** Bits of `topicSysFlag` (RocketMQ TopicSysFlag): the topic is produced to, or consumed, in unit mode. */
+export const TopicFlag = { unit: 1, unitSub: 2 } as const

@@ -1,0 +1,60 @@
+/** Credentials and the HMAC-SHA1 key derived from them. */
+import { createHmac, hash } from 'node:crypto'
+
+export interface Credentials {
+  /** The name of the user. */
+  readonly accessKey: string
+  /** Its password. */
+  readonly secretKey: string
+  /** Sent and signed where there is one; a broker does not ask for it. */
+  readonly securityToken?: string | undefined
+}
+
+const BLOCK_BYTES = 64
+const DIGEST_BYTES = 20
+/** Longer messages are not copied. */
+const COPIED_BYTES_MAX = 8_192
+const UTF8_BYTES_MAX = 3
+
+/** Where small messages are put together: one after the other, so one is enough for all keys. */
+let scratch: Buffer | undefined
+
+/**
+ * A secret key, made ready. HMAC is a digest of a digest (RFC 2104): for small messages two plain ones cost half of what an
+ * Hmac of Node does, which is made anew for each.
+ */
+export class SigningKey {
+  readonly #secret: Buffer
+  /** What stands before a message. */
+  readonly #inner = Buffer.alloc(BLOCK_BYTES, 0x36)
+  /** What stands before its digest, with room for that. */
+  readonly #outer = Buffer.alloc(BLOCK_BYTES + DIGEST_BYTES, 0x5c)
+
+  constructor(secretKey: string) {
+    this.#secret = Buffer.from(secretKey)
+    const key = this.#secret.length > BLOCK_BYTES ? hash('sha1', this.#secret, 'buffer') : this.#secret
+    for (const [at, byte] of key.entries()) {
+      this.#inner[at] = byte ^ 0x36
+      this.#outer[at] = byte ^ 0x5c
+    }
+  }
+
+  /** HMAC-SHA1 of `text` and `parts` behind it, in base64. */
+  sign(text: string, parts: readonly Buffer[]): string {
+    let bytes = text.length * UTF8_BYTES_MAX
+    for (const part of parts) bytes += part.length
+    if (bytes > COPIED_BYTES_MAX) return this.#signLong(text, parts)
+    scratch ??= Buffer.allocUnsafeSlow(BLOCK_BYTES + COPIED_BYTES_MAX)
+    let at = this.#inner.copy(scratch)
+    at += scratch.write(text, at)
+    for (const part of parts) at += part.copy(scratch, at)
+    this.#outer.write(hash('sha1', scratch.subarray(0, at), 'binary'), BLOCK_BYTES, 'binary')
+    return hash('sha1', this.#outer, 'base64')
+  }
+
+  #signLong(text: string, parts: readonly Buffer[]): string {
+    const hmac = createHmac('sha1', this.#secret).update(text)
+    for (const part of parts) hmac.update(part)
+    return hmac.digest('base64')
+  }
+}
