@@ -2,8 +2,8 @@
  * The machine's network as a port: streams of bytes to be dialled and to be accepted. Only this file imports
  * `node:net`; `tls` stands before it where TLS is spoken, and the simulator hands in a network of its own.
  */
-import { connect, createServer, type OnReadOpts, Socket } from 'node:net'
-import { Duplex } from 'node:stream'
+import { connect, createServer, type OnReadOpts, type Socket } from 'node:net'
+import type { Duplex } from 'node:stream'
 import type { Loan } from '../lib/buffer-pool.ts'
 import type { ConnectionLimiter } from './connection-limiter.ts'
 
@@ -64,34 +64,13 @@ function readsOf(socket: () => Socket): OnReadOpts {
   }
 }
 
-/**
- * The connection of `accepted`, which has read nothing yet, in a socket that reads into `arrived`. Node takes `onread` from who
- * makes a socket, and a server makes its own: so the system's part is handed over, as Node's own `child_process` hands it
- * over. Where Node has no such part, the socket stays as it is, and is only slower.
- */
-function readingIntoArrived(accepted: Socket): Socket {
-  const handle: unknown = Reflect.get(accepted, '_handle')
-  if (typeof handle !== 'object' || handle === null || !('useUserBuffer' in handle)) return accepted.resume()
-  const options = { handle, allowHalfOpen: false, onread: readsOf(() => socket) }
-  const socket: Socket = new Socket(options)
-  Reflect.set(accepted, '_handle', null)
-  // One with `onread` would stop reading at once, and not learn that its client has gone. A stream reads on until it holds enough.
-  socket.pause = () => {
-    Duplex.prototype.pause.call(socket)
-    return socket
-  }
-  // The server counts `accepted` until then.
-  return socket.once('close', () => accepted.destroy())
-}
-
 export const nodeSockets: Sockets = {
   connect(place, connected) {
     const socket: Socket = connect({ ...place, noDelay: true, keepAlive: true, onread: readsOf(() => socket) })
     return socket.once('connect', connected)
   },
   listen({ host, port, accept, failed }) {
-    const options = { noDelay: true, keepAlive: true, pauseOnConnect: true }
-    const server = createServer(options, (accepted) => accept(readingIntoArrived(accepted)))
+    const server = createServer({ noDelay: true, keepAlive: true }, accept)
     return new Promise((resolve, reject) => {
       server.once('error', reject)
       server.listen({ host, port }, () => {

@@ -12,7 +12,7 @@ import { errorMessage } from '../lib/errors.ts'
 import { SerializeType } from './codes.ts'
 import { remotingErrors } from '../net/errors.ts'
 import { Fields, noFields, readLength } from './fields.ts'
-import { JsonHeaderReader } from './json-header-reader.ts'
+import { scanJsonHead } from './json-header.ts'
 import { checkJsonLimits, JsonValuesMax } from '../net/json-limits.ts'
 import { languageCode } from '../lib/client-versions.ts'
 
@@ -27,8 +27,6 @@ const ONEWAY_FLAG = 2
 export const Flag = { RESPONSE: RESPONSE_FLAG, ONEWAY: ONEWAY_FLAG } as const
 
 const noBody = Buffer.alloc(0)
-/** One for all connections: what it remembers changes nothing that is read. */
-const jsonHeaders = new JsonHeaderReader()
 
 export class RemotingCommand {
   /** How its header was written; a reply is written the same way. */
@@ -115,7 +113,7 @@ function readShort(bytes: Buffer, at: number): number {
 }
 
 function decodeJson(bytes: Buffer, start: number, end: number, body: Buffer): RemotingCommand {
-  const head = jsonHeaders.read(bytes, start, end)
+  const head = scanJsonHead(bytes, start, end)
   if (head === undefined) return parseUnusual(bytes, start, end, body)
   const { code, language, version, opaque, flag, remark, pairs } = head
   return new RemotingCommand({
@@ -126,7 +124,7 @@ function decodeJson(bytes: Buffer, start: number, end: number, body: Buffer): Re
     opaque,
     flag,
     remark,
-    fields: pairs.length === 0 ? noFields : Fields.ofJson(bytes, head),
+    fields: pairs.length === 0 ? noFields : Fields.ofJson(bytes, pairs),
     body,
   })
 }

@@ -5,7 +5,7 @@
  *   JSON form       `"key":"value","key":"value"`, as `json-header.ts` found it; a record where it looked different
  */
 import { remotingErrors } from '../net/errors.ts'
-import { type JsonHead, type JsonPair, jsonText } from './json-header.ts'
+import { type JsonPair, jsonText } from './json-header.ts'
 import { JsonValuesMax } from '../net/json-limits.ts'
 
 /** Field values by name; `undefined` fields are not sent. */
@@ -19,16 +19,15 @@ export interface BinaryPairs {
   readonly start: number
   readonly end: number
 }
-export type JsonPairs = Pick<JsonHead, 'pairs' | 'changed'>
 
 export class Fields {
   readonly bytes: Buffer
   /** One of these two says where the pairs are in `bytes`; neither, where they came as a record. */
   readonly binary: BinaryPairs | undefined
-  readonly json: JsonPairs | undefined
+  readonly json: readonly JsonPair[] | undefined
   #record: Readonly<Record<string, string>> | undefined
 
-  private constructor(bytes: Buffer, binary?: BinaryPairs, json?: JsonPairs) {
+  private constructor(bytes: Buffer, binary?: BinaryPairs, json?: readonly JsonPair[]) {
     this.bytes = bytes
     this.binary = binary
     this.json = json
@@ -46,9 +45,9 @@ export class Fields {
     return new Fields(bytes, { start, end })
   }
 
-  /** The pairs of a flat JSON object, as `JsonHeaderReader` found them. Nothing else of the head: a codec keeps the last. */
-  static ofJson(bytes: Buffer, { pairs, changed }: JsonPairs): Fields {
-    return new Fields(bytes, undefined, { pairs, changed })
+  /** Wraps the pairs found by `scanJsonHead`. */
+  static ofJson(bytes: Buffer, pairs: readonly JsonPair[]): Fields {
+    return new Fields(bytes, undefined, pairs)
   }
 
   get(name: string): string | undefined {
@@ -59,7 +58,7 @@ export class Fields {
   /** All fields by name; the record may hold any name, so ask with `Object.hasOwn`. */
   toRecord(): Readonly<Record<string, string>> {
     const { bytes, binary, json } = this
-    this.#record ??= binary === undefined ? readTexts(bytes, json?.pairs ?? []) : readPairs(bytes, binary)
+    this.#record ??= binary === undefined ? readTexts(bytes, json ?? []) : readPairs(bytes, binary)
     return this.#record
   }
 

@@ -6,7 +6,7 @@ import { assert } from '../lib/assert.ts'
 import { SerializeType } from './codes.ts'
 import type { HeaderRecord } from './fields.ts'
 import { NUMBER_BYTES_MAX, writeInt32, writeText, writeValue } from './frame-text.ts'
-import { type HeaderNumbers, jsonHeaderBound, JsonHeaderWriter } from './json-header-writer.ts'
+import { type HeaderNumbers, jsonHeaderBound, writeJsonHeader } from './json-header-writer.ts'
 
 export interface FrameHead extends HeaderNumbers {
   readonly form: SerializeType
@@ -28,8 +28,6 @@ const BINARY_FIXED_BYTES = 21
 /** Room for the fields of common headers, so that asking for more is rare. */
 const FIELDS_BYTES_GUESS = 512
 const noHeader: HeaderRecord = {}
-/** One for all connections: what it remembers changes no byte that is written. */
-const jsonHeaders = new JsonHeaderWriter()
 
 export class FrameWriter {
   #block: Buffer = Buffer.alloc(0)
@@ -137,7 +135,7 @@ export class FrameWriter {
 
   #writeJson(head: FrameHead, header: HeaderRecord, remark: string | undefined, extraBytes: number): number {
     this.#begin(LENGTH_AND_WORD_BYTES + jsonHeaderBound(header, remark) + extraBytes)
-    this.#at = jsonHeaders.write(this.#block, this.#frameAt + LENGTH_AND_WORD_BYTES, head, header, remark)
+    this.#at = writeJsonHeader(this.#block, this.#frameAt + LENGTH_AND_WORD_BYTES, head, header, remark)
     return this.#frameAt
   }
 

@@ -12,7 +12,7 @@ import {
   readBoolean,
   readDigits,
 } from './field-value.ts'
-import { type BinaryPairs, type Fields, type HeaderRecord, type JsonPairs, readLength } from './fields.ts'
+import { type BinaryPairs, type Fields, type HeaderRecord, readLength } from './fields.ts'
 import { isText, type JsonPair, jsonText } from './json-header.ts'
 import { LastText } from './text-cache.ts'
 
@@ -66,11 +66,9 @@ export class HeaderCodec {
   readonly #make: Make
   readonly #rename: Rename
   readonly #pick: Pick
-  /** Of the decoding in progress, which never nests; then kept for a header like `#lastJson`. */
+  /** Of the decoding in progress, which never nests. */
   readonly #values: Values
   readonly #texts: (string | undefined)[]
-  /** The header that `#values` are of, where it came in JSON form. */
-  #lastJson: JsonPairs | undefined
 
   constructor(rows: readonly Row[]) {
     for (const { wireName } of rows) assert(!(wireName in Object.prototype), 'a field cannot be called %', wireName)
@@ -91,12 +89,8 @@ export class HeaderCodec {
   /** Throws REMOTING_HEADER_INVALID. */
   decode(fields: Fields): HeaderRecord {
     const { bytes, binary, json } = fields
-    const last = this.#lastJson
-    // Until all is read: a field that is refused leaves the values of two headers.
-    this.#lastJson = undefined
     if (binary !== undefined) this.#readBinary(bytes, binary)
     else if (json === undefined) this.#readRecord(fields.toRecord())
-    else if (json.pairs === last?.pairs) this.#readChanged(bytes, json, json.changed | last.changed)
     else this.#readJson(bytes, json)
     return this.#make(this.#values)
   }
@@ -136,38 +130,19 @@ export class HeaderCodec {
     this.#fillIn(seen)
   }
 
-  #readJson(bytes: Buffer, json: JsonPairs): void {
+  #readJson(bytes: Buffer, pairs: readonly JsonPair[]): void {
     let seen = 0
-    let twice = 0
     let place = 0
-    for (const pair of json.pairs) {
-      const rowBit = this.#readPair(bytes, pair, place++)
-      twice |= seen & rowBit
-      seen |= rowBit
+    for (const { nameStart, nameEnd, valueStart, valueEnd, isPlain } of pairs) {
+      const slot = this.#finder.find(place++, bytes, nameStart, nameEnd)
+      if (slot === undefined) continue
+      this.#values[slot.index] =
+        isPlain && valueStart < valueEnd
+          ? readValue(slot, bytes, valueStart, valueEnd)
+          : parseField(slot.row.wireName, slot.row.kind, jsonText(bytes, valueStart, valueEnd))
+      seen |= 1 << slot.index
     }
     this.#fillIn(seen)
-    // Of a name that is there twice the last counts, whichever changes.
-    if (twice === 0) this.#lastJson = json
-  }
-
-  /** Of a header with the model of the last one. `changed`: where either differs from that model, for a value may have changed back. */
-  #readChanged(bytes: Buffer, json: JsonPairs, changed: number): void {
-    for (let place = 0; changed >> place !== 0; place++) {
-      if ((changed & (1 << place)) !== 0)
-        this.#readPair(bytes, present(json.pairs[place], 'a pair that changed'), place)
-    }
-    this.#lastJson = json
-  }
-
-  /** Returns the bit of its row; 0 where the table has none for it. */
-  #readPair(bytes: Buffer, { nameStart, nameEnd, valueStart, valueEnd, isPlain }: JsonPair, place: number): number {
-    const slot = this.#finder.find(place, bytes, nameStart, nameEnd)
-    if (slot === undefined) return 0
-    this.#values[slot.index] =
-      isPlain && valueStart < valueEnd
-        ? readValue(slot, bytes, valueStart, valueEnd)
-        : parseField(slot.row.wireName, slot.row.kind, jsonText(bytes, valueStart, valueEnd))
-    return 1 << slot.index
   }
 
   /** What was not there of the rows: those whose bit is not in `seen`. */

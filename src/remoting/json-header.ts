@@ -21,7 +21,7 @@ const ZERO = 0x30
 const SPACE = 0x20
 const LETTER_U = 0x75
 const INT_DIGITS_MAX = 10
-/** Each has a bit in `JsonHead.changed`. A header with more is left to JSON.parse. */
+/** A header with more is left to JSON.parse. */
 const PAIRS_MAX = 30
 
 /** Where a member of `extFields` stands in the frame, without its quotes. */
@@ -42,11 +42,7 @@ export interface JsonHead {
   opaque: number
   flag: number
   remark: string | undefined
-  opaqueStart: number
-  opaqueEnd: number
   readonly pairs: JsonPair[]
-  /** A bit for each of the pairs whose value is another than in the header that they were found in. */
-  readonly changed: number
 }
 
 const CODE = Buffer.from('code')
@@ -71,10 +67,7 @@ export function scanJsonHead(bytes: Buffer, start: number, end: number): JsonHea
     opaque: 0,
     flag: 0,
     remark: undefined,
-    opaqueStart: 0,
-    opaqueEnd: 0,
     pairs: [],
-    changed: 0,
   }
   let at = start + 1
   const last = end - 1
@@ -131,11 +124,7 @@ function scanNumber(bytes: Buffer, name: number, nameEnd: number, end: number, h
   if (isText(CODE, bytes, name, nameEnd)) head.code = value
   else if (isText(FLAG, bytes, name, nameEnd)) head.flag = value
   else if (isText(VERSION, bytes, name, nameEnd)) head.version = value
-  else if (isText(OPAQUE, bytes, name, nameEnd)) {
-    head.opaque = value
-    head.opaqueStart = nameEnd + 2
-    head.opaqueEnd = at
-  }
+  else if (isText(OPAQUE, bytes, name, nameEnd)) head.opaque = value
   return at
 }
 
@@ -161,7 +150,7 @@ function scanPairs(bytes: Buffer, at: number, end: number, pairs: JsonPair[]): n
 }
 
 /** Where the text that begins at `at` has its closing quote; -1 when there is an escape in it, or no end. */
-export function plainEnd(bytes: Buffer, at: number, end: number): number {
+function plainEnd(bytes: Buffer, at: number, end: number): number {
   for (let i = at; i < end; i++) {
     const byte = bytes[i] ?? 0
     if (byte === QUOTE) return i
@@ -171,7 +160,7 @@ export function plainEnd(bytes: Buffer, at: number, end: number): number {
 }
 
 /** As `plainEnd`, with escapes. */
-export function textEnd(bytes: Buffer, at: number, end: number): number {
+function textEnd(bytes: Buffer, at: number, end: number): number {
   for (let i = at; i < end; i++) {
     const byte = bytes[i] ?? 0
     if (byte === QUOTE) return i

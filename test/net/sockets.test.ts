@@ -55,17 +55,17 @@ describe.for(['dialled', 'accepted'] as const)('a socket that was %s', (end) => 
     far.write(' late')
     await vi.waitFor(() => expect(heard.join('')).toBe('early late'))
   })
+})
 
-  test('reads without making memory for it', async () => {
-    const [near, far] = await ends()
-    const memories = new Set<ArrayBufferLike>()
-    near.on('data', (chunk: Buffer) => memories.add(chunk.buffer))
-    for (const text of ['one', 'two']) {
-      far.write(text)
-      await once(near, 'data')
-    }
-    expect(memories.size).toBe(1)
-  })
+test('an outbound socket reuses one read buffer', async () => {
+  const { dialled, accepted } = await connected()
+  const buffers = new Set<ArrayBufferLike>()
+  dialled.on('data', (chunk: Buffer) => buffers.add(chunk.buffer))
+  for (const text of ['one', 'two']) {
+    accepted.write(text)
+    await once(dialled, 'data')
+  }
+  expect(buffers.size).toBe(1)
 })
 
 test('a dialled socket that is paused reads nothing until it goes on, and hears of the end', async () => {
