@@ -1,4 +1,4 @@
-/** How RocketMQ numbers the languages and versions of clients. */
+/** RocketMQ's numeric codes for client languages and versions. */
 
 export const LanguageCode = {
   JAVA: 0,
@@ -17,9 +17,9 @@ export const LanguageCode = {
   NODE_JS: 13,
 } as const
 
-/** Ordinals of RocketMQ MQVersion that behaviour hangs on. */
+/** Ordinals of the RocketMQ MQVersion values at which behaviour changes. */
 export const Version = {
-  /** The last version whose clients mark a query by unique key behind their signature (RocketMQ MQAdminImpl). */
+  /** The last version whose clients add the unique-key query flag after signing (RocketMQ MQAdminImpl). */
   V4_9_3: 399,
   /** The first version whose clients parse routes in standard JSON (RocketMQ ClientRequestProcessor). */
   V4_9_4: 401,
@@ -27,7 +27,7 @@ export const Version = {
   V5_3_3: 479,
 } as const
 
-/** The version this implementation speaks as; its commands carry it, and brokers register with it. */
+/** The RocketMQ version that RaftMQ reports in commands and broker registrations. */
 export const PROTOCOL_VERSION: number = Version.V5_3_3
 
 const languageCodes: ReadonlyMap<string, number> = new Map(Object.entries(LanguageCode))

@@ -1,4 +1,4 @@
-/** Addresses that something is allowed from: single ones and ranges such as 10.0.0.0/8 (RocketMQ IPAddressUtils). */
+/** Address allowlists of single IP addresses and CIDR ranges such as 10.0.0.0/8 (RocketMQ IPAddressUtils). */
 import { BlockList, isIP } from 'node:net'
 
 const BITS: Readonly<Record<number, number>> = { 4: 32, 6: 128 }
@@ -10,7 +10,7 @@ export function isAddressRange(text: string): boolean {
 export class AddressRanges {
   readonly #list = new BlockList()
 
-  /** What is no range has nobody in it. */
+  /** Invalid ranges match nothing. */
   constructor(ranges: readonly string[]) {
     for (const { address, prefix, family } of ranges.flatMap((text) => rangeOf(text) ?? [])) {
       this.#list.addSubnet(address, prefix, family)

@@ -1,11 +1,11 @@
 /**
- * Limits password guessing, and counts and logs refused requests. One instance per server.
+ * Limits password guessing, and counts and logs rejected requests. One instance per server.
  *
- * Every wrong signature takes a token from two buckets: one for the source address and user name, and a larger one for the
- * address alone. While either is empty, signatures from there are refused *without being verified*. Delaying the response would
- * not do: a client can pipeline or reconnect, and a correct guess would still be answered at once.
+ * Every wrong signature takes a token from two buckets: one for the source address and user name, and a larger one for
+ * the address alone. While either is empty, signatures from that source are rejected *without being verified*. Delaying
+ * the response would not help: a client can pipeline or reconnect, and a correct guess would still succeed immediately.
  *
- * Honest clients that share an address with a guesser keep working:
+ * Legitimate clients that share an address with an attacker keep working:
  * - A connection that has authenticated as a user is exempt, for that user only and until it sends a wrong signature.
  * - A connection that has failed may use only half of each bucket, which leaves the rest to new connections.
  */
@@ -46,7 +46,7 @@ const BUCKETS_MAX = 10_000
 const TEXT_LENGTH_MAX = 200
 
 export class AuthThrottle {
-  /** Refused requests since start-up, for metrics. */
+  /** Rejected requests since start-up, for metrics. */
   readonly counts: Record<AuthRefusal, number> = { failed: 0, throttled: 0, denied: 0 }
   readonly #clock: Clock
   readonly #warnings: RateLimitedLogger
@@ -60,7 +60,7 @@ export class AuthThrottle {
     this.#warnings = new RateLimitedLogger(deps)
   }
 
-  /** Whether `verify` would refuse without verification: for callers whose verification is asynchronous and costly. */
+  /** Whether `verify` would reject without verification. For callers whose verification is asynchronous and costly. */
   isThrottled({ connection }: AuthAttempt, username: string): boolean {
     if (this.#authenticated.get(connection)?.has(username) === true) return false
     const nowMs = this.#clock.monotonicMs()
@@ -93,7 +93,7 @@ export class AuthThrottle {
     return 'failed'
   }
 
-  /** Counts a refused request, and logs each kind at most once a minute. `reason` must not contain a secret. */
+  /** Counts a rejected request, and logs each kind at most once a minute. `reason` must not contain a secret. */
   record(kind: AuthRefusal, { request, connection }: RefusedAttempt, username: string, reason: string): void {
     const total = ++this.counts[kind]
     const fields = { address: connection.remoteHost, user: clipped(username), request }
@@ -101,7 +101,7 @@ export class AuthThrottle {
   }
 }
 
-/** Token buckets by key. A key that is not remembered has a full bucket. */
+/** Token buckets by key. An unknown key has a full bucket. */
 class Buckets {
   readonly #capacity: number
   readonly #msPerToken: number

@@ -1,9 +1,11 @@
 /**
- * Who is connected, by the address that they come from. One machine that opens connections without end, be it by a mistake, would
- * keep everybody else out; so the more are taken, the fewer may come from one address.
+ * Counts connections per source address. The per-address limit shrinks as the server fills up, so that one host cannot
+ * take every slot.
  */
 
-/** So many times what is left may come from one address: by itself it gets nine tenths of all, the next one that of the rest. */
+/**
+ * One address may hold this multiple of the free slots: 90% of the total for the first, 90% of the rest for the next.
+ */
 const SHARE = 9
 
 export class ConnectionLimiter {
@@ -18,7 +20,7 @@ export class ConnectionLimiter {
     return this.#counts.get(host) ?? 0
   }
 
-  /** Whether one more from `host` may come in where `max` may be there. `arriving` count as if they were in already. */
+  /** Whether another connection from `host` fits within `max`. Connections in `pending` count as established. */
   hasRoom(host: string, max: number, arriving?: ConnectionLimiter): boolean {
     const left = max - this.size - (arriving?.size ?? 0)
     return this.from(host) + (arriving?.from(host) ?? 0) < left * SHARE
@@ -29,7 +31,7 @@ export class ConnectionLimiter {
     this.#counts.set(host, this.from(host) + 1)
   }
 
-  /** Nothing where they have left already. */
+  /** Idempotent. */
   delete(who: object): void {
     const host = this.#hosts.get(who)
     if (host === undefined) return

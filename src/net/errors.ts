@@ -1,37 +1,36 @@
 import { defineErrors, errorCode } from '../lib/errors.ts'
 
-/** What the remoting room answers with: broken bytes, broken connections, limits. */
 export const remotingErrors = defineErrors({
   REMOTING_FRAME_TOO_LARGE: {
-    doc: 'A frame says it is longer than the limit (16 MiB by default). The connection is closed.',
+    doc: "A frame's declared length exceeds the limit (16 MiB by default). The connection is closed.",
     retriable: false,
   },
   REMOTING_FRAME_MALFORMED: {
-    doc: 'A frame is no remoting command: a length lies, or the header cannot be read. The connection is closed.',
+    doc: 'A frame is not a valid remoting command: a length is inconsistent or the header cannot be parsed. The connection is closed.',
     retriable: false,
   },
   REMOTING_HEADER_INVALID: {
-    doc: 'A header field is missing or is not of its kind. The message names the field.',
+    doc: 'A header field is missing or has the wrong type. The message names the field.',
     retriable: false,
   },
   REMOTING_BODY_INVALID: {
-    doc: 'The body of a command is not what the code says it is. The message names the place.',
+    doc: "A command's body does not match the schema of its request code. The message gives the path.",
     retriable: false,
   },
   REMOTING_CONNECT_FAILED: {
-    doc: 'No connection to the address could be made in time. Nothing was sent.',
+    doc: 'The connection attempt failed or timed out. Nothing was sent.',
     retriable: true,
   },
   REMOTING_CONNECTION_CLOSED: {
-    doc: 'The connection is closed; whether the request was handled is not known.',
+    doc: 'The connection closed. The request may or may not have been processed.',
     retriable: true,
   },
   REMOTING_TIMEOUT: {
-    doc: 'No answer came in time; whether the request was handled is not known.',
+    doc: 'The request timed out. It may or may not have been processed.',
     retriable: true,
   },
   REMOTING_TOO_MANY_REQUESTS: {
-    doc: 'Too many requests wait for an answer on this connection, or too many bytes to leave. Nothing was sent.',
+    doc: 'The connection has too many pending requests or unsent bytes. Nothing was sent.',
     retriable: true,
   },
   REMOTING_CLIENT_CLOSED: {
@@ -39,16 +38,16 @@ export const remotingErrors = defineErrors({
     retriable: false,
   },
   REMOTING_TLS_FILE: {
-    doc: 'A certificate, its key or the trusted authorities cannot be used for TLS. The message names the file.',
+    doc: 'A TLS certificate, key or CA file is unusable. The message names the file.',
     retriable: false,
   },
   REMOTING_LISTEN_FAILED: {
-    doc: 'The address cannot be listened on: the port is in use, or the host is not of this machine.',
+    doc: 'The server cannot bind: the port is in use or the address is not local.',
     retriable: false,
   },
 })
 
-/** Whether what a peer sent is at fault. */
+/** Whether the error was caused by invalid input from the peer. */
 export function isBadFrame(error: unknown): boolean {
   const code = errorCode(error)
   return code === 'REMOTING_FRAME_MALFORMED' || code === 'REMOTING_FRAME_TOO_LARGE'

@@ -1,12 +1,12 @@
 /**
- * Cuts a byte stream into frames. Pure: bytes in, frames out.
+ * Splits a byte stream into length-prefixed frames. Performs no I/O.
  *
  *   [4 length L][L bytes: 4 header word, header, body]     RocketMQ NettyDecoder, LengthFieldBasedFrameDecoder
  *
- * Nothing of a chunk is kept: the next read may take its place. Each frame is put together in memory of its own, which grows with
- * what really came, so that a length that lies costs no memory.
+ * Chunks are not retained, because the next read may overwrite them. Each frame is assembled in a separate buffer that
+ * grows with the bytes actually received, so a forged length does not allocate memory.
  */
-// The global of this name is a getter, which is called for each use.
+// The global `Buffer` is a getter that would run on every use.
 import { Buffer } from 'node:buffer'
 import type { Block, BufferPool } from '../lib/buffer-pool.ts'
 import { remotingErrors } from './errors.ts'
@@ -15,22 +15,22 @@ const LENGTH_BYTES = 4
 const HEADER_WORD_BYTES = 4
 
 /**
- * Takes one frame, without its length word; it holds `block`, where the frame lies in one. False stops the splitter: what follows
- * in the stream is dropped.
+ * Receives a frame without its length prefix, and takes ownership of `block` if the frame is pooled. Returning false
+ * stops the splitter and discards the rest of the stream.
  */
 export type OnFrame = (frame: Buffer, block: Block | undefined) => boolean
 
 export interface FrameSplitterDeps {
-  /** Of a frame with its length word. */
+  /** Maximum frame size, including the length prefix. */
   readonly maxBytes: number
   readonly onFrame: OnFrame
-  /** Where large frames are put together, for a taker that lets go of them. */
+  /** Pool for large frames. Set it only if the receiver releases them. */
   readonly blocks?: BufferPool | undefined
 }
 
-/** Room for the beginning of a frame that spans chunks; it doubles with what comes, up to the frame's length. */
+/** Initial buffer size for a frame that spans chunks. The buffer doubles as needed, up to the frame's length. */
 const ASSEMBLY_BYTES_MIN = 1024
-/** Node cuts smaller buffers from one of its own, which costs next to nothing. */
+/** Node serves smaller buffers cheaply from its internal pool. */
 const BLOCK_BYTES_MIN = 4096
 
 const nothing = Buffer.alloc(0)
@@ -38,10 +38,10 @@ const always = (): boolean => true
 
 export class FrameSplitter {
   readonly #deps: FrameSplitterDeps
-  /** Of the frame under way: its length, as far as the `#lengthBytes` that came say it. */
+  /** The current frame's length, accumulated from the `#lengthBytes` prefix bytes received so far. */
   #length = 0
   #lengthBytes = 0
-  /** What came behind the length: `#heldBytes` of it. Invariant: fewer than that frame has. */
+  /** Holds the first `#heldBytes` of the current frame. Invariant: the frame is incomplete. */
   #assembly: Buffer = nothing
   #block: Block | undefined
   #heldBytes = 0
@@ -51,7 +51,7 @@ export class FrameSplitter {
     this.#deps = deps
   }
 
-  /** Memory held for a frame that is not whole: at most twice what was sent of it and a kilobyte, or the block for so much. */
+  /** Memory held for the incomplete frame: at most twice the bytes received or 1 KiB, rounded up to a pool block. */
   get assemblyBytes(): number {
     return this.#assembly.length
   }
@@ -61,17 +61,17 @@ export class FrameSplitter {
     return this.#lengthBytes === LENGTH_BYTES ? this.#length : 0
   }
 
-  /** What the incomplete frame still lacks. */
+  /** Bytes needed to complete the current frame. */
   get missingBytes(): number {
     return this.pendingFrameBytes - this.#heldBytes
   }
 
-  /** Throws REMOTING_FRAME_TOO_LARGE or REMOTING_FRAME_MALFORMED; the stream cannot be read on after that. */
+  /** Throws REMOTING_FRAME_TOO_LARGE or REMOTING_FRAME_MALFORMED, after which the stream is unusable. */
   push(chunk: Buffer): void {
     this.pushWhile(chunk, always)
   }
 
-  /** As `push`, but asks `mayContinue` between two frames. Returns the number of bytes taken. */
+  /** Like `push`, but checks `mayContinue` between frames. Returns the number of bytes consumed. */
   pushWhile(chunk: Buffer, mayContinue: () => boolean): number {
     let at = 0
     while (!this.#stopped && at < chunk.length) {
@@ -88,7 +88,7 @@ export class FrameSplitter {
     this.#forget()
   }
 
-  /** Returns where in `chunk` it goes on, as the next one does. */
+  /** Returns the next position in `chunk`. */
   #takeLength(chunk: Buffer, at: number): number {
     const bytes = this.#lengthBytes === 0 && chunk.length - at >= LENGTH_BYTES ? LENGTH_BYTES : 1
     this.#length = bytes === 1 ? this.#length * 256 + chunk.readUInt8(at) : chunk.readUInt32BE(at)
@@ -130,9 +130,9 @@ export class FrameSplitter {
     throw frameBytes > maxBytes
       ? remotingErrors.create(
           'REMOTING_FRAME_TOO_LARGE',
-          `a frame of ${frameBytes} bytes is over the limit of ${maxBytes}`,
+          `a frame of ${frameBytes} bytes exceeds the limit of ${maxBytes}`,
         )
-      : remotingErrors.create('REMOTING_FRAME_MALFORMED', `a frame of ${length} bytes has no room for a header`)
+      : remotingErrors.create('REMOTING_FRAME_MALFORMED', `a frame of ${length} bytes is too short for a header`)
   }
 
   #forget(): void {

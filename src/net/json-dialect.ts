@@ -1,21 +1,21 @@
 /**
- * JSON as fastjson 1.x writes it (RocketMQ RemotingSerializable): standard, except that a map's keys need not be
- * strings. Numbers stand unquoted, objects stand as objects:
+ * The JSON dialect of fastjson 1.x (RocketMQ RemotingSerializable). It is standard JSON except that map keys may be
+ * unquoted numbers or objects:
  *
  *   {"brokerAddrs":{0:"127.0.0.1:10911"}}
  *   {"offsetTable":{{"brokerName":"b","queueId":0,"topic":"t"}:{"maxOffset":1,"minOffset":0}}}
  *
- * In memory such maps are `Map`s.
+ * Such maps are represented as `Map`s.
  */
 import { remotingErrors } from './errors.ts'
 import { checkJsonLimits, JsonValuesMax, stringEnd } from './json-limits.ts'
 
 export interface JsonOptions {
-  /** Quotes every key and sorts those of maps, for readers that know no dialect (RocketMQ: clients from 4.9.4 on). */
+  /** Emits standard JSON, with all keys quoted and map keys sorted (RocketMQ clients from 4.9.4 on). */
   readonly standard?: boolean
 }
 
-/** `value` as text. Maps become objects, other iterables are not known; undefined members are left out. */
+/** Serializes `value`. Maps become objects and undefined members are omitted. Other iterables are not supported. */
 export function toJson(value: unknown, options: JsonOptions = {}): string {
   return emit(value, options.standard === true) ?? 'null'
 }
@@ -149,7 +149,7 @@ class DialectParser {
     const start = this.#at
     const end = stringEnd(this.#text, start)
     this.#at = end + 1
-    if (end >= this.#text.length) throw this.#invalid('a string does not end')
+    if (end >= this.#text.length) throw this.#invalid('unterminated string')
     const raw = this.#text.slice(start + 1, end)
     if (!raw.includes('\\')) return raw
     let text = ''
@@ -189,7 +189,7 @@ class DialectParser {
       case 'u':
         return this.#hex(4)
       case undefined:
-        throw this.#invalid('a string does not end')
+        throw this.#invalid('unterminated string')
       default:
         return char
     }
@@ -227,10 +227,10 @@ class DialectParser {
 
   #unexpected(): Error {
     const found = this.#text[this.#at]
-    return this.#invalid(found === undefined ? 'it ends too early' : `unexpected ${JSON.stringify(found)}`)
+    return this.#invalid(found === undefined ? 'unexpected end of input' : `unexpected ${JSON.stringify(found)}`)
   }
 
   #invalid(what: string): Error {
-    return remotingErrors.create('REMOTING_BODY_INVALID', `no JSON at character ${this.#at}: ${what}`)
+    return remotingErrors.create('REMOTING_BODY_INVALID', `invalid JSON at character ${this.#at}: ${what}`)
   }
 }

@@ -1,6 +1,5 @@
 /**
- * Limits that a JSON text must meet before it is parsed. `JSON.parse` has none of its own: 16 MB of brackets cost it seconds and a
- * gigabyte.
+ * Limits checked before a JSON text is parsed. `JSON.parse` has none: 16 MB of brackets cost it seconds and a gigabyte.
  */
 import { remotingErrors } from './errors.ts'
 
@@ -9,7 +8,7 @@ export const JSON_DEPTH_MAX = 64
 /** Limits on the number of values: array items and object members, at any depth. A topic or a subscription has about ten. */
 export const JsonValuesMax = {
   header: 1_024,
-  /** A request to a broker, which must not keep its event loop from Raft for anything near an election timeout. */
+  /** Requests to a broker. Parsing must block the event loop for far less than an election timeout. */
   request: 150_000,
   /** A broker's registration with a name server: all its topics. */
   registration: 600_000,

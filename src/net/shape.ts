@@ -1,7 +1,6 @@
 /**
- * What a JSON body looks like, declared once: the declaration gives its type, its reading with validation, and its
- * writing. Members that the declaration does not name are ignored; absent ones take the default that the Java class
- * gives them.
+ * Declarative schemas for JSON bodies. One declaration provides the type, validating decoder and encoder. Undeclared
+ * members are ignored, and absent ones take the default of the corresponding Java class.
  */
 import { errorMessage } from '../lib/errors.ts'
 import { remotingErrors } from './errors.ts'
@@ -9,13 +8,13 @@ import { type JsonOptions, parseJson, toJson } from './json-dialect.ts'
 import { JsonValuesMax } from './json-limits.ts'
 
 export interface Shape<Value> {
-  /** `value` as parsed JSON; `path` says where in the body. Throws REMOTING_BODY_INVALID. */
+  /** Validates parsed JSON. `path` locates `value` in error messages. Throws REMOTING_BODY_INVALID. */
   read(value: unknown, path: string): Value
-  /** As `toJson` takes it. */
+  /** Converts to the input of `toJson`. */
   write(value: Value): unknown
 }
 
-/** A member of an object: what it is and what it is when absent or null. */
+/** An object member: its shape, and its value when absent or null. */
 export interface Member<Value> extends Shape<Value> {
   readonly absent: (path: string) => Value
 }
@@ -24,7 +23,7 @@ export type Members = Readonly<Record<string, Member<unknown>>>
 type ValueOf<M> = M extends Shape<infer Value> ? Value : never
 export type ObjectOf<Table extends Members> = { readonly [Key in keyof Table]: ValueOf<Table[Key]> }
 
-/** The type a shape reads. */
+/** The decoded type of a shape. */
 export type Of<S extends Shape<unknown>> = S extends Shape<infer Value> ? Value : never
 
 export function required<Value>(shape: Shape<Value>): Member<Value> {
@@ -36,12 +35,12 @@ export function required<Value>(shape: Shape<Value>): Member<Value> {
   }
 }
 
-/** `value` stands for an absent member. */
+/** A member that defaults to `value`. */
 export function withDefault<Value>(shape: Shape<Value>, value: Value): Member<Value> {
   return { ...methodsOf(shape), absent: () => value }
 }
 
-/** undefined stands for an absent member, and is not written. */
+/** A member that decodes to undefined when absent and is omitted when undefined. */
 export function optional<Value>(shape: Shape<Value>): Member<Value | undefined> {
   return {
     read: (value, path) => shape.read(value, path),
@@ -54,16 +53,16 @@ export const text: Shape<string> = {
   read(value, path) {
     if (typeof value === 'string') return value
     if (typeof value === 'number' || typeof value === 'boolean') return String(value)
-    throw invalid(path, 'is no string')
+    throw invalid(path, 'is not a string')
   },
   write: (value) => value,
 }
 
-/** Java int and long; digits in quotes are taken, too. */
+/** Java int and long. Quoted digits are also accepted. */
 export const integer: Shape<number> = {
   read(value, path) {
     const number = typeof value === 'string' && value !== '' ? Number(value) : value
-    if (typeof number !== 'number' || !Number.isInteger(number)) throw invalid(path, 'is no integer')
+    if (typeof number !== 'number' || !Number.isInteger(number)) throw invalid(path, 'is not an integer')
     return number
   },
   write: (value) => value,
@@ -72,7 +71,7 @@ export const integer: Shape<number> = {
 export const decimal: Shape<number> = {
   read(value, path) {
     const number = typeof value === 'string' && value !== '' ? Number(value) : value
-    if (typeof number !== 'number' || Number.isNaN(number)) throw invalid(path, 'is no number')
+    if (typeof number !== 'number' || Number.isNaN(number)) throw invalid(path, 'is not a number')
     return number
   },
   write: (value) => value,
@@ -83,12 +82,12 @@ export const flag: Shape<boolean> = {
     if (typeof value === 'boolean') return value
     if (value === 'true' || value === 1) return true
     if (value === 'false' || value === 0) return false
-    throw invalid(path, 'is no boolean')
+    throw invalid(path, 'is not a boolean')
   },
   write: (value) => value,
 }
 
-/** A Java enum by its constants: named in any case, or by their place, as clients in C++ do. What is neither goes through. */
+/** A Java enum, given by name in any case or by ordinal (C++ clients). Unknown values pass through. */
 export function enumOf(...names: readonly string[]): Shape<string> {
   return {
     read(value, path) {
@@ -99,13 +98,13 @@ export function enumOf(...names: readonly string[]): Shape<string> {
   }
 }
 
-/** Whatever JSON is there, handed through. */
+/** Any JSON value, passed through unchanged. */
 export const anything: Shape<unknown> = { read: (value) => value, write: (value) => value }
 
 export function listOf<Value>(item: Shape<Value>): Shape<readonly Value[]> {
   return {
     read(value, path) {
-      if (!Array.isArray(value)) throw invalid(path, 'is no list')
+      if (!Array.isArray(value)) throw invalid(path, 'is not a list')
       return value.map((one, at) => item.read(one, `${path}[${at}]`))
     },
     write: (value) => value.map((one) => item.write(one)),
@@ -136,7 +135,7 @@ export function integerMapOf<Value>(item: Shape<Value>): Shape<ReadonlyMap<numbe
 
 const KEY_VALUES_MAX = 16
 
-/** A map whose keys are objects. They are equal by content, not by identity, so they come as pairs. */
+/** A map with object keys, decoded as pairs because `Map` would compare the keys by identity. */
 export function pairsOf<Key, Value>(
   keys: Shape<Key>,
   item: Shape<Value>,
@@ -144,7 +143,7 @@ export function pairsOf<Key, Value>(
   return {
     read: (value, path) =>
       members(value, path).map(([key, one]) => {
-        // A standard JSON writer puts the key object's JSON into a string.
+        // Standard JSON writers encode the key object as a JSON string.
         const parsed = typeof key === 'string' ? parseJson(key, KEY_VALUES_MAX) : key
         return [keys.read(parsed, `key of ${path}`), item.read(one, `${path}[…]`)]
       }),
@@ -159,7 +158,7 @@ export function objectOf<const Table extends Members>(
   return {
     members: table,
     read(value, path) {
-      if (!isRecord(value)) throw invalid(path, 'is no object')
+      if (!isRecord(value)) throw invalid(path, 'is not an object')
       const object: Record<string, unknown> = {}
       let otherCases: ReadonlyMap<string, unknown> | undefined
       for (const [name, member] of rows) {
@@ -180,7 +179,7 @@ export function objectOf<const Table extends Members>(
   }
 }
 
-/** A body: a shape that knows bytes. */
+/** A shape that can be encoded to and decoded from a command body. */
 export interface Body<Value> extends Shape<Value> {
   /** Throws REMOTING_BODY_INVALID. */
   decode(body: Buffer): Value
@@ -193,7 +192,7 @@ export function defineBody<const Table extends Members>(
   return { ...bodyOf(objectOf(table)), members: table }
 }
 
-/** As `defineBody`, with the tighter limit for what clients send to a broker. */
+/** Like `defineBody`, with the stricter value limit for requests to a broker. */
 export function defineRequestBody<const Table extends Members>(
   table: Table,
   valuesMax: number = JsonValuesMax.request,
@@ -226,7 +225,7 @@ function methodsOf<Value>(shape: Shape<Value>): Shape<Value> {
 
 function members(value: unknown, path: string): [key: unknown, value: unknown][] {
   if (value instanceof Map) return [...value]
-  if (!isRecord(value)) throw invalid(path, 'is no map')
+  if (!isRecord(value)) throw invalid(path, 'is not a map')
   return Object.entries(value)
 }
 

@@ -2,11 +2,11 @@
 import { createHmac, hash } from 'node:crypto'
 
 export interface Credentials {
-  /** The name of the user. */
+  /** The user name. */
   readonly accessKey: string
-  /** Its password. */
+  /** The password. */
   readonly secretKey: string
-  /** Sent and signed where there is one; a broker does not ask for it. */
+  /** Sent and signed if present. RaftMQ brokers do not require it. */
   readonly securityToken?: string | undefined
 }
 
@@ -16,18 +16,18 @@ const DIGEST_BYTES = 20
 const COPIED_BYTES_MAX = 8_192
 const UTF8_BYTES_MAX = 3
 
-/** Where small messages are put together: one after the other, so one is enough for all keys. */
+/** Assembly buffer for small messages. Signing is synchronous, so all keys can share it. */
 let scratch: Buffer | undefined
 
 /**
- * A secret key, made ready. HMAC is a digest of a digest (RFC 2104): for small messages two plain ones cost half of what an
- * Hmac of Node does, which is made anew for each.
+ * An HMAC-SHA1 key with precomputed pads (RFC 2104). For small messages, two one-shot hashes cost half as much as
+ * creating a Node `Hmac` object.
  */
 export class SigningKey {
   readonly #secret: Buffer
-  /** What stands before a message. */
+  /** The inner pad. */
   readonly #inner = Buffer.alloc(BLOCK_BYTES, 0x36)
-  /** What stands before its digest, with room for that. */
+  /** The outer pad, followed by space for the inner digest. */
   readonly #outer = Buffer.alloc(BLOCK_BYTES + DIGEST_BYTES, 0x5c)
 
   constructor(secretKey: string) {
@@ -39,7 +39,7 @@ export class SigningKey {
     }
   }
 
-  /** HMAC-SHA1 of `text` and `parts` behind it, in base64. */
+  /** HMAC-SHA1 of `text` followed by `parts`, in base64. */
   sign(text: string, parts: readonly Buffer[]): string {
     let bytes = text.length * UTF8_BYTES_MAX
     for (const part of parts) bytes += part.length

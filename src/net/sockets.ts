@@ -1,13 +1,13 @@
 /**
- * The machine's network as a port: streams of bytes to be dialled and to be accepted. Only this file imports
- * `node:net`; `tls` stands before it where TLS is spoken, and the simulator hands in a network of its own.
+ * The injectable network interface and its TCP implementation. The `tls` modules wrap it, and the simulator replaces
+ * it.
  */
 import { connect, createServer, type OnReadOpts, type Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import type { Loan } from '../lib/buffer-pool.ts'
 import type { ConnectionLimiter } from './connection-limiter.ts'
 
-/** A connected stream, as Node's sockets are. But the bytes of a `data` event are there for that call alone: who keeps some, copies. */
+/** A connected socket. The buffer of a `data` event is valid only during that event; copy it to retain it. */
 export type StreamSocket = Duplex &
   Pick<Socket, 'remoteAddress' | 'remotePort' | 'localAddress' | 'localPort'> & {
     setNoDelay(on: boolean): unknown
@@ -21,17 +21,17 @@ export interface Place {
 }
 
 export interface Listener {
-  /** The port listened on, also where 0 was asked for. */
+  /** The bound port, also if port 0 was requested. */
   readonly port: number
-  /** Stops listening; resolves when every socket that it accepted is gone. */
+  /** Stops listening and resolves when all accepted sockets have closed. */
   close(): Promise<void>
 }
 
 export interface ListenDeps extends Place {
   readonly accept: (socket: StreamSocket) => void
   /**
-   * Asked where something comes before `accept`, as a handshake does: whether `socket` may come so far, beside `arriving`
-   * others that have not come in yet. False: it was turned away.
+   * Admission check for listeners that perform a handshake before `accept`. `pending` counts the other connections
+   * still in their handshake. Returns false after rejecting the socket.
    */
   readonly admits?: (socket: StreamSocket, arriving: ConnectionLimiter) => boolean
   /** The listener failed after it was opened. */
@@ -39,16 +39,13 @@ export interface ListenDeps extends Place {
 }
 
 export interface Sockets {
-  /** Calls `connected` once the socket can be used; it emits `error` when it cannot be. */
+  /** Calls `connected` once the socket is usable. The socket emits `error` on failure. */
   connect(place: Place, connected: () => void): StreamSocket
-  /** Resolves when the port is open; rejects with what the system says. */
+  /** Resolves when the port is bound; rejects with the system error. */
   listen(deps: ListenDeps): Promise<Listener>
 }
 
-/**
- * Where the system puts what any socket reads: otherwise Node makes a buffer of 64 KiB for every read, however short, and cuts
- * it to size.
- */
+/** Read buffer shared by all outbound sockets. By default Node allocates 64 KiB for every read. */
 const arrived = Buffer.allocUnsafeSlow(65_536)
 
 function readsOf(socket: () => Socket): OnReadOpts {
@@ -58,7 +55,7 @@ function readsOf(socket: () => Socket): OnReadOpts {
       const stream = socket()
       const chunk = arrived.subarray(0, length)
       if (stream.readableFlowing === true && stream.readableLength === 0 && stream.emit('data', chunk)) return true
-      // Until somebody listens it waits in the stream.
+      // Without a flowing consumer, buffer a copy in the stream.
       return stream.push(Buffer.from(chunk))
     },
   }
@@ -86,7 +83,7 @@ export const nodeSockets: Sockets = {
   },
 }
 
-/** Writes `pieces` by one call of the system. `loans` are theirs, and end once the system has taken all. */
+/** Writes `pieces` with one system call, and ends their leases once the write has completed. */
 export function writeAll(socket: StreamSocket, pieces: readonly Uint8Array[], loans: readonly Loan[]): void {
   const last = pieces.length - 1
   if (last > 0) socket.cork()
@@ -97,12 +94,12 @@ export function writeAll(socket: StreamSocket, pieces: readonly Uint8Array[], lo
   if (last > 0) socket.uncork()
 }
 
-/** Of a write that failed it is not known who still looks at its bytes. */
+/** After a failed write the buffers may still be in use, so they are left to the garbage collector. */
 function endUnless(error: Error | null | undefined, loans: readonly Loan[]): void {
   if (error === null || error === undefined) for (const loan of loans) loan.end()
 }
 
-/** IPv4 addresses without the IPv6 dress that dual-stack sockets give them. */
+/** Strips the prefix of IPv4-mapped IPv6 addresses, which dual-stack sockets report. */
 export function plainHost(host: string | undefined): string {
   if (host === undefined) return ''
   return host.startsWith('::ffff:') ? host.slice(7) : host

@@ -1,4 +1,4 @@
-/** When something last came by a connection, and when something left. */
+/** The times of a connection's last read and write. */
 import type { Clock } from '../lib/clock.ts'
 
 export class Activity {
@@ -24,7 +24,7 @@ export class Activity {
     this.#saidMs = this.#clock.monotonicMs()
   }
 
-  /** For how long nothing came, nor left. */
+  /** Time since the last read or write. */
   idleMs(nowMs: number): number {
     return nowMs - Math.max(this.#heardMs, this.#saidMs)
   }

@@ -1,9 +1,10 @@
 /**
- * Bounds the memory that connections hold on behalf of their peers: incomplete frames, unread input and unsent responses. A peer
- * that never completes a frame, or never reads, sends no request that could be answered "busy", so the last resort is to close it.
+ * Bounds the memory that connections hold for their peers: incomplete frames, unread input and unsent responses. A peer
+ * that never completes a frame or never reads cannot be sent a "busy" response, so the last resort is to close its
+ * connection.
  *
- * Backpressure comes first. A large frame waits briefly while other recent ones fill half of the budget, so a burst from
- * well-behaved clients is received in turns and nobody is closed.
+ * Backpressure comes first. A large frame waits briefly while other recent ones occupy half of the budget, so a burst
+ * from well-behaved clients is received in sequence without closing any connection.
  */
 import type { Clock } from '../lib/clock.ts'
 
@@ -48,7 +49,7 @@ export class BufferBudget {
     return this.#bytes > this.#bytesMax / 2
   }
 
-  /** Whether `holder` may receive its pending large frame now. With `isOverdue` it always may. */
+  /** Whether `holder` may receive its pending large frame now. Always true if `isOverdue`. */
   admit(holder: BufferHolder, isOverdue: boolean): boolean {
     const nowMs = this.#clock.monotonicMs()
     for (const [other, { sinceMs }] of this.#reserved) {
@@ -57,7 +58,7 @@ export class BufferBudget {
     }
     const bytes = holder.pendingFrameBytes
     if (!isOverdue && this.#reservedBytes > 0 && this.#reservedBytes + bytes > this.#bytesMax / 2) return false
-    // The time spent waiting here does not count against it.
+    // Time spent waiting for admission does not count towards staleness.
     this.release(holder)
     this.#reserved.set(holder, { bytes, sinceMs: nowMs, isOverdue })
     this.#reservedBytes += bytes
@@ -70,7 +71,7 @@ export class BufferBudget {
     if (this.#bytes > this.#bytesMax) this.#evict()
   }
 
-  /** Forgets `holder`: it was closed, moved to another budget, or completed a frame. */
+  /** Stops tracking `holder` after it closes, moves to another budget or completes a frame. */
   release(holder: BufferHolder): void {
     this.#unreserve(holder)
     this.#bytes -= this.#held.get(holder)?.bytes ?? 0
@@ -93,7 +94,7 @@ export class BufferBudget {
   }
 
   #evict(): void {
-    // Sockets write in the background, so the recorded figures may be too high.
+    // Sockets write in the background, so the recorded usage may be too high.
     for (const holder of this.#held.keys()) this.#measure(holder, false)
     for (const holder of this.#victims()) {
       if (this.#bytes <= this.#bytesMax * AFTER_EVICTION) return
@@ -102,7 +103,7 @@ export class BufferBudget {
     }
   }
 
-  /** The address that holds most goes first. Within an address: stale holders, oldest first, then those that ask for most. */
+  /** Eviction order: the address with the highest usage first; within it, stale holders by age, then by demand. */
   #victims(): BufferHolder[] {
     const nowMs = this.#clock.monotonicMs()
     const byHost = new Map<string, number>()

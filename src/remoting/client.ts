@@ -1,4 +1,4 @@
-/** Dials; one connection per address, shared by all who ask for it, dialled again on demand. */
+/** A remoting client with one shared connection per address, opened on demand. */
 import { AsyncResource } from 'node:async_hooks'
 import { Alarm } from '../lib/alarm.ts'
 import type { Clock } from '../lib/clock.ts'
@@ -20,26 +20,26 @@ import type { Credentials } from '../net/signing-key.ts'
 export interface ClientDeps {
   readonly clock: Clock
   readonly log: Log
-  /** Answers requests of servers (RocketMQ sends some to its clients); without it they get code 3. */
+  /** Handles server-initiated requests. Without it they receive REQUEST_CODE_NOT_SUPPORTED. */
   readonly router?: Router
-  /** The machine's network where none is handed in. */
+  /** Defaults to real TCP sockets. */
   readonly sockets?: Sockets
   readonly limits?: Partial<ConnectionLimits>
   readonly connectTimeoutMs?: number
-  /** Whose requests these are; without them nobody signs. */
+  /** Requests are signed if this is set. */
   readonly credentials?: Credentials | (() => Credentials) | undefined
   readonly onConnection?: (connection: Connection, address: string) => void
 }
 
 interface Waiting {
   readonly done: OnConnected
-  /** It waits no longer than this; monotonic. */
+  /** Monotonic deadline. */
   readonly untilMs: number
 }
 
 interface Dialling {
   waiting: Waiting[]
-  /** Rings when the time of some of them is over. */
+  /** Fires at the earliest deadline in `waiting`. */
   readonly overdue: Alarm
   abort(reason: string): void
 }
@@ -47,12 +47,12 @@ interface Dialling {
 type OnConnected = (error: Error | undefined, connection: Connection | undefined) => void
 
 const CONNECT_TIMEOUT_MS = 3000
-/** Longer than a server holds a request that finds nothing: one that is there has said something by then. */
+/** Longer than a long-polling request is held, so a live server has responded by then. */
 const SILENT_MS = 20_000
 
 /**
- * What waits here to leave is requests: to read answers does not add to it. A client that stopped reading until the server
- * took more would wait for ever for a server that stopped reading until the client did.
+ * Clients never pause reading: their output is requests, which reading responses does not increase. Pausing could
+ * deadlock with a server that has paused for the same reason.
  */
 const clientLimits: ConnectionLimits = {
   ...defaultConnectionLimits,
@@ -68,7 +68,9 @@ export class RemotingClient {
   readonly #dialling = new Map<string, Dialling>()
   readonly #sweeper: Sweeper
   readonly #warnings: RateLimitedLogger
-  /** What comes by a connection is nobody's who happened to need it first: it would keep a web request and its user for good. */
+  /**
+   * Sockets are created in this async scope. Otherwise they would retain the first caller's AsyncLocalStorage context.
+   */
   readonly #own = new AsyncResource('RaftmqClient')
   readonly #sign: ((request: Request) => Request) | undefined
   #closed = false
@@ -85,11 +87,14 @@ export class RemotingClient {
   /** The open connection to `address` (`host:port`), if there is one. */
   existing(address: string): Connection | undefined {
     const connection = this.#open.get(address)
-    // One that breaks first tells those who wait on it: what they ask then goes over the next one.
+    // A closing connection fails its requests before it is removed; their retries must use a new one.
     return connection?.closed === true ? undefined : connection
   }
 
-  /** The connection to `address`, dialled if need be. Rejects with REMOTING_CONNECT_FAILED or REMOTING_CLIENT_CLOSED. */
+  /**
+   * Returns the connection to `address`, opening it if necessary. Rejects with REMOTING_CONNECT_FAILED or
+   * REMOTING_CLIENT_CLOSED.
+   */
   connect(address: string): Promise<Connection> {
     return new Promise((resolve, reject) => {
       this.#connected(address, (error, connection) => {
@@ -99,7 +104,7 @@ export class RemotingClient {
     })
   }
 
-  /** As `Connection.invoke`, over the connection to `address`. Dialling counts into `timeoutMs`. */
+  /** Like `Connection.invoke`. `timeoutMs` includes the time to connect. */
   invoke(address: string, request: Request, timeoutMs: number): Promise<RemotingCommand> {
     return new Promise((resolve, reject) => {
       this.invokeCallback(address, request, timeoutMs, (error, response) => {
@@ -124,43 +129,41 @@ export class RemotingClient {
     this.#connected(address, connected, untilMs)
   }
 
-  /** Sends a request without an answer, once the connection is there. Rejects when it cannot be sent. */
+  /** Connects if necessary and sends a one-way request. Rejects if it cannot be sent. */
   async invokeOneway(address: string, request: Request): Promise<void> {
     const connection = this.existing(address) ?? (await this.connect(address))
     if (!connection.invokeOneway(this.#sign === undefined ? request : this.#sign(request))) {
-      throw remotingErrors.create('REMOTING_TOO_MANY_REQUESTS', `${address} takes no more for now`)
+      throw remotingErrors.create('REMOTING_TOO_MANY_REQUESTS', `too many requests are pending for ${address}`)
     }
   }
 
-  /**
-   * Cuts the connection to `address`, or ends the dialling; the next request dials again. `reason`: see `Connection.close`.
-   */
+  /** Closes the connection to `address` or aborts the connection attempt. The next request reconnects. */
   disconnect(address: string, reason: string): void {
     this.#dialling.get(address)?.abort(reason)
     this.#open.get(address)?.close(reason)
   }
 
-  /** Whether there is a connection to `address` by which nothing came for so long. */
+  /** Whether a connection to `address` exists and has received nothing for `silentMs`. */
   isSilent(address: string, silentMs = SILENT_MS): boolean {
     const connection = this.#open.get(address)
     return connection !== undefined && this.#deps.clock.monotonicMs() - connection.heardMs >= silentMs
   }
 
   /**
-   * An answer of `address` is overdue: its connection is cut if nothing came by it for so long. Where a machine vanished, or a
-   * firewall forgot the connection, TCP tries for a quarter of an hour, while a new one would find the way.
+   * Closes the connection if it has received nothing for `silentMs`. Call after a timeout: if the host is down or a
+   * firewall dropped the connection, TCP would keep retransmitting for about 15 minutes.
    */
   leaveSilent(address: string, silentMs?: number): void {
-    if (this.isSilent(address, silentMs)) this.#open.get(address)?.close('nothing comes by it')
+    if (this.isSilent(address, silentMs)) this.#open.get(address)?.close('the peer is unresponsive')
   }
 
-  /** Cuts everything. What waits fails with REMOTING_CONNECTION_CLOSED or REMOTING_CLIENT_CLOSED. */
+  /** Closes all connections. Pending requests fail with REMOTING_CONNECTION_CLOSED or REMOTING_CLIENT_CLOSED. */
   close(): void {
     if (this.#closed) return
     this.#closed = true
     this.#sweeper.close()
-    for (const dialling of this.#dialling.values()) dialling.abort('the client closes')
-    for (const connection of this.#open.values()) connection.close('the client closes')
+    for (const dialling of this.#dialling.values()) dialling.abort('the client is closing')
+    for (const connection of this.#open.values()) connection.close('the client is closing')
   }
 
   #connected(address: string, done: OnConnected, untilMs = Number.POSITIVE_INFINITY): void {
@@ -168,16 +171,16 @@ export class RemotingClient {
     const open = this.existing(address)
     if (open !== undefined) return done(undefined, open)
     const dialling = this.#dialling.get(address) ?? this.#dial(address)
-    if (dialling === undefined) return done(failed(address, 'it is not host:port'), undefined)
+    if (dialling === undefined) return done(failed(address, 'expected host:port'), undefined)
     if (dialling.waiting.length >= this.#limits.invocationsMax) {
-      const message = `too many wait for the connection to ${address}`
+      const message = `too many requests are waiting for the connection to ${address}`
       return done(remotingErrors.create('REMOTING_TOO_MANY_REQUESTS', message), undefined)
     }
     dialling.waiting.push({ done, untilMs })
     dialling.overdue.before(untilMs)
   }
 
-  /** Undefined: that is no address. */
+  /** Returns undefined if `address` is invalid. */
   #dial(address: string): Dialling | undefined {
     const place = parseAddress(address)
     if (place === undefined) return undefined
@@ -195,7 +198,7 @@ export class RemotingClient {
       this.#dialled(address, this.#closed ? this.#closedError() : failed(address, errorMessage(error)), undefined)
     }
     const timeoutMs = this.#deps.connectTimeoutMs ?? CONNECT_TIMEOUT_MS
-    const timeout = clock.after(timeoutMs, () => end(new Error(`no answer in ${timeoutMs} ms`)))
+    const timeout = clock.after(timeoutMs, () => end(new Error(`timed out after ${timeoutMs} ms`)))
     socket.once('error', end)
     const overdue = new Alarm(clock, () => this.#tellOverdue(address))
     const dialling: Dialling = { waiting: [], overdue, abort: (reason) => end(new Error(reason)) }
@@ -203,7 +206,7 @@ export class RemotingClient {
     return dialling
   }
 
-  /** Who has no more time hears so; the others wait on. */
+  /** Fails the waiters whose deadline has passed. */
   #tellOverdue(address: string): void {
     const dialling = this.#dialling.get(address)
     if (dialling === undefined) return
@@ -252,11 +255,11 @@ function failed(address: string, why: string): Error {
 }
 
 function tooLate(address: string): Error {
-  const message = `connecting to ${address} took all the time there was`
+  const message = `the request timed out while connecting to ${address}`
   return remotingErrors.create('REMOTING_CONNECT_FAILED', message)
 }
 
-/** `host:port`, an IPv6 host in brackets or not. */
+/** Parses `host:port`. Brackets around an IPv6 host are optional. */
 function parseAddress(address: string): { readonly host: string; readonly port: number } | undefined {
   const colon = address.lastIndexOf(':')
   const port = Number(address.slice(colon + 1))

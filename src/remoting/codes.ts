@@ -1,7 +1,4 @@
-/**
- * The numbers of the remoting protocol (RocketMQ RequestCode, ResponseCode, RemotingSysResponseCode, LanguageCode and
- * MQVersion, with what 4.x had and 5.4 and 5.5 added).
- */
+/** Remoting protocol codes (RocketMQ RequestCode, ResponseCode and RemotingSysResponseCode), from 4.x to 5.5. */
 
 export const RequestCode = {
   SEND_MESSAGE: 10,
@@ -177,7 +174,7 @@ export const RequestCode = {
   TRIGGER_LITE_DISPATCH: 200079,
 } as const
 
-/** Request codes of our own, above all of RocketMQ's. */
+/** RaftMQ extension request codes, above RocketMQ's range. */
 export const RaftmqCode = {
   TRANSFER_LEADERSHIP: 700_001,
   GET_TABLES_STATE: 700_002,
@@ -188,7 +185,7 @@ export const RaftmqCode = {
   SEND_TO_MANY_QUEUES: 700_021,
 } as const
 
-/** Our own request from a name server to a broker, over the connection that the broker dialled. */
+/** A RaftMQ extension, sent by a name server to a broker over the broker's connection. */
 export const VERIFY_ADMIN = 700_031
 
 export const ResponseCode = {
@@ -260,17 +257,20 @@ export const ResponseCode = {
   POLICY_NOT_EXIST: 3002,
 } as const
 
-/** How a command's header is written (RocketMQ SerializeType). A reply is written as its request was. */
+/** Header encodings (RocketMQ SerializeType). A response uses the encoding of its request. */
 export const SerializeType = { JSON: 0, ROCKETMQ: 1 } as const
 export type SerializeType = (typeof SerializeType)[keyof typeof SerializeType]
 
-/** Bits of a pull's `sysFlag` (RocketMQ PullSysFlag): it brings an offset to commit, may wait, and says what it wants. */
+/**
+ * Bits of a pull's `sysFlag` (RocketMQ PullSysFlag): it commits an offset, allows long polling, or includes a
+ * subscription.
+ */
 export const PullFlag = { commitOffset: 1, suspend: 2, subscription: 4 } as const
 
 const requestNames = namesOf(RequestCode)
 const responseNames = namesOf(ResponseCode)
 
-/** `SEND_MESSAGE_V2` for 310; the number itself when it has no name. */
+/** The name of a request code, such as `SEND_MESSAGE_V2`, or the number if it is unknown. */
 export function requestCodeName(code: number): string {
   return requestNames.get(code) ?? String(code)
 }
@@ -286,7 +286,7 @@ function namesOf(codes: Readonly<Record<string, number>>): ReadonlyMap<number, s
 }
 
 /**
- * In an answer to 14: the offset cannot be read now (RocketMQ RemoteBrokerOffsetStore.readOffset). A refusal would be taken for
- * "there is none".
+ * QUERY_CONSUMER_OFFSET result for a temporarily unreadable offset (RocketMQ RemoteBrokerOffsetStore.readOffset).
+ * Clients would interpret an error response as "no offset stored".
  */
 export const UNREADABLE_OFFSET = -2

@@ -29,7 +29,7 @@ export const Flag = { RESPONSE: RESPONSE_FLAG, ONEWAY: ONEWAY_FLAG } as const
 const noBody = Buffer.alloc(0)
 
 export class RemotingCommand {
-  /** How its header was written; a reply is written the same way. */
+  /** The header encoding, which the response also uses. */
   readonly form: SerializeType
   readonly code: number
   /** A LanguageCode. */
@@ -59,25 +59,22 @@ export class RemotingCommand {
     return (this.flag & RESPONSE_FLAG) !== 0
   }
 
-  /** No reply must be sent. */
+  /** One-way requests receive no response. */
   get isOneway(): boolean {
     return (this.flag & ONEWAY_FLAG) !== 0
   }
 }
 
-/**
- * Reads the frame (without its length word) that lies in `bytes` from `start` to `end`.
- * Throws REMOTING_FRAME_MALFORMED.
- */
+/** Decodes the frame in `bytes[start, end)`, which excludes the length prefix. Throws REMOTING_FRAME_MALFORMED. */
 export function decodeCommand(bytes: Buffer, start = 0, end: number = bytes.length): RemotingCommand {
   if (end - start < HEADER_WORD_BYTES) throw malformed(`a frame of ${end - start} bytes has no header word`)
   const word = readLength(bytes, start)
   const bodyStart = start + HEADER_WORD_BYTES + (word & 0xffffff)
   if (bodyStart > end) {
-    throw malformed(`the header says ${word & 0xffffff} bytes in a frame of ${end - start}`)
+    throw malformed(`header length ${word & 0xffffff} exceeds the frame length ${end - start}`)
   }
   if ((word & 0xffffff) > HEADER_BYTES_MAX) {
-    throw malformed(`a header of ${word & 0xffffff} bytes is over the limit of ${HEADER_BYTES_MAX}`)
+    throw malformed(`a header of ${word & 0xffffff} bytes exceeds the limit of ${HEADER_BYTES_MAX}`)
   }
   const body = bodyStart === end ? noBody : bytes.subarray(bodyStart, end)
   const type = word >>> 24
@@ -87,14 +84,14 @@ export function decodeCommand(bytes: Buffer, start = 0, end: number = bytes.leng
 }
 
 function decodeBinary(bytes: Buffer, start: number, end: number, body: Buffer): RemotingCommand {
-  if (end - start < BINARY_FIXED_BYTES) throw malformed('the header is cut off')
+  if (end - start < BINARY_FIXED_BYTES) throw malformed('the header is truncated')
   const remarkAt = start + 17
   const remarkBytes = readLength(bytes, start + 13)
   const fieldsAt = remarkAt + remarkBytes
-  if (remarkBytes < 0 || fieldsAt + 4 > end) throw malformed(`a remark of ${remarkBytes} bytes`)
+  if (remarkBytes < 0 || fieldsAt + 4 > end) throw malformed(`invalid remark length ${remarkBytes}`)
   const fieldBytes = readLength(bytes, fieldsAt)
   const fieldsEnd = fieldsAt + 4 + fieldBytes
-  if (fieldBytes < 0 || fieldsEnd > end) throw malformed(`extension fields of ${fieldBytes} bytes`)
+  if (fieldBytes < 0 || fieldsEnd > end) throw malformed(`invalid extension fields length ${fieldBytes}`)
   return new RemotingCommand({
     form: SerializeType.ROCKETMQ,
     code: readShort(bytes, start),
@@ -129,7 +126,7 @@ function decodeJson(bytes: Buffer, start: number, end: number, body: Buffer): Re
   })
 }
 
-/** A header in JSON form that is not written the usual way. */
+/** Slow path for JSON headers that the scanner does not handle. */
 function parseUnusual(bytes: Buffer, start: number, end: number, body: Buffer): RemotingCommand {
   const header = parseJson(bytes.toString('utf8', start, end))
   const language = header['language']
@@ -155,22 +152,23 @@ function parseJson(text: string): Readonly<Record<string, unknown>> {
   } catch (error) {
     throw malformed(`the JSON header cannot be parsed: ${errorMessage(error)}`, error)
   }
-  if (!isRecord(header)) throw malformed('the JSON header is no object')
+  if (!isRecord(header)) throw malformed('the JSON header is not an object')
   return header
 }
 
-/** Absent numbers are 0, as fastjson leaves a Java int that it does not find. */
+/** Absent numbers default to 0, as in fastjson. */
 function integerOf(header: Readonly<Record<string, unknown>>, name: string): number {
   const value = header[name]
   if (value === undefined || value === null) return 0
-  if (typeof value !== 'number' || (value | 0) !== value) throw malformed(`${name} of the header is no 32-bit integer`)
+  if (typeof value !== 'number' || (value | 0) !== value)
+    throw malformed(`${name} of the header is not a 32-bit integer`)
   return value
 }
 
-/** Clients send strings; a number or a boolean is taken for its text, as fastjson takes it. */
+/** Non-string values are converted to strings, as in fastjson. */
 function fieldsOf(value: unknown): Fields {
   if (value === undefined || value === null) return noFields
-  if (!isRecord(value)) throw malformed('extFields of the header is no object')
+  if (!isRecord(value)) throw malformed('extFields of the header is not an object')
   return Fields.ofRecord(isTexts(value) ? value : textsOf(value))
 }
 

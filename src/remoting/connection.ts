@@ -1,10 +1,10 @@
 /**
- * One socket, both directions: the peer's requests go to the router, its answers to whoever asked. What this side says
- * leaves by `Outgoing`.
+ * A bidirectional remoting connection. Incoming requests go to the router, and responses to their callers.
  *
- * Back-pressure: a peer that has too much unanswered, or reads its answers too slowly, is not read on; one that keeps
- * too many bytes waiting for too long is cut off. TLS ends before this class: a TLSSocket is a Socket.
+ * Backpressure: reading pauses while the peer has too many requests in flight or reads responses too slowly. A peer
+ * that leaves too much unread for too long is disconnected. TLS is terminated below this class.
  */
+import { assert } from '../lib/assert.ts'
 import type { Block, Loan } from '../lib/buffer-pool.ts'
 import type { Clock } from '../lib/clock.ts'
 import { errorMessage } from '../lib/errors.ts'
@@ -14,16 +14,14 @@ import { Activity } from './activity.ts'
 import { ResponseCode, type SerializeType } from './codes.ts'
 import { decodeCommand, Flag, type RemotingCommand } from './command.ts'
 import { isBadFrame, remotingErrors } from '../net/errors.ts'
-import type { HeaderRecord } from './fields.ts'
+import type { Fields, HeaderRecord } from './fields.ts'
 import type { Body } from './frame-writer.ts'
-import { IncomingCall } from './incoming-call.ts'
 import { Intake, type Pool } from './intake.ts'
 import { Invocations, type OnResponse } from './invocations.ts'
 import type { ConnectionLimits } from './limits.ts'
 import { Outgoing } from './outgoing.ts'
-import { SlowReaderTimeout } from './slow-reader-timeout.ts'
 import { type SharedLoad, RequestsInFlight } from './requests-in-flight.ts'
-import { CALL_OVERHEAD_BYTES, type Origin, type Reply, type Router } from './route.ts'
+import { type Call, CALL_OVERHEAD_BYTES, type Origin, type Reply, type Router } from './route.ts'
 import { plainHost, type StreamSocket } from '../net/sockets.ts'
 
 export interface Request {
@@ -31,9 +29,9 @@ export interface Request {
   readonly code: number
   readonly header?: HeaderRecord | undefined
   readonly body?: Body | undefined
-  /** Of the body; it ends once the system has taken that. Such a request is sent once. */
+  /** Lease on the body, ended once it is written. A request with a lease must not be resent. */
   readonly loan?: Loan | undefined
-  /** JSON unless said otherwise: the form every implementation reads. */
+  /** Defaults to JSON, which every implementation supports. */
   readonly form?: SerializeType | undefined
   readonly language?: number | undefined
   readonly version?: number | undefined
@@ -41,18 +39,20 @@ export interface Request {
 
 export interface ConnectionDeps {
   readonly socket: StreamSocket
-  /** Where to, for log lines and errors, when the socket does not say (a dialled address). */
+  /** The peer's address for logs and errors. Defaults to the socket's remote address. */
   readonly peer?: string
   readonly router: Router
   readonly limits: ConnectionLimits
   readonly shared: SharedLoad
-  /** Of an accepted connection. It is charged to `unauthenticated`, if there is one, until `authenticated()` is called. */
+  /**
+   * Set for inbound connections, which are charged to `unauthenticated`, if present, until `authenticated()` is called.
+   */
   readonly pools?: { readonly regular: Pool; readonly unauthenticated: Pool | undefined }
   readonly clock: Clock
   readonly log: Log
-  /** `sweep` is wanted by then. */
+  /** Requests a call to `sweep` by `deadlineMs`. */
   readonly onDeadline: (deadlineMs: number) => void
-  /** Of whoever accepted or dialled it: what a peer can cause as often as it likes. */
+  /** The owner's logger for warnings that a peer can trigger repeatedly. */
   readonly warnings: RateLimitedLogger
 }
 
@@ -61,7 +61,7 @@ type CloseListener = (connection: Connection) => void
 const TLS_HANDSHAKE = 0x1603
 /** RocketMQ NettyRemotingAbstract.processRequestCommand. */
 const BUSY_REMARK = '[OVERLOAD]system busy, start flow control for a while'
-/** A connection that was silent for this long gives its write buffer back. */
+/** A connection releases its write buffer after this idle time. */
 const RELEASE_AFTER_MS = 10_000
 
 export class Connection implements Origin {
@@ -70,7 +70,7 @@ export class Connection implements Origin {
   readonly remoteHost: string
   readonly hasNodeCertificate: boolean
   readonly remotePort: number
-  /** `host:port` at which the peer reaches this side. */
+  /** The local `host:port` of the socket. */
   readonly localAddress: string
   readonly #activity: Activity
   readonly #socket: StreamSocket
@@ -87,7 +87,7 @@ export class Connection implements Origin {
   readonly #requests: RequestsInFlight
   readonly #closeListeners = new Set<CloseListener>()
   #awaitsAuthentication: boolean
-  /** The socket ends when what is in flight is answered. */
+  /** The socket closes once all in-flight requests have completed. */
   #draining = false
   #ended = false
   #closed = false
@@ -127,29 +127,29 @@ export class Connection implements Origin {
     deps.socket.on('drain', () => this.#balance())
     deps.socket.on('error', () => this.#finish('broken'))
     deps.socket.on('end', () => this.#finish('ended by the peer'))
-    deps.socket.on('close', () => this.#finish('the socket is gone'))
+    deps.socket.on('close', () => this.#finish('socket closed'))
   }
 
   get closed(): boolean {
     return this.#closed
   }
 
-  /** Requests of the peer not answered yet. */
+  /** Incoming requests awaiting a response. */
   get requestsInFlight(): number {
     return this.#requests.count
   }
 
-  /** Bytes that wait to leave. */
+  /** Unsent bytes. */
   get outgoingBytes(): number {
     return this.#outgoing.bytes
   }
 
-  /** When something came last, monotonic. */
+  /** Monotonic time of the last read. */
   get heardMs(): number {
     return this.#activity.heardMs
   }
 
-  /** False: a request of ours would be refused, because too much waits for the peer. */
+  /** Whether an outgoing request would be within the limits on pending requests and unsent bytes. */
   get hasRoom(): boolean {
     const { invocationsMax, outgoingBytesRequestMax } = this.#limits
     return this.#invocations.size < invocationsMax && this.outgoingBytes <= outgoingBytesRequestMax
@@ -160,14 +160,14 @@ export class Connection implements Origin {
     this.#intake.moveTo(this.#regularPool)
   }
 
-  /** Calls `listener` once when the connection is gone; at once when it is gone already. */
+  /** Calls `listener` once when the connection closes, or immediately if it is already closed. */
   onClose(listener: CloseListener): void {
     if (this.#closed) listener(this)
     else this.#closeListeners.add(listener)
   }
 
   /**
-   * Sends a request; resolves with the answer, whatever its code. Rejects with REMOTING_TIMEOUT,
+   * Sends a request and resolves with the response, regardless of its code. Rejects with REMOTING_TIMEOUT,
    * REMOTING_CONNECTION_CLOSED or REMOTING_TOO_MANY_REQUESTS.
    */
   invoke(request: Request, timeoutMs: number): Promise<RemotingCommand> {
@@ -179,7 +179,7 @@ export class Connection implements Origin {
     })
   }
 
-  /** As `invoke`, without a promise. `done` may be called before this returns, when the request is refused. */
+  /** Callback form of `invoke`. `done` is called synchronously if the request is rejected. */
   invokeCallback(request: Request, timeoutMs: number, done: OnResponse): void {
     const refusal = this.#refusal()
     if (refusal !== undefined) return done(refusal, undefined)
@@ -188,29 +188,29 @@ export class Connection implements Origin {
     this.#outgoing.request(request, opaque, 0)
   }
 
-  /** Sends a request that has no answer. False: it was refused, because the connection is closed or over its limits. */
+  /** Sends a one-way request. Returns false if the connection is closed or over its limits. */
   invokeOneway(request: Request): boolean {
     if (this.#refusal() !== undefined) return false
     this.#outgoing.request(request, this.#invocations.nextOpaque(), Flag.ONEWAY)
     return true
   }
 
-  /**
-   * Cuts the connection at once; what was written leaves if the peer takes it now. What waits for an answer fails with
-   * REMOTING_CONNECTION_CLOSED.
-   */
-  close(reason = 'closed here'): void {
+  /** Closes immediately after a best-effort flush. Pending requests fail with REMOTING_CONNECTION_CLOSED. */
+  close(reason = 'closed locally'): void {
     this.#outgoing.flush()
     this.#finish(reason)
   }
 
-  /** Asks nothing more, and closes when the peer's requests are answered, those that come meanwhile too, and everything left. */
+  /**
+   * Rejects new outgoing requests, and closes once all incoming ones, including later arrivals, are complete and
+   * flushed.
+   */
   drain(): void {
     this.#draining = true
     this.#endWhenDrained()
   }
 
-  /** Looks at the deadlines, and returns when to look again: see `Sweeper`. */
+  /** Enforces timeouts and returns the next deadline. Called by `Sweeper`. */
   sweep(nowMs: number): number {
     const dueMs = this.#invocations.sweep(nowMs, this.remoteAddress)
     if (nowMs >= this.#patience.untilMs) this.#cut('the peer reads too slowly', { outgoingBytes: this.outgoingBytes })
@@ -226,20 +226,22 @@ export class Connection implements Origin {
     try {
       this.#intake.push(chunk)
     } catch (error) {
-      // What a handler throws is our own bug and must end the node.
+      // Any other exception is a bug and must stop the node.
       if (!isBadFrame(error)) throw error
       this.#refuseBytes(error, chunk)
     }
   }
 
-  /** Unauthenticated peers also pay for their unanswered requests, so that they cannot make the server busy for others. */
+  /**
+   * Unauthenticated peers are also charged for in-flight requests, so that they cannot make the server busy for others.
+   */
   #heldBytes(): number {
     const unsent = this.#socket.writableLength
     if (!this.#awaitsAuthentication) return unsent
     return unsent + this.#requests.bytes + this.#requests.count * CALL_OVERHEAD_BYTES
   }
 
-  /** Takes one frame from the splitter. False: read no further. */
+  /** Handles one frame. Returns false to stop reading. */
   #receive(frame: Buffer, block: Block | undefined): boolean {
     let command: RemotingCommand
     try {
@@ -262,9 +264,9 @@ export class Connection implements Origin {
     this.#balance()
   }
 
-  /** The call holds nothing in flight any more; `reply` is undefined for a one-way request. */
+  /** Ends a call's in-flight accounting. `reply` is undefined for a one-way request. */
   readonly #onAnswer = ({ command, frameBytes }: IncomingCall, reply: Reply | undefined): void => {
-    // A connection that is gone gave everything back when it went.
+    // Closing has already released all accounting.
     if (this.#closed) return
     this.#requests.answered(frameBytes)
     if (reply !== undefined) this.#outgoing.reply(command, reply)
@@ -284,12 +286,12 @@ export class Connection implements Origin {
     if (this.#draining) this.#endWhenDrained()
   }
 
-  /** Reads on, or not, by what is in flight in both directions. */
+  /** Pauses or resumes reading according to the load in both directions. */
   #balance(): void {
     if (this.#closed) return
     const outgoing = this.outgoingBytes
     if (outgoing > this.#limits.outgoingBytesHardMax) {
-      return this.#cut('too many bytes wait for the peer', { outgoingBytes: outgoing })
+      return this.#cut('too many unsent bytes', { outgoingBytes: outgoing })
     }
     const slow = outgoing > this.#limits.outgoingBytesSoftMax
     this.#patience.sees(slow)
@@ -302,25 +304,30 @@ export class Connection implements Origin {
     if (this.#closed || this.#ended || this.#requests.count > 0 || !this.#outgoing.isFlushed) return
     this.#ended = true
     this.#intake.block(true)
-    // end() flushes what the socket holds; 'close' then finishes here.
+    // end() flushes the socket's buffer first.
     this.#socket.end(() => this.#finish('drained'))
   }
 
   #refusal(): Error | undefined {
     if (this.#closed || this.#draining) return this.#closedError()
     if (this.hasRoom) return undefined
-    const waiting = `${this.#invocations.size} requests wait for answers, ${this.outgoingBytes} bytes wait to leave`
-    return remotingErrors.create('REMOTING_TOO_MANY_REQUESTS', `${waiting} to ${this.remoteAddress}`)
+    const waiting = `${this.#invocations.size} requests are pending and ${this.outgoingBytes} bytes are unsent`
+    return remotingErrors.create('REMOTING_TOO_MANY_REQUESTS', `${waiting} on the connection to ${this.remoteAddress}`)
   }
 
   #closedError(why = ''): Error {
     return remotingErrors.create('REMOTING_CONNECTION_CLOSED', `${this.remoteAddress}: connection closed${why}`)
   }
 
-  /** Read as a length, the first bytes of a TLS handshake are too much. Whoever is cut off comes again, a probe every second. */
+  /**
+   * A TLS handshake parses as an oversized frame, so it gets a specific hint. Rate-limited, because such peers
+   * reconnect.
+   */
   #refuseBytes(error: unknown, read?: Buffer): void {
     const isTls = read !== undefined && read.length > 1 && read.readUInt16BE() === TLS_HANDSHAKE
-    const what = isTls ? 'the peer speaks TLS (tls.server.mode)' : 'the peer sent what is no remoting command'
+    const what = isTls
+      ? 'the peer uses TLS (see tls.server.mode)'
+      : 'the input is malformed and contains no remoting command'
     this.#cut(what, isTls ? {} : { error: errorMessage(error) }, this.#warnings)
   }
 
@@ -337,10 +344,118 @@ export class Connection implements Origin {
     this.#intake.close()
     this.#outgoing.close()
     this.#socket.destroy()
-    this.#log.debug({ peer: this.remoteAddress, reason }, 'connection gone')
+    this.#log.debug({ peer: this.remoteAddress, reason }, 'connection closed')
     this.#invocations.failAll(this.#closedError(`: ${reason}`))
     const listeners = [...this.#closeListeners]
     this.#closeListeners.clear()
     for (const listener of listeners) listener(this)
+  }
+}
+
+/** Called once: with the reply, or immediately with undefined for a one-way request. */
+type OnAnswer = (call: IncomingCall, reply: Reply | undefined) => void
+
+/** Adjusts the bytes held by one-way requests. Negative values release them. */
+type OnHold = (bytes: number) => void
+
+/** An incoming request and the means to respond to it once. */
+class IncomingCall implements Call {
+  readonly connection: Origin
+  readonly command: RemotingCommand
+  readonly frameBytes: number
+  #onAnswer: OnAnswer | undefined
+  readonly #onHold: OnHold
+  #isHeld = false
+  #block: Block | undefined
+
+  constructor(
+    connection: Origin,
+    request: { readonly command: RemotingCommand; readonly frameBytes: number; readonly block: Block | undefined },
+    on: { readonly answer: OnAnswer; readonly hold: OnHold },
+  ) {
+    const { command, frameBytes } = request
+    this.connection = connection
+    this.command = command
+    this.frameBytes = frameBytes
+    this.#block = request.block
+    this.#onAnswer = on.answer
+    this.#onHold = on.hold
+    // A one-way handler need not respond, so the request never counts as in flight.
+    if (command.isOneway) on.answer(this, undefined)
+  }
+
+  get code(): number {
+    return this.command.code
+  }
+
+  get version(): number {
+    return this.command.version
+  }
+
+  get language(): number {
+    return this.command.language
+  }
+
+  get fields(): Fields {
+    return this.command.fields
+  }
+
+  get body(): Buffer {
+    return this.command.body
+  }
+
+  get oneway(): boolean {
+    return this.command.isOneway
+  }
+
+  hold(): void {
+    if (!this.command.isOneway || this.#isHeld || this.#onAnswer === undefined) return
+    this.#isHeld = true
+    this.#onHold(this.frameBytes)
+  }
+
+  respond(reply: Reply): void {
+    const onAnswer = this.#onAnswer
+    assert(onAnswer !== undefined, 'respond was called twice')
+    this.#onAnswer = undefined
+    if (!this.command.isOneway) onAnswer(this, reply)
+    else if (this.#isHeld) this.#onHold(-this.frameBytes)
+  }
+
+  letGo(): void {
+    this.#block?.letGo()
+    this.#block = undefined
+  }
+}
+
+interface SlowReaderTimeoutDeps {
+  readonly clock: Clock
+  readonly patienceMs: number
+  /** Called when a deadline is set. */
+  readonly onDeadline: (deadlineMs: number) => void
+}
+
+/** The deadline by which a slow reader must drain its backlog. */
+class SlowReaderTimeout {
+  readonly #deps: SlowReaderTimeoutDeps
+  #untilMs = Number.POSITIVE_INFINITY
+
+  constructor(deps: SlowReaderTimeoutDeps) {
+    this.#deps = deps
+  }
+
+  /** Infinity while the peer is not slow. */
+  get untilMs(): number {
+    return this.#untilMs
+  }
+
+  /** Called whenever the amount of unsent output changes. */
+  sees(isSlow: boolean): void {
+    if (!isSlow) this.#untilMs = Number.POSITIVE_INFINITY
+    else if (this.#untilMs === Number.POSITIVE_INFINITY) {
+      const { clock, patienceMs, onDeadline } = this.#deps
+      this.#untilMs = clock.monotonicMs() + patienceMs
+      onDeadline(this.#untilMs)
+    }
   }
 }

@@ -1,15 +1,15 @@
-/** One field's text to its value, by kind; the errors name the field. */
+/** Parses header field values by kind. Errors name the field. */
 import { unreachable } from '../lib/assert.ts'
 import { remotingErrors } from '../net/errors.ts'
 
-/** `string` values come again and again; `text` values differ from request to request. */
+/** `string` values recur and are cached; `text` values differ between requests. */
 export type FieldKind = 'string' | 'text' | 'int' | 'long' | 'boolean' | 'double'
 export type FieldValue = string | number | boolean
 
 export const INT_MAX = 2147483647
 const INT_MIN = -2147483648
 const integerText = /^[+-]?\d{1,19}$/
-/** As many decimal digits are safe in a double, whatever they are. */
+/** Any integer with this many decimal digits is a safe integer. */
 const SAFE_DIGITS = 15
 const ZERO = 0x30
 const TRUE = Buffer.from('true')
@@ -32,14 +32,14 @@ export function parseField(name: string, kind: FieldKind, text: string): FieldVa
   }
 }
 
-/** `true`, in any case. */
+/** Matches `true` case-insensitively. */
 export function readBoolean(bytes: Buffer, start: number, end: number): boolean {
   if (end - start !== TRUE.length) return false
   for (let i = 0; i < TRUE.length; i++) if (((bytes[start + i] ?? 0) | 0x20) !== TRUE[i]) return false
   return true
 }
 
-/** An int or a long; negative for what is not a short row of digits: the slow way decides about it. */
+/** Fast path for short unsigned integers. Returns -1 if the caller must use `parseField`. */
 export function readDigits(bytes: Buffer, start: number, end: number): number {
   if (end - start > SAFE_DIGITS) return -1
   let value = 0

@@ -1,8 +1,8 @@
 /**
- * The extension fields of one command, as they came: bytes that are read when asked for, or a record.
+ * The extension fields of a command, decoded lazily from the frame.
  *
- *   ROCKETMQ form   repeated `[2 key length][key][4 value length][value]` (RocketMQ RocketMQSerializable)
- *   JSON form       `"key":"value","key":"value"`, as `json-header.ts` found it; a record where it looked different
+ *   ROCKETMQ   repeated `[2 key length][key][4 value length][value]` (RocketMQ RocketMQSerializable)
+ *   JSON       `"key":"value",…` as located by `json-header.ts`, or a record parsed by JSON.parse
  */
 import { remotingErrors } from '../net/errors.ts'
 import { type JsonPair, jsonText } from './json-header.ts'
@@ -14,7 +14,7 @@ export type HeaderRecord = Readonly<Record<string, string | number | boolean | u
 const FIELDS_MAX = JsonValuesMax.header
 const noBytes = Buffer.alloc(0)
 
-/** Where the pairs are in a frame, checked to be whole. */
+/** The validated byte range of the pairs in a frame. */
 export interface BinaryPairs {
   readonly start: number
   readonly end: number
@@ -22,7 +22,7 @@ export interface BinaryPairs {
 
 export class Fields {
   readonly bytes: Buffer
-  /** One of these two says where the pairs are in `bytes`; neither, where they came as a record. */
+  /** `binary` or `json` locates the pairs in `bytes`. Both are undefined for fields created from a record. */
   readonly binary: BinaryPairs | undefined
   readonly json: readonly JsonPair[] | undefined
   #record: Readonly<Record<string, string>> | undefined
@@ -39,7 +39,7 @@ export class Fields {
     return fields
   }
 
-  /** The pairs in `bytes` from `start` to `end`. Throws REMOTING_FRAME_MALFORMED unless they are whole. */
+  /** Wraps the binary pairs in `bytes[start, end)`. Throws REMOTING_FRAME_MALFORMED if they are truncated. */
   static ofBytes(bytes: Buffer, start: number, end: number): Fields {
     checkPairs(bytes, start, end)
     return new Fields(bytes, { start, end })
@@ -55,7 +55,7 @@ export class Fields {
     return Object.hasOwn(record, name) ? record[name] : undefined
   }
 
-  /** All fields by name; the record may hold any name, so ask with `Object.hasOwn`. */
+  /** All fields by name. Names are untrusted, so look them up with `Object.hasOwn`. */
   toRecord(): Readonly<Record<string, string>> {
     const { bytes, binary, json } = this
     this.#record ??= binary === undefined ? readTexts(bytes, json ?? []) : readPairs(bytes, binary)
@@ -89,7 +89,7 @@ export function readLength(bytes: Buffer, at: number): number {
   return ((bytes[at] ?? 0) << 24) | ((bytes[at + 1] ?? 0) << 16) | ((bytes[at + 2] ?? 0) << 8) | (bytes[at + 3] ?? 0)
 }
 
-/** A value without bytes is null, as in RocketMQ: such a field is not there. */
+/** An empty value means null, as in RocketMQ, and the field is omitted. */
 function readPairs(bytes: Buffer, { start, end }: BinaryPairs): Record<string, string> {
   const record: Record<string, string> = {}
   let at = start
@@ -120,5 +120,5 @@ function setOwn(record: Record<string, string>, name: string, value: string): vo
 }
 
 function broken(): Error {
-  return remotingErrors.create('REMOTING_FRAME_MALFORMED', 'the extension fields of the header are cut off')
+  return remotingErrors.create('REMOTING_FRAME_MALFORMED', 'the extension fields of the header are truncated')
 }

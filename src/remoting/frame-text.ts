@@ -1,8 +1,11 @@
-/** Writes numbers and texts into frames. Short ones byte by byte here: a call into the runtime costs more than they do. */
+/**
+ * Writes numbers and strings into frames. Short values are written bytewise, which is cheaper than a native call. The
+ * string and number writers return the end position.
+ */
 
 /** `-1.7976931348623157e+308` */
 export const NUMBER_BYTES_MAX = 25
-/** Strings up to this length are written here; longer ones are worth the call into the runtime. */
+/** Longer strings are written with `Buffer.write`. */
 const SHORT_TEXT = 24
 const QUOTE = 0x22
 const BACKSLASH = 0x5c
@@ -10,14 +13,13 @@ const SPACE = 0x20
 const LAST_ASCII = 0x7e
 
 /**
- * Not `text.charCodeAt(at)`: V8 has more kinds of strings (joined, sliced, of two bytes, …) than it remembers for one place in the
- * code. Once it has met five there it looks the method up anew for every character, and a header takes twice as long to write.
+ * `text.charCodeAt(at)` becomes megamorphic across V8's string representations (cons, sliced, two-byte, …), which
+ * doubles the time to write a header.
  */
 function unitAt(text: string, at: number): number {
   return String.prototype.charCodeAt.call(text, at)
 }
 
-/** Returns where they end, as all of these do. */
 export function writeBytes(block: Buffer, at: number, bytes: Uint8Array): number {
   block.set(bytes, at)
   return at + bytes.length
@@ -46,7 +48,7 @@ function writeDigits(block: Buffer, at: number, value: number): number {
   for (let bound = 10; bound <= value; bound *= 10) digits += 1
   let rest = value
   let i = at + digits - 1
-  // Above 32 bits every division is one of doubles: take off nine digits at a time.
+  // Division above 32 bits uses floating point, so split off nine digits at a time.
   while (rest > 0x7fffffff) {
     const high = Math.floor(rest / 1e9)
     let low = rest - high * 1e9
@@ -72,7 +74,7 @@ export function writeInt32(block: Buffer, at: number, value: number): void {
   block[at + 3] = value
 }
 
-/** A value of a JSON header, as a text in quotes. Takes at most `6 × length + 2` bytes of a string. */
+/** Writes `value` as a JSON string. A string needs at most `6 × length + 2` bytes. */
 export function writeQuoted(block: Buffer, at: number, value: string | number | boolean): number {
   block[at] = QUOTE
   const end = typeof value === 'string' ? writePlain(block, at + 1, value) : writeValue(block, at + 1, value)
@@ -81,7 +83,7 @@ export function writeQuoted(block: Buffer, at: number, value: string | number | 
   return end + 1
 }
 
-/** Negative when something in `text` needs an escape, or is not ASCII. */
+/** Returns -1 if `text` is not ASCII or needs escaping. */
 function writePlain(block: Buffer, at: number, text: string): number {
   const length = text.length
   for (let i = 0; i < length; i++) {

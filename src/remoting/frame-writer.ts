@@ -1,6 +1,6 @@
 /**
- * Writes commands one behind the other into few large pieces, so that all that a turn has to say to a peer leaves in
- * one write. Small bodies are copied behind their header; large ones stay where they are and become pieces of their own.
+ * Encodes commands into a few large buffers, so that a turn's output can be sent with one write. Small bodies are
+ * copied after their header; large ones are referenced as separate buffers.
  */
 import { assert } from '../lib/assert.ts'
 import { SerializeType } from './codes.ts'
@@ -19,13 +19,13 @@ export function partsOf(body: Body | undefined): readonly Buffer[] {
   return Buffer.isBuffer(body) ? [body] : body
 }
 
-/** Smaller bodies are copied: a piece of its own in a gathering write costs more than copying this much. */
+/** Copying up to this size is cheaper than an extra buffer in `writev`. */
 const COPY_MAX_BYTES = 4096
 const BLOCK_BYTES_MIN = 1024
 const BLOCK_BYTES_MAX = 65_536
 const LENGTH_AND_WORD_BYTES = 8
 const BINARY_FIXED_BYTES = 21
-/** Room for the fields of common headers, so that asking for more is rare. */
+/** Initial reservation for fields, enough for common headers. */
 const FIELDS_BYTES_GUESS = 512
 const noHeader: HeaderRecord = {}
 
@@ -34,11 +34,11 @@ export class FrameWriter {
   /** `#block` from `#start` to `#at` is written and not yet taken. */
   #start = 0
   #at = 0
-  /** Where the frame being written begins. */
+  /** Start of the frame being written. */
   #frameAt = 0
   #pieces: Buffer[] = []
   #bytes = 0
-  /** What recent turns needed: the size of the next block. */
+  /** Size of the next block, adapted to recent output. */
   #blockBytes = BLOCK_BYTES_MIN
 
   /** Bytes written and not yet taken. */
@@ -47,8 +47,8 @@ export class FrameWriter {
   }
 
   /**
-   * Appends one frame. Large bodies are not copied: their bytes must not change until they left.
-   * A code that the ROCKETMQ form cannot carry (16 bits; POP) goes in JSON form.
+   * Appends one frame. Large bodies are not copied and must not change until they are sent. Codes that do not fit the
+   * binary encoding's 16 bits, such as POP_MESSAGE, are encoded as JSON.
    */
   write(head: FrameHead, header: HeaderRecord | undefined, remark: string | undefined, body: Body | undefined): void {
     const bodyBytes = body === undefined ? 0 : sizeOf(body)
@@ -66,7 +66,7 @@ export class FrameWriter {
     else this.#attach(body, bodyBytes)
   }
 
-  /** Hands over everything written so far. */
+  /** Removes and returns everything written so far. */
   take(): Buffer[] {
     const written = this.bytes
     this.#seal()
@@ -77,14 +77,14 @@ export class FrameWriter {
     return pieces
   }
 
-  /** Nobody looks at what was taken any more: the next frames take its place (decision 21). */
+  /** Reuses the block from its start. The buffers returned by `take` must no longer be in use (decision 21). */
   rewind(): void {
-    assert(this.bytes === 0, 'what is written over was taken')
+    assert(this.bytes === 0, 'cannot rewind with untaken output')
     this.#start = 0
     this.#at = 0
   }
 
-  /** Forgets the block kept for later frames; for a connection that has nothing to say. */
+  /** Frees the block of an idle connection. */
   release(): void {
     if (this.bytes > 0) return
     this.#block = Buffer.alloc(0)
@@ -109,7 +109,7 @@ export class FrameWriter {
     const remarkEnd = remark === undefined ? at : writeText(block, at, remark)
     writeInt32(block, at - 4, remarkEnd - at)
     this.#at = remarkEnd + 4
-    // Counted from the frame's beginning, which moves when the frame outgrows its block.
+    // Relative to the frame's start, which moves if the frame outgrows its block.
     const fieldsAt = this.#at - this.#frameAt
     for (const name in header) {
       const value = header[name]
@@ -139,13 +139,13 @@ export class FrameWriter {
     return this.#frameAt
   }
 
-  /** A new frame begins, with room for `bytes`. */
+  /** Starts a frame and reserves `bytes` for it. */
   #begin(bytes: number): void {
     this.#frameAt = this.#at
     this.#reserve(bytes)
   }
 
-  /** Room for `bytes` more of the frame being written. A frame stays in one piece: it moves when its block is full. */
+  /** Reserves `bytes` more for the current frame, moving it to a new block if necessary to keep it contiguous. */
   #reserve(bytes: number): void {
     if (this.#block.length - this.#at >= bytes) return
     const written = this.#at - this.#frameAt
@@ -182,7 +182,7 @@ export class FrameWriter {
   }
 }
 
-/** One frame on its own, length word included. */
+/** Encodes a single frame, including its length prefix. */
 export function encodeFrame(
   head: FrameHead,
   content: { readonly header?: HeaderRecord; readonly remark?: string | undefined; readonly body?: Body | undefined },

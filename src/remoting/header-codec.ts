@@ -1,6 +1,6 @@
 /**
- * A header's field table as fast code: numbers are read from the bytes as they lie, and the objects are made by
- * constructors written for the table, so that every header of one kind has one shape.
+ * Compiles a header's field table into a codec. Numbers are parsed directly from the frame, and generated constructors
+ * give all headers of one type the same V8 hidden class.
  */
 import { assert, present } from '../lib/assert.ts'
 import {
@@ -14,7 +14,6 @@ import {
 } from './field-value.ts'
 import { type BinaryPairs, type Fields, type HeaderRecord, readLength } from './fields.ts'
 import { isText, type JsonPair, jsonText } from './json-header.ts'
-import { LastText } from './text-cache.ts'
 
 export interface Row {
   readonly name: string
@@ -29,9 +28,9 @@ type Rename = (header: HeaderRecord) => HeaderRecord
 type Pick = (record: Readonly<Record<string, string>>, texts: (string | undefined)[]) => void
 
 const HASH_SEEDS_MAX = 100_000
-/** Rows seen are bits of a small integer. */
+/** Decoded rows are tracked in a small-integer bit mask. */
 const ROWS_MAX = 30
-/** Places in a header of which the last row is remembered. */
+/** Number of field positions for which the last matching slot is cached. */
 const PLACES_MAX = 32
 
 const READ_TEXT = 0
@@ -48,13 +47,13 @@ const readings: Readonly<Record<FieldKind, number>> = {
   double: READ_TEXT,
 }
 
-/** A row as the reader of bytes wants it. */
+/** A row with its precomputed decoding state. */
 interface Slot {
   readonly index: number
   readonly row: Row
   readonly nameBytes: Uint8Array
   readonly reading: number
-  /** Used when the row's texts come again and again. */
+  /** Cache for recurring string values. */
   readonly lastText: LastText
 }
 
@@ -66,13 +65,13 @@ export class HeaderCodec {
   readonly #make: Make
   readonly #rename: Rename
   readonly #pick: Pick
-  /** Of the decoding in progress, which never nests. */
+  /** Scratch space; decoding is not reentrant. */
   readonly #values: Values
   readonly #texts: (string | undefined)[]
 
   constructor(rows: readonly Row[]) {
-    for (const { wireName } of rows) assert(!(wireName in Object.prototype), 'a field cannot be called %', wireName)
-    assert(rows.length <= ROWS_MAX, 'a header of % fields', rows.length)
+    for (const { wireName } of rows) assert(!(wireName in Object.prototype), '% is a reserved field name', wireName)
+    assert(rows.length <= ROWS_MAX, 'too many header fields: %', rows.length)
     this.#rows = rows
     this.#allRows = 2 ** rows.length - 1
     this.#finder = new SlotFinder(rows.map(slotOf))
@@ -145,7 +144,7 @@ export class HeaderCodec {
     this.#fillIn(seen)
   }
 
-  /** What was not there of the rows: those whose bit is not in `seen`. */
+  /** Clears the rows that are not in `seen`. Throws if one of them is required. */
   #fillIn(seen: number): void {
     if (seen === this.#allRows) return
     const values = this.#values
@@ -174,9 +173,9 @@ function readValue(slot: Slot, bytes: Buffer, start: number, end: number): Field
   return parseField(slot.row.wireName, slot.row.kind, bytes.toString('utf8', start, end))
 }
 
-/** Finds a name's slot among a fixed set by a hash without collisions: one probe, then a comparison. */
+/** Finds the slot of a field name with a perfect hash: one probe and one comparison. */
 class SlotFinder {
-  /** Place in a header → slot that stood there last: one sender writes its fields in one order. */
+  /** The last slot seen at each position. A sender always writes its fields in the same order. */
   readonly #lastSlots: (Slot | undefined)[] = []
   readonly #slots: readonly Slot[]
   readonly #table: (Slot | undefined)[]
@@ -190,7 +189,7 @@ class SlotFinder {
     this.#seed = this.#seedWithoutCollisions()
   }
 
-  /** Undefined: none of the names. */
+  /** Returns undefined for an unknown name. */
   find(place: number, bytes: Buffer, start: number, end: number): Slot | undefined {
     const last = this.#lastSlots[place]
     if (last !== undefined && isText(last.nameBytes, bytes, start, end)) return last
@@ -202,7 +201,7 @@ class SlotFinder {
 
   #seedWithoutCollisions(): number {
     for (let seed = 1; seed < HASH_SEEDS_MAX; seed += 2) if (this.#fill(seed)) return seed
-    throw new Error(`no hash tells these names apart: ${this.#slots.map(({ row }) => row.wireName).join(', ')}`)
+    throw new Error(`no perfect hash found for: ${this.#slots.map(({ row }) => row.wireName).join(', ')}`)
   }
 
   #fill(seed: number): boolean {
@@ -223,13 +222,58 @@ class SlotFinder {
   }
 }
 
-// Measured: objects of one shape made this way decode four times faster than ones filled by a loop.
-// oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- the caller knows what it wrote
+// Generated object literals decode four times faster than objects filled in a loop.
+// oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- the caller specifies the generated signature
 function compile<F>(parameters: readonly string[], code: string): F {
-  // oxlint-disable-next-line no-new-func, typescript/no-implied-eval, typescript/no-unsafe-type-assertion -- made of our own field names only
+  // oxlint-disable-next-line no-new-func, typescript/no-implied-eval, typescript/no-unsafe-type-assertion -- built only from declared field names
   return new Function(...parameters, `'use strict'\n${code}`) as F
 }
 
 function quote(name: string): string {
   return JSON.stringify(name)
+}
+
+interface Entry {
+  readonly bytes: Uint8Array
+  readonly text: string
+}
+
+const SLOTS = 1024
+const CACHED_BYTES_MAX = 64
+
+/**
+ * A direct-mapped cache of short, recurring strings (topics, groups, broker names), which avoids decoding them
+ * repeatedly.
+ */
+const slots: (Entry | undefined)[] = Array.from({ length: SLOTS })
+
+function cachedEntry(bytes: Buffer, start: number, end: number): Entry {
+  const length = end - start
+  let hash = length
+  for (let i = start; i < end; i++) hash = (Math.imul(hash, 31) + (bytes[i] ?? 0)) | 0
+  const slot = (hash ^ (hash >>> 10)) & (SLOTS - 1)
+  const entry = slots[slot]
+  if (entry !== undefined && isSame(entry.bytes, bytes, start, length)) return entry
+  const made = { bytes: Uint8Array.prototype.slice.call(bytes, start, end), text: bytes.toString('utf8', start, end) }
+  slots[slot] = made
+  return made
+}
+
+function isSame(cached: Uint8Array, bytes: Buffer, start: number, length: number): boolean {
+  if (cached.length !== length) return false
+  for (let i = 0; i < length; i++) if (cached[i] !== bytes[start + i]) return false
+  return true
+}
+
+/** A one-entry cache for a single field, in front of the shared cache. */
+class LastText {
+  #entry: Entry = { bytes: new Uint8Array(0), text: '' }
+
+  /** Decodes `bytes[start, end)` as UTF-8. */
+  read(bytes: Buffer, start: number, end: number): string {
+    if (end - start > CACHED_BYTES_MAX) return bytes.toString('utf8', start, end)
+    if (isSame(this.#entry.bytes, bytes, start, end - start)) return this.#entry.text
+    this.#entry = cachedEntry(bytes, start, end)
+    return this.#entry.text
+  }
 }

@@ -1,6 +1,6 @@
 /**
- * A header is declared once; the table gives its type, both directions of the codec, the one-letter form of
- * SEND_MESSAGE_V2 and validation. Fields that the table does not name are ignored, as RocketMQ ignores them.
+ * Declarative header schemas. One field table provides the type, the codec, validation and the one-letter form used by
+ * SEND_MESSAGE_V2. Undeclared fields are ignored, as in RocketMQ.
  */
 import type { FieldKind } from './field-value.ts'
 import type { Fields, HeaderRecord } from './fields.ts'
@@ -9,9 +9,9 @@ import { HeaderCodec, type Row } from './header-codec.ts'
 export interface FieldSpec<Value extends string | number | boolean, Required extends boolean> {
   readonly kind: FieldKind
   readonly required: Required
-  /** Its name in the V2 form (RocketMQ SendMessageRequestHeaderV2), where it has one. */
+  /** The field's name in the V2 form (RocketMQ SendMessageRequestHeaderV2), if any. */
   readonly short: string | undefined
-  /** Never there: carries the type. */
+  /** Phantom field that carries the value type. */
   readonly value?: Value
 }
 
@@ -20,7 +20,7 @@ export type FieldTable = Readonly<Record<string, FieldSpec<string | number | boo
 type ValueOf<Spec> = Spec extends FieldSpec<infer Value, boolean> ? Value : never
 type Flat<T> = { readonly [Key in keyof T]: T[Key] }
 
-/** The decoded header of a field table: required fields are there, optional ones may be undefined. */
+/** The decoded type of a field table. */
 export type HeaderOf<Table extends FieldTable> = Flat<
   { [Key in keyof Table as Table[Key]['required'] extends true ? Key : never]: ValueOf<Table[Key]> } & {
     [Key in keyof Table as Table[Key]['required'] extends true ? never : Key]?: ValueOf<Table[Key]> | undefined
@@ -39,22 +39,22 @@ function kindOf<Value extends string | number | boolean>(kind: FieldKind): Kind<
   }
 }
 
-/** Read from a cache of short texts: for names. */
+/** A recurring string such as a name, decoded through a cache. */
 export const string: Kind<string> = kindOf('string')
 /** A string that differs from request to request. */
 export const text: Kind<string> = kindOf('text')
 /** A signed 32-bit integer. */
 export const int: Kind<number> = kindOf('int')
-/** A signed 64-bit integer. One that a double does not hold saturates at ±(2^53 − 1): Java's clients send Long.MAX. */
+/** A signed 64-bit integer. Saturates at ±(2^53 − 1), because Java clients send Long.MAX_VALUE. */
 export const long: Kind<number> = kindOf('long')
-/** `true` in any case is true, everything else false (Java Boolean.parseBoolean). */
+/** Case-insensitive `true`; anything else is false (Java Boolean.parseBoolean). */
 export const boolean: Kind<boolean> = kindOf('boolean')
 export const double: Kind<number> = kindOf('double')
 
 export interface HeaderSchema<Header> {
   /** Throws REMOTING_HEADER_INVALID, naming the field. */
   decode(fields: Fields): Header
-  /** The fields to send, undefined ones left out of the frame later. */
+  /** Maps a header to its wire fields. Undefined values are omitted from the frame. */
   encode(header: Header): HeaderRecord
 }
 
@@ -82,7 +82,7 @@ function rowsOf(fields: FieldTable, nameOf: (name: string, short: string | undef
   })
 }
 
-/** Built at its first use: most processes use few of all headers. */
+/** The codec is built on first use, since most processes need only a few headers. */
 function schemaOf<Header>(rows: readonly Row[]): HeaderSchema<Header> {
   let built: HeaderCodec | undefined
   const codec = (): HeaderCodec => (built ??= new HeaderCodec(rows))

@@ -1,6 +1,6 @@
 /**
- * The reading side of a connection: decides when its bytes become frames, and accounts for the memory and time that they take.
- * Input that must wait goes back into the paused socket, so the end of the stream is still seen after its last frame.
+ * The read side of a connection. It decides when input is parsed and accounts for the memory and CPU time used.
+ * Deferred input is pushed back into the paused socket, so that end-of-stream is still seen after the last frame.
  */
 import { Buffer } from 'node:buffer'
 import type { Block, BufferPool } from '../lib/buffer-pool.ts'
@@ -10,7 +10,7 @@ import { FrameSplitter, type OnFrame } from '../net/frame.ts'
 import type { Reader, ReadScheduler } from './read-scheduler.ts'
 import type { StreamSocket } from '../net/sockets.ts'
 
-/** The memory and processor time that a class of connections shares. */
+/** The memory and CPU budgets shared by a class of connections. */
 export interface Pool {
   readonly budget: BufferBudget
   readonly scheduler: ReadScheduler
@@ -21,11 +21,11 @@ export interface IntakeDeps {
   readonly remoteHost: string
   readonly frameBytesMax: number
   readonly blocks: BufferPool | undefined
-  /** Undefined for dialled connections, which are few and bounded by their own limits. */
+  /** Undefined for outbound connections, which are few and bounded by per-connection limits. */
   readonly pool: Pool | undefined
   readonly clock: Clock
   readonly onFrame: OnFrame
-  /** What the connection holds besides its input. */
+  /** Bytes that the connection holds besides its input. */
   readonly otherBytes: () => number
   readonly evict: () => void
 }
@@ -42,7 +42,7 @@ export class Intake implements BufferHolder, Reader {
   readonly #deps: IntakeDeps
   readonly #splitter: FrameSplitter
   #pool: Pool | undefined
-  /** The three reasons not to read: the connection's backpressure, the scheduler, and a large frame that awaits admission. */
+  /** Reading pauses for any of three reasons: backpressure, the scheduler, or a large frame awaiting admission. */
   #isBlocked = false
   #isQueued = false
   #admissionRetry: Timer | undefined
@@ -75,7 +75,7 @@ export class Intake implements BufferHolder, Reader {
     return this.#pool?.budget.isTight === true
   }
 
-  /** Takes a chunk from the socket. Throws what `FrameSplitter.push` throws. */
+  /** Processes a chunk from the socket. Throws the errors of `FrameSplitter.push`. */
   push(chunk: Buffer): void {
     const pool = this.#pool
     if (pool === undefined) return this.#splitter.push(chunk)
@@ -101,13 +101,13 @@ export class Intake implements BufferHolder, Reader {
       // A copy: the socket reuses the chunk's memory.
       socket.unshift(Buffer.from(chunk.subarray(taken)))
     }
-    // A peer that has caught up starts afresh. One that keeps a backlog in either direction grows stale, however busy it is.
+    // Reset the age of a peer that has caught up. One with a backlog in either direction becomes stale even if active.
     const hasBacklog = socket.readableLength > 0 || socket.writableLength > 0
     if (this.#hasCompletedFrame && !hasBacklog && !this.#isAdmitted) this.#pool?.budget.release(this)
     this.#pool?.budget.update(this)
   }
 
-  /** Applies the connection's backpressure. Called whenever what it holds has changed. */
+  /** Applies the connection's backpressure. Called whenever its buffered bytes change. */
   block(isBlocked: boolean): void {
     this.#isBlocked = isBlocked
     this.#applyFlow()
@@ -136,7 +136,7 @@ export class Intake implements BufferHolder, Reader {
   wake(): void {
     this.#isQueued = false
     this.#applyFlow()
-    // A resumed stream would flow only in the next tick, when the scheduler could no longer tell what the slice has left.
+    // Read synchronously: a resumed stream would flow only in the next tick, outside the scheduler's time slice.
     const { socket } = this.#deps
     while (!this.#isPaused && !this.#isClosed && socket.readableLength > 0) if (socket.read() === null) break
   }
@@ -147,7 +147,7 @@ export class Intake implements BufferHolder, Reader {
 
   readonly #mayContinue = (): boolean => !this.#isPaused && this.#deps.clock.monotonicMs() < this.#yieldAtMs
 
-  /** The middle of a large frame that was admitted in its turn need not queue: the budget bounds how much of that there is. */
+  /** The middle of a normally admitted large frame bypasses the scheduler, since the budget already bounds it. */
   #isOnlyCopied(chunk: Buffer): boolean {
     return this.#isAdmitted && !this.#wasOverdue && chunk.length < this.#splitter.missingBytes
   }

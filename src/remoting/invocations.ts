@@ -1,9 +1,11 @@
-/** Requests of ours that wait for their answer, by opaque. Deadlines are swept, not timed one by one. */
+/**
+ * Outgoing requests awaiting a response, keyed by opaque. Timeouts are swept in batches rather than timed individually.
+ */
 import { TransitMap } from '../lib/transit-map.ts'
 import type { RemotingCommand } from './command.ts'
 import { remotingErrors } from '../net/errors.ts'
 
-/** Called once, with exactly one of the two. */
+/** Called once, with either an error or a response. */
 export type OnResponse = (error: Error | undefined, response: RemotingCommand | undefined) => void
 
 interface Invocation {
@@ -16,11 +18,11 @@ const OPAQUE_MAX = 2147483647
 export class Invocations {
   readonly #waiting = new TransitMap<number, Invocation>()
   #opaque = 0
-  /** Nothing is due before this. */
+  /** A lower bound on the earliest deadline. */
   #nextDeadlineMs = Number.POSITIVE_INFINITY
   readonly #onDeadline: (deadlineMs: number) => void
 
-  /** `onDeadline`: `sweep` is wanted by then. */
+  /** `onDeadline` requests a call to `sweep` by the given time. */
   constructor(onDeadline: (deadlineMs: number) => void) {
     this.#onDeadline = onDeadline
   }
@@ -29,7 +31,7 @@ export class Invocations {
     return this.#waiting.size
   }
 
-  /** An opaque that nothing waits for. */
+  /** Returns an unused request id. */
   nextOpaque(): number {
     do this.#opaque = this.#opaque === OPAQUE_MAX ? 1 : this.#opaque + 1
     while (this.#waiting.has(this.#opaque))
@@ -43,7 +45,7 @@ export class Invocations {
     this.#onDeadline(deadlineMs)
   }
 
-  /** False: nothing waits for it (any more). */
+  /** Completes the matching request. Returns false if there is none. */
   settle(response: RemotingCommand): boolean {
     const invocation = this.#waiting.take(response.opaque)
     if (invocation === undefined) return false
@@ -51,7 +53,7 @@ export class Invocations {
     return true
   }
 
-  /** Ends what is due. Returns when to look again: infinity when nothing waits. */
+  /** Fails expired requests. Returns the next deadline, or Infinity if nothing is pending. */
   sweep(nowMs: number, peer: string): number {
     if (nowMs < this.#nextDeadlineMs) return this.#nextDeadlineMs
     const due: [opaque: number, done: OnResponse][] = []
@@ -63,7 +65,7 @@ export class Invocations {
     this.#nextDeadlineMs = next
     for (const [opaque] of due) this.#waiting.take(opaque)
     for (const [, done] of due)
-      done(remotingErrors.create('REMOTING_TIMEOUT', `no answer from ${peer} in time`), undefined)
+      done(remotingErrors.create('REMOTING_TIMEOUT', `the request to ${peer} timed out`), undefined)
     return next
   }
 

@@ -3,7 +3,7 @@ import type { HeaderRecord } from './fields.ts'
 import { NUMBER_BYTES_MAX, writeBytes, writeQuoted, writeValue } from './frame-text.ts'
 import { languageName } from '../lib/client-versions.ts'
 
-/** What every header says. */
+/** The numeric fields of every header. */
 export interface HeaderNumbers {
   readonly code: number
   readonly language: number
@@ -12,9 +12,9 @@ export interface HeaderNumbers {
   readonly flag: number
 }
 
-/** Bounds what stands in a header beside its fields and remark. */
+/** Upper bound on the header size excluding fields and remark. */
 const FIXED_BYTES = 256
-/** What stands before each value. */
+/** The JSON text that precedes each value. */
 const before = {
   code: Buffer.from('{"code":'),
   fields: Buffer.from(',"extFields":{'),
@@ -28,7 +28,7 @@ const COMMA = 0x2c
 const COLON = 0x3a
 const CLOSE = 0x7d
 
-/** The most bytes that such a header takes. */
+/** An upper bound on the encoded header size. */
 export function jsonHeaderBound(header: HeaderRecord, remark: string | undefined): number {
   let bound = FIXED_BYTES + (remark === undefined ? 0 : quotedBound(remark))
   for (const name in header) {
@@ -66,7 +66,7 @@ export function writeJsonHeader(
   return at + 1
 }
 
-/** `\\u001f`: six bytes for one. */
+/** The worst case is a six-byte escape per character. */
 function quotedBound(value: string | number | boolean): number {
   return 2 + (typeof value === 'string' ? value.length * 6 : NUMBER_BYTES_MAX)
 }

@@ -1,11 +1,10 @@
 /**
- * Command headers in JSON form, read from the bytes as stock clients write them (fastjson): no space, `extFields` flat and
- * all of texts. JSON.parse makes a string of the header and objects of all of it, which costs more than all else that
- * happens to a send before it is stored; here a field becomes a value when the header's table asks for it.
+ * A fast scanner for JSON headers in the layout that stock clients write: no white space, and a flat `extFields` of
+ * strings. It only locates the fields, because JSON.parse would be the largest cost of a send before storage.
  *
  *   {"code":310,"extFields":{"a":"group",…,"i":"UNIQ_KEY\u0001…"},"flag":0,"language":"JAVA","opaque":1,…,"version":493}
  *
- * What looks different in any way is left to JSON.parse: these functions then say -1 or undefined.
+ * For any other layout these functions return -1 or undefined, and the caller falls back to JSON.parse.
  */
 import { INT_MAX } from './field-value.ts'
 import { languageCode } from '../lib/client-versions.ts'
@@ -21,20 +20,20 @@ const ZERO = 0x30
 const SPACE = 0x20
 const LETTER_U = 0x75
 const INT_DIGITS_MAX = 10
-/** A header with more is left to JSON.parse. */
+/** Headers with more fields fall back to JSON.parse. */
 const PAIRS_MAX = 30
 
-/** Where a member of `extFields` stands in the frame, without its quotes. */
+/** The byte ranges of an `extFields` member, excluding quotes. */
 export interface JsonPair {
   readonly nameStart: number
   readonly nameEnd: number
   readonly valueStart: number
   readonly valueEnd: number
-  /** False: there may be escapes in its value. */
+  /** True if the value contains no escapes. */
   readonly isPlain: boolean
 }
 
-/** What a header says beside its fields, and where those are. */
+/** A header's fixed fields and the positions of its extension fields. */
 export interface JsonHead {
   code: number
   language: number
@@ -57,7 +56,7 @@ const JAVA = Buffer.from('JAVA')
 const javaCode = languageCode('JAVA')
 const otherCode = languageCode('OTHER')
 
-/** The header in `bytes` from `start` to `end`; undefined when it is not of the usual form. */
+/** Scans the header in `bytes[start, end)`. Returns undefined if it does not have the expected layout. */
 export function scanJsonHead(bytes: Buffer, start: number, end: number): JsonHead | undefined {
   if (end - start < 2 || bytes[start] !== OPEN || bytes[end - 1] !== CLOSE) return undefined
   const head: JsonHead = {
@@ -84,7 +83,7 @@ export function scanJsonHead(bytes: Buffer, start: number, end: number): JsonHea
   return undefined
 }
 
-/** Where the member's value ends. */
+/** Returns the end position of the member's value. */
 function scanMember(bytes: Buffer, name: number, nameEnd: number, end: number, head: JsonHead): number {
   const at = nameEnd + 2
   const first = bytes[at] ?? 0
@@ -117,10 +116,10 @@ function scanNumber(bytes: Buffer, name: number, nameEnd: number, end: number, h
   }
   const digits = at - digitsAt
   if (digits === 0 || digits > INT_DIGITS_MAX || value > INT_MAX || isText(EXT_FIELDS, bytes, name, nameEnd)) return -1
-  // JSON knows no leading zeros.
+  // JSON forbids leading zeros.
   if (digits > 1 && bytes[digitsAt] === ZERO) return -1
   if (isNegative) value = -value
-  // No table: a property that is set by a name out of one is looked up each time.
+  // Explicit branches are faster than assigning a property by a computed name.
   if (isText(CODE, bytes, name, nameEnd)) head.code = value
   else if (isText(FLAG, bytes, name, nameEnd)) head.flag = value
   else if (isText(VERSION, bytes, name, nameEnd)) head.version = value
@@ -128,7 +127,9 @@ function scanNumber(bytes: Buffer, name: number, nameEnd: number, end: number, h
   return at
 }
 
-/** Where a flat object of texts, whose first member begins at `at`, has its closing brace. Its members are added to `pairs`. */
+/**
+ * Appends the members of a flat string object starting at `at` to `pairs`. Returns the position of its closing brace.
+ */
 function scanPairs(bytes: Buffer, at: number, end: number, pairs: JsonPair[]): number {
   if (bytes[at] === CLOSE) return at
   let place = at
@@ -149,7 +150,7 @@ function scanPairs(bytes: Buffer, at: number, end: number, pairs: JsonPair[]): n
   return -1
 }
 
-/** Where the text that begins at `at` has its closing quote; -1 when there is an escape in it, or no end. */
+/** The position of the closing quote of the string at `at`; -1 if it has an escape or is unterminated. */
 function plainEnd(bytes: Buffer, at: number, end: number): number {
   for (let i = at; i < end; i++) {
     const byte = bytes[i] ?? 0
@@ -159,7 +160,7 @@ function plainEnd(bytes: Buffer, at: number, end: number): number {
   return -1
 }
 
-/** As `plainEnd`, with escapes. */
+/** Like `plainEnd`, but allows escapes. */
 function textEnd(bytes: Buffer, at: number, end: number): number {
   for (let i = at; i < end; i++) {
     const byte = bytes[i] ?? 0
@@ -173,7 +174,7 @@ function textEnd(bytes: Buffer, at: number, end: number): number {
   return -1
 }
 
-/** Length of the escape that begins at `at`; 0 when it is none. */
+/** The length of the escape at `at`; 0 if it is invalid. */
 function escapeBytes(bytes: Buffer, at: number): number {
   const kind = bytes[at + 1] ?? 0
   if (kind !== LETTER_U) return shortEscapes[kind] === undefined ? 0 : 2
@@ -181,7 +182,7 @@ function escapeBytes(bytes: Buffer, at: number): number {
   return 6
 }
 
-/** Letter of an escape → the byte it stands for. */
+/** Maps an escape letter to its byte. */
 const shortEscapes: readonly (number | undefined)[] = (() => {
   const table: (number | undefined)[] = Array.from({ length: 256 })
   for (const [letter, byte] of Object.entries({
@@ -199,10 +200,10 @@ const shortEscapes: readonly (number | undefined)[] = (() => {
   return table
 })()
 
-/** Longer texts, and those that escape more than control characters, are left to JSON.parse. */
+/** Longer strings, and strings with non-ASCII escapes, fall back to JSON.parse. */
 const scratch = Buffer.alloc(4096)
 
-/** The text between the quotes, from `start` to `end`, that `textEnd` found whole. */
+/** Unescapes the string in `bytes[start, end)`, which `textEnd` has validated. */
 export function jsonText(bytes: Buffer, start: number, end: number): string {
   if (end - start > scratch.length) return parsed(bytes, start, end)
   let length = 0
@@ -212,7 +213,7 @@ export function jsonText(bytes: Buffer, start: number, end: number): string {
       const kind = bytes[i + 1] ?? 0
       if (kind === LETTER_U) {
         byte = (hexDigit(bytes[i + 4] ?? 0) << 4) | hexDigit(bytes[i + 5] ?? 0)
-        // Beyond ASCII an escape is half of a code unit's encoding, or of a pair.
+        // Non-ASCII escapes need multi-byte encoding and may be surrogates.
         if (byte > 0x7f || bytes[i + 2] !== ZERO || bytes[i + 3] !== ZERO) return parsed(bytes, start, end)
         i += 5
       } else {

@@ -1,24 +1,24 @@
-/** What one connection may hold. Every figure is an option of whoever listens or dials. */
+/** Per-connection limits. Servers and clients can override each one. */
 export interface ConnectionLimits {
-  /** Largest frame read, with its length word (RocketMQ com.rocketmq.remoting.frameMaxLength). */
+  /** Maximum incoming frame size, including the length prefix (RocketMQ com.rocketmq.remoting.frameMaxLength). */
   readonly frameBytesMax: number
-  /** Requests of the peer that wait for their answer here, parked pulls included; above, its bytes are not read on. */
+  /** Reading pauses at this many incoming requests in flight, including long-polling pulls. */
   readonly requestsInFlightMax: number
-  /** Bytes of those requests; above, the peer's bytes are not read on. */
+  /** Reading pauses at this total size of incoming requests in flight. */
   readonly requestBytesInFlightMax: number
-  /** Bytes of its one-way requests that are still being handled; above, its bytes are not read on. */
+  /** Reading pauses at this total size of one-way requests still being processed. */
   readonly onewayBytesHeldMax: number
-  /** Requests of ours that wait for the peer's answer; one more is refused. */
+  /** Maximum outgoing requests awaiting a response; further ones are rejected. */
   readonly invocationsMax: number
-  /** Bytes on the way to the peer; above, its bytes are not read on. */
+  /** Reading pauses above this many unsent bytes. */
   readonly outgoingBytesSoftMax: number
-  /** Bytes on the way to the peer; above, a request of ours is refused. */
+  /** Outgoing requests are rejected above this many unsent bytes. */
   readonly outgoingBytesRequestMax: number
-  /** Bytes on the way to the peer; above, the connection is closed. */
+  /** The connection is closed above this many unsent bytes. */
   readonly outgoingBytesHardMax: number
-  /** For how long the peer may keep more than the soft maximum waiting before the connection is closed. */
+  /** The connection is closed if unsent bytes exceed the soft limit for this long. */
   readonly slowReaderMs: number
-  /** Without a byte in either direction for this long, the connection is closed (RocketMQ serverChannelMaxIdleTimeSeconds). */
+  /** The connection is closed after this long without traffic (RocketMQ serverChannelMaxIdleTimeSeconds). */
   readonly idleMs: number
 }
 
@@ -35,5 +35,5 @@ export const defaultConnectionLimits: ConnectionLimits = {
   idleMs: 120_000,
 }
 
-/** How often deadlines are looked at: timeouts come up to this much late. */
+/** Timeout granularity: timeouts may fire this much late. */
 export const SWEEP_MS = 100

@@ -1,9 +1,10 @@
 /**
- * How a broker proves to a name server that it holds the cluster secret (docs/operations/name-servers.md).
+ * Challenge-response proof that a broker holds the cluster secret (docs/operations/name-servers.md).
  *
- * The first request of a connection asks for a challenge. A name server with a secret refuses it and returns a random nonce;
- * any other name server ignores the field and handles the request. Later requests carry an HMAC over the nonce, the request
- * code, all fields (a rising sequence number among them) and the body, so a proof is valid once, for one request.
+ * The first request on a connection asks for a challenge. A name server with a secret rejects it and returns a random
+ * nonce; any other name server ignores the field and handles the request. Later requests carry an HMAC over the nonce,
+ * the request code, all fields (including an increasing sequence number) and the body, so a proof is valid for one
+ * request only.
  */
 import { randomBytes } from 'node:crypto'
 import type { ClusterSecret } from '../lib/cluster-secret.ts'
@@ -23,11 +24,11 @@ const CHALLENGE_WANTED = 'challenge'
 
 interface Session {
   readonly nonce: string
-  /** The last one sent, or accepted. */
+  /** The last sequence number sent or accepted. */
   sequence: number
 }
 
-/** The broker's side: a client that answers challenges. Without a secret, requests pass unchanged. */
+/** The broker's side: a client that responds to challenges. Without a secret, requests pass unchanged. */
 export class ProvingClient {
   readonly #client: RemotingClient
   readonly #secret: ClusterSecret | undefined
@@ -38,7 +39,7 @@ export class ProvingClient {
     this.#secret = secret
   }
 
-  /** As `RemotingClient.invoke`. The first request of a connection is sent twice, each time with `timeoutMs`. */
+  /** Like `RemotingClient.invoke`. The first request on a connection is sent twice, each time with `timeoutMs`. */
   async invoke(address: string, request: Request, timeoutMs: number): Promise<RemotingCommand> {
     const response = await this.#client.invoke(address, this.#proved(address, request), timeoutMs)
     const nonce = response.fields.get(CHALLENGE)
@@ -63,7 +64,7 @@ export class ProvingClient {
   }
 }
 
-/** `challenge`: the response header with which to refuse the request so that the broker repeats it with a proof. */
+/** `challenge` is the header of the error response that makes the broker retry with a proof. */
 export type ProofCheck = 'valid' | 'invalid' | 'missing' | { readonly challenge: HeaderRecord }
 
 /** The name server's side. */

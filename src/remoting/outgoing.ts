@@ -1,6 +1,6 @@
 /**
- * What this side says on a connection. All of a turn leaves in one write at its end; where that is much, it leaves before: the
- * peer works on it while the rest is written.
+ * The write side of a connection. Output is batched into one write at the end of the turn, or flushed earlier when it
+ * is large, so that the peer can start processing it.
  */
 import type { Loan } from '../lib/buffer-pool.ts'
 import { type Clock, oncePerTurn } from '../lib/clock.ts'
@@ -17,11 +17,11 @@ export interface OutgoingDeps {
   readonly socket: StreamSocket
   readonly activity: Activity
   readonly clock: Clock
-  /** The socket was given what there was, and may hold it yet. */
+  /** Called after output is passed to the socket, which may still be buffering it. */
   readonly flushed: () => void
 }
 
-/** Written bytes above this leave before the turn's end. */
+/** Output of this size is flushed before the end of the turn. */
 const FLUSH_BYTES = 131_072
 /** Remarks quote the offending input, which may be megabytes long. */
 const REMARK_LENGTH_MAX = 32_768
@@ -32,7 +32,7 @@ export class Outgoing {
   readonly #flushed: () => void
   readonly #flushAtEndOfTurn: () => void
   readonly #writer = new FrameWriter()
-  /** Of the bodies in the writer. */
+  /** Leases on the bodies in the writer. */
   #loans: Loan[] = []
   #isClosed = false
 
@@ -43,12 +43,12 @@ export class Outgoing {
     this.#flushAtEndOfTurn = oncePerTurn(clock, () => this.flush())
   }
 
-  /** Bytes that wait to leave. */
+  /** Unsent bytes. */
   get bytes(): number {
     return this.#writer.bytes + this.#socket.writableLength
   }
 
-  /** Whether the socket was given everything. */
+  /** Whether all output has been passed to the socket. */
   get isFlushed(): boolean {
     return this.#writer.bytes === 0
   }
@@ -66,7 +66,7 @@ export class Outgoing {
     this.#wrote(request.loan)
   }
 
-  /** In the form of the request. */
+  /** Uses the request's header encoding. */
   reply({ form, opaque }: RemotingCommand, reply: Reply): void {
     const head = {
       form,
@@ -80,7 +80,7 @@ export class Outgoing {
     this.#wrote(reply.loan)
   }
 
-  /** Gives the socket everything said so far. */
+  /** Passes all pending output to the socket. */
   flush(): void {
     if (this.#isClosed) return
     const pieces = this.#writer.take()
@@ -89,18 +89,18 @@ export class Outgoing {
       const loans = this.#loans
       this.#loans = []
       writeAll(this.#socket, pieces, loans)
-      // Mostly the system takes it at once, and had taken all before it.
+      // Usually the write completes synchronously and the block can be reused.
       if (this.#socket.writableLength === 0) this.#writer.rewind()
     }
     this.#flushed()
   }
 
-  /** Gives its memory back, for a connection that has nothing to say. */
+  /** Frees the write buffer of an idle connection. */
   release(): void {
     this.#writer.release()
   }
 
-  /** The socket takes nothing more. */
+  /** Stops all further writes. */
   close(): void {
     this.#isClosed = true
   }

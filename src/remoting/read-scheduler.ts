@@ -1,7 +1,7 @@
 /**
- * Bounds the time that one turn of the event loop spends on client input. Node reads up to 2 MB from every ready socket before it
- * runs a timer, so a few flooding connections would otherwise delay Raft heartbeats for seconds. Once the slice of a turn is
- * used up, readers queue, and those that have cost least recently go first.
+ * Bounds the time that one event loop turn spends on client input. Node reads up to 2 MB from every ready socket before
+ * it runs a timer, so a few flooding connections could delay Raft heartbeats for seconds. Once a turn's time slice is
+ * used up, readers queue, and those with the lowest recent cost go first.
  */
 import type { Clock } from '../lib/clock.ts'
 
@@ -25,13 +25,13 @@ export class ReadScheduler {
   #spentMs = 0
   #isArmed = false
 
-  /** `rests`: after a full slice nothing is read for as long again, which leaves half of the processor to everything else. */
+  /** With `idlesAfterSlice`, each full slice is followed by an equal pause, which caps input at half of the CPU. */
   constructor(clock: Clock, rests: boolean) {
     this.#clock = clock
     this.#rests = rests
   }
 
-  /** For how long a reader may work now; 0 or less: it must queue. */
+  /** The time that a reader may use now. At 0 or less it must queue. */
   get allowanceMs(): number {
     const leftMs = SLICE_MS - this.#spentMs
     return this.#queued.size > 0 ? Math.min(leftMs, QUANTUM_MS) : leftMs
@@ -62,7 +62,7 @@ export class ReadScheduler {
 
   readonly #turnEnded = (): void => {
     if (this.#spentMs < SLICE_MS) this.#nextSlice()
-    // A timer, because `endOfTurn` called from the end of a turn may run before sockets and timers have had theirs.
+    // Use a timer: a nested `endOfTurn` callback may run before sockets and timers are served.
     else this.#clock.after(this.#rests ? this.#spentMs : 0, () => this.#nextSlice())
   }
 

@@ -1,18 +1,18 @@
-/** What the peer's requests on one connection hold until they are answered, also of what all connections may hold. */
+/** Accounts for incoming requests in flight, per connection and across connections. */
 import type { BufferPool } from '../lib/buffer-pool.ts'
 import type { ConnectionLimits } from './limits.ts'
 
 export interface SharedLimits {
-  /** Bytes of requests in flight over many connections; who is over it gets SYSTEM_BUSY. */
+  /** Total size of in-flight requests across connections. Above it, requests receive SYSTEM_BUSY. */
   readonly requestBytesInFlightMax?: number | undefined
 }
 
-/** What many connections hold together. */
+/** Accounting shared by all connections of a server or client. */
 export class SharedLoad {
   readonly bytesMax: number
-  /** For large frames; undefined where nobody would let go of them. */
+  /** Pool for large frames; undefined if they would never be released. */
   readonly blocks: BufferPool | undefined
-  /** Of requests in flight. */
+  /** Total size of in-flight requests. */
   bytes = 0
 
   constructor({ requestBytesInFlightMax = 67_108_864 }: SharedLimits, blocks?: BufferPool) {
@@ -26,7 +26,7 @@ export class RequestsInFlight {
   readonly #shared: SharedLoad
   #count = 0
   #bytes = 0
-  /** Of one-way requests, whose work goes on: nobody waits for an answer to them. */
+  /** Size of the one-way requests that are still being processed. */
   #heldBytes = 0
 
   constructor(limits: ConnectionLimits, shared: SharedLoad) {
@@ -34,17 +34,17 @@ export class RequestsInFlight {
     this.#shared = shared
   }
 
-  /** Requests not answered yet. */
+  /** Requests awaiting a response. */
   get count(): number {
     return this.#count
   }
 
-  /** Bytes of those, and of one-way requests that are still being handled. */
+  /** Size of those requests, plus one-way requests that are still being processed. */
   get bytes(): number {
     return this.#bytes + this.#heldBytes
   }
 
-  /** No more are to be read. */
+  /** Whether reading must pause. */
   get isFull(): boolean {
     const { requestsInFlightMax, requestBytesInFlightMax, onewayBytesHeldMax } = this.#limits
     return (
@@ -54,7 +54,7 @@ export class RequestsInFlight {
     )
   }
 
-  /** Takes a request in. False: all connections hold too much together, and more than this one request. */
+  /** Counts a request. Returns false if the shared limit is exceeded, unless this is the only request. */
   add(frameBytes: number): boolean {
     this.#count += 1
     this.#bytes += frameBytes
@@ -68,13 +68,13 @@ export class RequestsInFlight {
     this.#shared.bytes -= frameBytes
   }
 
-  /** `bytes` of a one-way request are held, or, below zero, let go. */
+  /** Adjusts the bytes held by one-way requests. Negative values release them. */
   hold(bytes: number): void {
     this.#heldBytes += bytes
     this.#shared.bytes += bytes
   }
 
-  /** The connection is gone: everything is given back. */
+  /** Releases everything when the connection closes. */
   clear(): void {
     this.#shared.bytes -= this.#bytes + this.#heldBytes
     this.#heldBytes = 0

@@ -1,6 +1,6 @@
 /**
- * A processor is a row: code, header, handler. The router finds the row, decodes, calls, and turns what is returned or
- * thrown into one reply.
+ * Request routing. A route consists of a code, a header schema and a handler. The router decodes the header, calls the
+ * handler and converts its result or exception into exactly one reply.
  */
 import { assert } from '../lib/assert.ts'
 import type { Loan } from '../lib/buffer-pool.ts'
@@ -19,35 +19,35 @@ export interface Reply {
   readonly code: number
   readonly header?: HeaderRecord | undefined
   readonly remark?: string | undefined
-  /** Not copied when large: its bytes must not change until they left. */
+  /** Large bodies are not copied and must not change until they are sent. */
   readonly body?: Body | undefined
-  /** Of the body. It is ended once that has left, if that is seen. */
+  /** Lease on the body, ended after a successful write. */
   readonly loan?: Loan | undefined
 }
 
-/** Whose request it is: a `Connection` here, or a client that another node speaks for. */
+/** The source of a request: a local `Connection`, or a client whose requests another node forwards. */
 export interface Origin {
   /** `host:port` of the client. */
   readonly remoteAddress: string
   readonly remoteHost: string
   readonly remotePort: number
-  /** `host:port` at which the client reaches this side. */
+  /** The `host:port` that the client connected to. */
   readonly localAddress: string
-  /** It came by TLS with a certificate that `nodeCheck` accepts. Known only at ports that identify nodes. */
+  /** The peer presented a certificate that `nodeCheck` accepts. Set only on ports that identify nodes. */
   readonly hasNodeCertificate?: boolean
-  /** When something last came by its connection, monotonic. */
+  /** Monotonic time of the last read from the client's connection. */
   readonly heardMs: number
   readonly closed: boolean
   /** Reports that the client has proved its identity, which lifts the limits for unauthenticated connections. */
   authenticated?(): void
-  /** Calls `listener` once when the client is gone; at once when it is gone already. */
+  /** Calls `listener` once when the client disconnects, or immediately if it already has. */
   onClose(listener: () => void): void
   invoke(request: Request, timeoutMs: number): Promise<RemotingCommand>
   invokeCallback(request: Request, timeoutMs: number, done: OnResponse): void
   invokeOneway(request: Request): boolean
 }
 
-/** One request that wants to be handled. */
+/** An incoming request. */
 export interface Call {
   readonly code: number
   readonly version: number
@@ -58,37 +58,37 @@ export interface Call {
   readonly oneway: boolean
   readonly connection: Origin
   /**
-   * Called by a handler that takes time over a one-way request and answers it when it is done: until then the request
-   * counts, and a peer with too many such bytes is not read on. Nothing for other requests, which count anyway.
+   * Keeps a one-way request counted against the connection's limits until `respond` is called. For asynchronous
+   * handlers; it has no effect on other requests, which always count.
    */
   hold(): void
-  /** Answers; exactly once, at any time. Dropped when the request was one-way or its connection is gone. */
+  /** Sends the response. Must be called exactly once; it is discarded for one-way requests and closed connections. */
   respond(reply: Reply): void
   /**
-   * Nothing looks at `fields` and `body` any more, nor at a view of them: their memory may take another request. For handlers of
-   * requests that are many and large; it need not be said.
+   * Returns the request's buffer to the pool; `fields`, `body` and views of them must no longer be used. An optional
+   * optimization for large, frequent requests.
    */
   letGo?(): void
 }
 
-/** Heap memory of an unanswered request, beyond its frame. */
+/** Heap memory of an in-flight request, in addition to its frame. */
 export const CALL_OVERHEAD_BYTES = 2_048
 
-/** Roughly the memory that `call` occupies for as long as something refers to it. */
+/** An estimate of the memory retained by a reference to `call`. */
 export function retainedBytes({ fields, body }: Pick<Call, 'fields' | 'body'>): number {
   const headerBytes = fields.entries().reduce((sum, [name, value]) => sum + name.length + value.length, 0)
   return CALL_OVERHEAD_BYTES + Math.max(fields.bytes.length, body.length > 0 ? body.buffer.byteLength : 0) + headerBytes
 }
 
 export interface Route<Header> {
-  /** A RequestCode; each has one route at most. */
+  /** A RequestCode, unique among the routes. */
   readonly code: number
   readonly request: HeaderSchema<Header>
-  /** The ResponseCode where the header cannot be read: a field is missing, or is not of its kind. Default SYSTEM_ERROR. */
+  /** The ResponseCode for a missing or invalid header field. Defaults to SYSTEM_ERROR. */
   readonly illegal?: number
   /**
-   * Returns the reply, now or later; undefined: the handler keeps `call` and answers by `call.respond`, or the request
-   * is one-way and has no answer. What it throws becomes a reply by the router's table of errors.
+   * Returns the reply or a promise of it. Returns undefined if the handler calls `call.respond` itself or the request
+   * is one-way. Exceptions are mapped to replies by `RouterDeps.errors`.
    */
   handle(header: Header, call: Call): Reply | Promise<Reply> | undefined
 }
@@ -100,7 +100,7 @@ export function route<Header>(row: Route<Header>): Route<unknown> {
 
 export interface ErrorReply {
   readonly code: number
-  /** The remark; without it, the message of the error. */
+  /** Builds the remark. Defaults to the error message. */
   readonly remark?: (message: string) => string
 }
 
@@ -111,13 +111,13 @@ export interface RouterDeps {
   readonly routes: readonly Route<unknown>[]
   readonly errors?: ErrorReplies
   readonly log: Log
-  /** What each call becomes before anything else, refused or not: some clients need answers of their own. */
+  /** Wraps every call first, including rejected ones, to adapt responses for particular clients. */
   readonly adapt?: (call: Call) => Call
-  /** Asked before every request. True: it took the call over and answers it. */
+  /** Called before routing. Returns true if it takes over the call and will respond to it. */
   readonly intercept?: (call: Call) => boolean
-  /** Why a code without a route is refused, for the remark. */
+  /** Explains why a request code is unsupported, for the remark. */
   readonly refusedBecause?: (code: number) => string | undefined
-  /** Asked when a handler failed. True: it took the call over and answers it. */
+  /** Called when a handler fails. Returns true if it takes over the call and will respond to it. */
   readonly recover?: (error: unknown, call: Call) => boolean
 }
 
@@ -143,13 +143,13 @@ export class Router {
     this.#adapt = deps.adapt
   }
 
-  /** Answers a request that there is no room for. */
+  /** Rejects a request without dispatching it. */
   refuse(asked: Call, refusal: Reply): void {
     const call = this.#adapt?.(asked) ?? asked
     call.respond(refusal)
   }
 
-  /** Handles one request. Never throws, except for our own broken invariants. */
+  /** Handles one request. Throws only assertion errors. */
   dispatch(asked: Call): void {
     const call = this.#adapt?.(asked) ?? asked
     try {
@@ -174,7 +174,7 @@ export class Router {
     call.respond(this.replyTo(error, call))
   }
 
-  /** The reply that stands for what a handler threw. Rethrows broken invariants: those end the node. */
+  /** Maps a handler's exception to a reply. Rethrows assertion errors, which stop the node. */
   replyTo(error: unknown, call: Call): Reply {
     const code = errorCode(error)
     if (code === 'RMQ_ASSERTION') throw error
@@ -187,7 +187,7 @@ export class Router {
     if (code === undefined) {
       this.#log.error(
         { error: faultText(error), request: requestCodeName(call.code) },
-        'a request failed in a way that nobody foresaw',
+        'request failed with an unexpected error',
       )
     }
     return { code: ResponseCode.SYSTEM_ERROR, remark: message }

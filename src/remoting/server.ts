@@ -1,4 +1,4 @@
-/** Listens, and keeps the set of connections. */
+/** A remoting server: listeners, connection limits and graceful shutdown. */
 import { BufferPool } from '../lib/buffer-pool.ts'
 import { awake, type Clock, sleep } from '../lib/clock.ts'
 import { errorMessage } from '../lib/errors.ts'
@@ -17,19 +17,19 @@ import { Sweeper } from './sweeper.ts'
 
 export interface ServerDeps {
   readonly host: string
-  /** 0: the operating system chooses; see `RemotingServer.port`. */
+  /** 0 selects a free port; see `RemotingServer.port`. */
   readonly port: number
-  /** Listened on, too, where it can be had. */
+  /** An optional second port, such as RocketMQ's VIP channel. Failure to bind it is only logged. */
   readonly sidePort?: number | undefined
   readonly router: Router
   readonly clock: Clock
   readonly log: Log
-  /** The machine's network where none is handed in. */
+  /** Defaults to real TCP sockets. */
   readonly sockets?: Sockets
   readonly limits?: Partial<ConnectionLimits>
-  /** More peers than this are turned away, and of one address sooner: see `Crowd`. */
+  /** Maximum number of connections. A single address gets fewer: see `ConnectionLimiter`. */
   readonly connectionsMax?: number
-  /** Bytes of unanswered requests over all connections; above, requests are answered SYSTEM_BUSY. */
+  /** Total size of in-flight requests across connections. Above it, requests receive SYSTEM_BUSY. */
   readonly requestBytesInFlightMax?: number
   /** Bytes of incomplete frames, unread input and unsent responses over all connections: see `BufferBudget`. */
   readonly bufferBytesMax?: number
@@ -40,9 +40,9 @@ export interface ServerDeps {
 
 export const CONNECTIONS_MAX = 10_000
 const BUFFER_BYTES_MAX = 100_663_296
-/** Memory of requests that is kept for the next ones: what one client may have on its way. */
+/** Free request buffers kept for reuse: about what one client has in flight. */
 const SPARE_BYTES = 8_388_608
-/** A client that was refused goes elsewhere within this. */
+/** How long requests are still accepted during shutdown. A rejected client fails over within this time. */
 const ARRIVING_MS = 100
 
 export class RemotingServer {
@@ -55,7 +55,7 @@ export class RemotingServer {
   readonly #sweeper: Sweeper
   #listener: Listener | undefined
   #sideListener: Listener | undefined
-  /** Who is turned away comes again at once. */
+  /** Rate-limited, because rejected clients reconnect immediately. */
   readonly #warnings: RateLimitedLogger
   #closing = false
 
@@ -88,7 +88,7 @@ export class RemotingServer {
     try {
       this.#sideListener = await this.#open(sidePort)
     } catch (error) {
-      log.warn({ host, port: sidePort, error: errorMessage(error) }, 'clients are not taken at the port beside')
+      log.warn({ host, port: sidePort, error: errorMessage(error) }, 'cannot listen on the secondary client port')
     }
   }
 
@@ -101,12 +101,12 @@ export class RemotingServer {
       admits: (socket, arriving) => this.#admits(socket, arriving),
       failed: (error) => log.error({ port, error: errorMessage(error) }, 'the listener failed'),
     })
-    // Closed meanwhile: whoever closed did not know of it.
+    // The server was closed while binding.
     if (this.#closing) await listener.close()
     return listener
   }
 
-  /** The port listened on. */
+  /** The bound port. */
   get port(): number {
     return this.#listener?.port ?? 0
   }
@@ -116,22 +116,22 @@ export class RemotingServer {
   }
 
   /**
-   * Whether the answers that wait to leave take so much memory that further ones should be small. Disks read old messages
-   * faster than the network takes them: thousands of readers would fill the memory.
+   * Whether connection buffers use so much memory that further responses should be small. Disks read old messages
+   * faster than the network sends them, so thousands of consumers could exhaust memory.
    */
   get isBackedUp(): boolean {
     return this.#pools.regular.budget.isTight
   }
 
   /**
-   * Stops listening, lets requests in flight be answered for up to `graceMs`, then cuts what is left. Resolves when
-   * every connection is gone. For a moment the router still answers what arrives, if only by a refusal: whoever was not
-   * answered could not know whether that was handled.
+   * Stops listening, waits up to `graceMs` for in-flight requests, then closes the remaining connections. Resolves when
+   * all are closed. New requests still receive a response briefly, because a client without one cannot know whether its
+   * request was processed.
    */
   async close(graceMs = 0): Promise<void> {
     if (this.#closing) return
     this.#closing = true
-    // Once nobody is connected any more, nothing else keeps a program that waits for this.
+    // After the last connection closes, nothing else keeps the process alive.
     await awake(this.#deps.clock, () => this.#close(graceMs))
   }
 
@@ -149,12 +149,12 @@ export class RemotingServer {
     this.#sweeper.close()
   }
 
-  /** Who is in a handshake counts as who is connected. */
+  /** Connections in a TLS handshake count towards the limit. */
   #admits(socket: StreamSocket, arriving?: ConnectionLimiter): boolean {
     const peer = plainHost(socket.remoteAddress)
     if (!this.#closing && this.#crowd.hasRoom(peer, this.#deps.connectionsMax ?? CONNECTIONS_MAX, arriving)) return true
     const [connections, ofPeer] = [this.#crowd.size, this.#crowd.from(peer)]
-    if (!this.#closing) this.#warnings.warn({ peer, ofPeer, connections }, 'connection refused: too many')
+    if (!this.#closing) this.#warnings.warn({ peer, ofPeer, connections }, 'connection rejected: too many connections')
     socket.on('error', () => undefined)
     socket.destroy()
     return false
@@ -185,6 +185,17 @@ export class RemotingServer {
   }
 
   #cutAll(): void {
-    for (const connection of this.#connections) connection.close('the server stops')
+    for (const connection of this.#connections) connection.close('the server is shutting down')
   }
+}
+
+/** File descriptors reserved for segments, databases, peers and name server connections. */
+const OWN_FILES = 1_000
+
+/**
+ * The connection limit for a process with `openFilesMax` file descriptors. Without a reserve, clients could exhaust
+ * them and prevent the log from creating segments.
+ */
+export function clientsTaken(openFilesMax = Infinity): number {
+  return Math.min(CONNECTIONS_MAX, Math.max(openFilesMax - OWN_FILES, Math.floor(openFilesMax / 2)))
 }

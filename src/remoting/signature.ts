@@ -1,6 +1,6 @@
 /**
- * How a client proves who it is (RocketMQ AclClientRPCHook, AclUtils): HMAC-SHA1 by its secret key over the values of all
- * fields in the order of their names, and over the body behind them.
+ * Request signing (RocketMQ AclClientRPCHook, AclUtils): HMAC-SHA1 with the secret key over all field values, ordered
+ * by field name, followed by the body.
  */
 import { timingSafeEqual } from 'node:crypto'
 import type { Request } from './connection.ts'
@@ -8,7 +8,7 @@ import type { HeaderRecord } from './fields.ts'
 import { type Body, partsOf } from './frame-writer.ts'
 import { SigningKey, type Credentials } from '../net/signing-key.ts'
 
-/** Names of the fields that say who asks (RocketMQ SessionCredentials). */
+/** Names of the credential fields (RocketMQ SessionCredentials). */
 export const AccessField = { accessKey: 'AccessKey', securityToken: 'SecurityToken', signature: 'Signature' } as const
 
 /**
@@ -38,8 +38,8 @@ export interface SignedRequest {
 }
 
 /**
- * Without those that say who asks, for whoever is not asked itself: a signature is one of values alone, so who has it may ask by
- * it for something else that has the same ones.
+ * Removes the credential fields before a request is relayed. A signature covers only the values, so its recipient could
+ * replay it for another request with the same values.
  */
 export function unsigned(fields: Readonly<Record<string, string>>): Readonly<Record<string, string>> {
   return Object.fromEntries(Object.entries(fields).filter(([name]) => !accessFields.has(name)))
@@ -50,21 +50,21 @@ interface NameOrder {
   readonly sorted: readonly string[]
 }
 
-/** Headers are told apart by their number of fields: requests of one kind have the same names. */
+/** Cached field orders, keyed by field count: requests of one type have the same names. */
 const ORDERS = 32
-/** Of all names of a header together, by far. Who signs has not shown who it is yet, and may name anything. */
+/** Bounds a cache entry, since field names come from unauthenticated peers. */
 const NAMES_LENGTH_MAX = 4_096
 
-/** Signs, and remembers the order of names that it met. */
+/** Computes and verifies signatures, caching the sort order of field names. */
 export class Signatures {
   readonly #orders: (NameOrder | undefined)[] = Array.from({ length: ORDERS })
 
-  /** In base64. A field that is a signature itself does not count. */
+  /** Returns the base64 signature. An existing `Signature` field is excluded. */
   sign(key: SigningKey, fields: HeaderRecord, body?: Body): string {
     return key.sign(this.#valuesOf(fields), partsOf(body))
   }
 
-  /** Whether `signature` is that of the request; takes as long for a wrong one as for a right one. */
+  /** Verifies `signature` with a constant-time comparison. */
   isSignedBy(key: SigningKey, { code, fields, body }: SignedRequest, signature: string): boolean {
     const values = this.#valuesOf(fields)
     const start = values.length < BINDING_LENGTH_MAX ? values + body.toString('latin1', 0, BINDING_LENGTH_MAX) : values
@@ -83,7 +83,7 @@ export class Signatures {
     return text
   }
 
-  /** By UTF-16 units, as Java's TreeMap has them. */
+  /** Sorts by UTF-16 code units, like Java's TreeMap. */
   #sorted(given: readonly string[]): readonly string[] {
     const slot = given.length % ORDERS
     const known = this.#orders[slot]
@@ -102,7 +102,10 @@ function isSame(known: readonly string[], given: readonly string[]): boolean {
 
 type Sign = (request: Request) => Request
 
-/** Makes requests those of `credentials`: of what a function gives, which is asked by each request and gives another object for others. */
+/**
+ * Returns a function that signs requests. A credentials provider is called per request and must return a new object
+ * when they change.
+ */
 export function requestSigner(credentials: Credentials | (() => Credentials)): Sign {
   if (typeof credentials !== 'function') return signerOf(credentials)
   let known = credentials()

@@ -1,6 +1,6 @@
 /**
- * Has connections look at their deadlines: when one is due, and every few seconds at what is never due at a certain time,
- * as whether a connection is idle. To look at thousands costs more than what most of them do.
+ * One timer for the timeouts of all connections, since sweeping thousands of them is expensive. It fires at the
+ * earliest deadline, and every few seconds to detect idle connections.
  */
 import { Alarm } from '../lib/alarm.ts'
 import type { Clock } from '../lib/clock.ts'
@@ -15,20 +15,20 @@ export class Sweeper {
   readonly #alarm: Alarm
   #closed = false
 
-  /** `connections`: those that are open now. While there are none, no timer runs. */
+  /** `connections` returns the open connections. No timer runs while there are none. */
   constructor(clock: Clock, connections: () => Iterable<Connection>) {
     this.#clock = clock
     this.#connections = connections
-    // Timers ring before sockets are read: after a stall, as of a long turn, answers that came in time wait there.
+    // Timers fire before sockets are read. After a stall, process buffered responses before expiring requests.
     this.#alarm = new Alarm(clock, () => clock.endOfTurn(() => this.#sweepAll()))
   }
 
-  /** A connection wants to be looked at by then; those that are close to each other are looked at together. */
+  /** Schedules a sweep for `deadlineMs`, coalescing nearby deadlines. */
   readonly onDeadline = (deadlineMs: number): void => {
     if (!this.#closed) this.#alarm.before(Math.max(deadlineMs, this.#clock.monotonicMs() + SWEEP_MS))
   }
 
-  /** There is a new connection. */
+  /** Starts periodic sweeps for a new connection. */
   opened(): void {
     this.onDeadline(this.#clock.monotonicMs() + LOOK_MS)
   }

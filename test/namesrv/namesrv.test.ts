@@ -127,7 +127,7 @@ describe('broker registration', () => {
     expect(await ask(RequestCode.REGISTER_BROKER, header, two)).toMatchObject({ code: 1, remark: 'crc32 not match' })
     const torn = encodeCompressed(registerBody(['T1', 'T2'])).subarray(0, 30)
     const answer = await ask(RequestCode.REGISTER_BROKER, { ...registerHeader, compressed: true }, torn)
-    expect([answer.code, answer.remark]).toEqual([1, expect.stringContaining('the body cannot be unpacked')])
+    expect([answer.code, answer.remark]).toEqual([1, expect.stringContaining('the body cannot be decompressed')])
     expect((await ask(RequestCode.REGISTER_BROKER, registerHeader, Buffer.from('{"a'))).code).toBe(1)
     expect((await ask(RequestCode.GET_ROUTEINFO_BY_TOPIC, { topic: 'T1' })).code).toBe(ResponseCode.TOPIC_NOT_EXIST)
   })

@@ -29,7 +29,7 @@ test('pipelined guesses are not verified, and do not lock out new connections', 
   expect(guess(() => attacker)).toBe(5)
 })
 
-test('reconnecting does not help, and spares authenticated connections, other users and other addresses', () => {
+test('reconnecting does not evade the limit; authenticated connections, other users and other addresses are unaffected', () => {
   const { guess, logIn, clock } = setUp()
   const honest = connect()
   logIn(honest)
@@ -40,13 +40,13 @@ test('reconnecting does not help, and spares authenticated connections, other us
   expect(logIn(connect())).toBe('ok')
 })
 
-test('varying the user name or the address within an IPv6 /64 does not help', () => {
+test('varying the user name or the address within an IPv6 /64 does not evade the limit', () => {
   const { guess } = setUp()
   expect(guess(() => connect(), String)).toBe(200)
   expect(guess((i) => connect(`2001:db8::${i.toString(16)}:0:0:1`))).toBe(40)
 })
 
-test('authenticating does not buy guesses', () => {
+test('successful logins do not grant additional guesses', () => {
   const { guess, logIn } = setUp()
   const insider = connect()
   expect(guess(() => (logIn(insider, 'app'), insider))).toBe(20)
@@ -54,7 +54,7 @@ test('authenticating does not buy guesses', () => {
   expect(guess(() => (logIn(replayer), replayer))).toBe(20)
 })
 
-test('every refusal is counted, and logged once a minute', () => {
+test('counts every rejection and logs each kind once a minute', () => {
   const { throttle, warnings, clock } = setUp()
   for (let i = 0; i < 3_000; i++) throttle.record('failed', connect(), 'admin', 'wrong signature')
   throttle.record('denied', connect(), 'app', 'no policy')

@@ -1,4 +1,4 @@
-/** Who takes all that there is, and what is left to others. */
+/** Per-address connection limits and server backpressure. */
 import { Duplex } from 'node:stream'
 import { expect, onTestFinished, test } from 'vitest'
 import { systemClock } from '../../src/lib/clock.ts'
@@ -12,14 +12,14 @@ import { RecordedLog } from '../support/recorded-log.ts'
 
 const MANY_BYTES = 9_000
 
-/** The server's end of a connection whose client reads nothing. */
+/** A server-side socket whose client never reads. */
 function socketFrom(remoteAddress: string): StreamSocket {
   const ends = { remoteAddress, remotePort: 40_000, localAddress: '10.0.0.1', localPort: 10_911 }
   const stream = new Duplex({ read: () => undefined, write: () => undefined })
   return Object.assign(stream, ends, { setNoDelay: () => undefined })
 }
 
-/** A server whose clients come from wherever they like. */
+/** Starts a server on fake sockets with arbitrary client addresses. */
 async function start(more: Partial<ServerDeps>) {
   const log = new RecordedLog()
   const body = Buffer.alloc(1_000_000)
@@ -50,7 +50,7 @@ async function start(more: Partial<ServerDeps>) {
   return { server, log, connect }
 }
 
-test('an address that takes all connections it can get leaves a tenth of them to others, and so does each of those', () => {
+test('each address can take at most 90% of the remaining slots', () => {
   const crowd = new ConnectionLimiter()
   const fill = (host: string): number => {
     while (crowd.hasRoom(host, 10_000)) crowd.add({}, host)
@@ -60,7 +60,7 @@ test('an address that takes all connections it can get leaves a tenth of them to
   expect(crowd.hasRoom('10.0.0.10', 10_000)).toBe(true)
 })
 
-test('who has not come in yet counts with the others of its address', () => {
+test('pending connections count towards the limits', () => {
   const [crowd, arriving] = [new ConnectionLimiter(), new ConnectionLimiter()]
   const who = {}
   arriving.add(who, '10.0.0.7')
@@ -69,12 +69,12 @@ test('who has not come in yet counts with the others of its address', () => {
   expect([arriving.size, arriving.from('10.0.0.7'), crowd.hasRoom('10.0.0.7', 1, arriving)]).toEqual([0, 0, true])
 })
 
-test('a server that one machine fills with connections takes those of others, and says whose they are', async () => {
+test('a server accepts other addresses after one reaches its limit, and logs that address', async () => {
   const { server, log, connect } = await start({ connectionsMax: 20 })
   const taken = Array.from({ length: 25 }, () => connect('10.0.0.7')).filter(({ destroyed }) => !destroyed)
   expect(taken).toHaveLength(18)
   expect(log.warnings).toEqual([
-    { message: 'connection refused: too many', fields: { peer: '10.0.0.7', ofPeer: 18, connections: 18 } },
+    { message: 'connection rejected: too many connections', fields: { peer: '10.0.0.7', ofPeer: 18, connections: 18 } },
   ])
   expect(connect('10.0.0.8').destroyed).toBe(false)
   taken[0]?.destroy()
@@ -82,7 +82,7 @@ test('a server that one machine fills with connections takes those of others, an
   expect(connect('10.0.0.7').destroyed).toBe(false)
 })
 
-test('a server says that its answers back up, until they are read or their client is gone', async () => {
+test('isBackedUp is true while large responses are unread', async () => {
   const { server, connect } = await start({ bufferBytesMax: 10_000_000 })
   const ask = encodeFrame({ form: 0, code: MANY_BYTES, language: 0, version: 0, opaque: 1, flag: 0 }, {})
   const sockets = ['10.0.0.7', '10.0.0.8', '10.0.0.9'].map(connect)

@@ -16,7 +16,7 @@ function framed(payload: Uint8Array): Buffer {
   return frame
 }
 
-/** `bytes` in pieces of the given lengths, over and over; the pieces are copies, as those of a socket are. */
+/** Splits `bytes` into copies of the given lengths, cycling through them. */
 function chunksOf(bytes: Buffer, lengths: readonly number[]): Buffer[] {
   const chunks: Buffer[] = []
   for (let at = 0, i = 0; at < bytes.length; i++) {
@@ -33,15 +33,15 @@ function collector(maxBytes = FRAME_MAX_BYTES): { readonly splitter: FrameSplitt
   return { splitter: new FrameSplitter({ maxBytes, onFrame }), frames }
 }
 
-describe('a stream of frames', () => {
-  it.prop([payloads, cuts])('gives the same frames however it is cut into chunks', (list, lengths) => {
+describe('FrameSplitter', () => {
+  it.prop([payloads, cuts])('produces the same frames for any chunking', (list, lengths) => {
     const { splitter, frames } = collector()
     for (const chunk of chunksOf(Buffer.concat(list.map(framed)), lengths)) splitter.push(chunk)
     expect(frames.map((frame) => frame.toString('hex'))).toEqual(list.map((one) => Buffer.from(one).toString('hex')))
     expect(splitter.assemblyBytes).toBe(0)
   })
 
-  test.for([7, 10, 20])('keeps what a frame was, whatever becomes of the chunks of %i bytes', (length) => {
+  test.for([7, 10, 20])('does not retain chunks of %i bytes', (length) => {
     const { splitter, frames } = collector()
     const bytes = Buffer.concat([framed(Buffer.from('abcdef')), framed(Buffer.from('ghijkl'))])
     for (const chunk of chunksOf(bytes, [length])) {
@@ -54,7 +54,7 @@ describe('a stream of frames', () => {
   it.prop([
     fc.array(fc.tuple(fc.integer({ min: 4, max: 40_000 }), fc.boolean())),
     fc.integer({ min: 500, max: 70_000 }),
-  ])('leaves a large frame as it is until its block is let go', (wanted, length) => {
+  ])('does not reuse the block of a large frame before it is released', (wanted, length) => {
     const sent = wanted.map(([bytes], at) => Buffer.alloc(bytes, at))
     const kept: Buffer[] = []
     const onFrame = (frame: Buffer, block: Block | undefined): boolean => {
@@ -68,7 +68,7 @@ describe('a stream of frames', () => {
     expect(sent.map((frame, at) => kept[at]?.equals(frame))).toEqual(sent.map(() => true))
   })
 
-  test('is dropped from the frame on whose taker says stop', () => {
+  test('discards further input once onFrame returns false', () => {
     const frames: string[] = []
     const splitter = new FrameSplitter({
       maxBytes: 100,
@@ -81,7 +81,7 @@ describe('a stream of frames', () => {
   })
 })
 
-describe('a length that lies', () => {
+describe('frame length', () => {
   test.for([
     [FRAME_MAX_BYTES - 3, 'REMOTING_FRAME_TOO_LARGE'],
     [0x7fffffff, 'REMOTING_FRAME_TOO_LARGE'],
@@ -89,7 +89,7 @@ describe('a length that lies', () => {
     [0x16030100, 'REMOTING_FRAME_TOO_LARGE'],
     [0, 'REMOTING_FRAME_MALFORMED'],
     [3, 'REMOTING_FRAME_MALFORMED'],
-  ] as const)('of %i bytes ends the stream with %s, in one chunk and byte by byte', ([length, code]) => {
+  ] as const)('%i fails with %s, whether in one chunk or bytewise', ([length, code]) => {
     const bytes = Buffer.alloc(8)
     bytes.writeUInt32BE(length)
     for (const size of [8, 1]) {
@@ -102,7 +102,7 @@ describe('a length that lies', () => {
     }
   })
 
-  test('costs no memory beyond twice what was sent', () => {
+  test('does not allocate more than twice the bytes received', () => {
     const { splitter, frames } = collector()
     const start = Buffer.alloc(4)
     start.writeUInt32BE(FRAME_MAX_BYTES - 4)
@@ -114,7 +114,7 @@ describe('a length that lies', () => {
     expect(frames).toEqual([])
   })
 
-  test('of which half has come is put together in what it has, and no more', () => {
+  test('caps the size of the assembly buffer', () => {
     const { splitter, frames } = collector()
     const bytes = framed(Buffer.alloc(130_000, 1))
     splitter.push(bytes.subarray(0, 65_536))
@@ -124,7 +124,7 @@ describe('a length that lies', () => {
     expect(frames.map((frame) => frame.buffer.byteLength)).toEqual([130_000])
   })
 
-  test('is none at the limit', () => {
+  test('is accepted at exactly the limit', () => {
     const { splitter, frames } = collector()
     const bytes = framed(Buffer.alloc(FRAME_MAX_BYTES - 4, 1))
     for (const chunk of chunksOf(bytes, [65_536])) splitter.push(chunk)
@@ -132,7 +132,7 @@ describe('a length that lies', () => {
   })
 })
 
-/** The stupid way: everything joined first. Gives the frames, and the code of the error that ends the stream. */
+/** Reference model over the concatenated input. Returns the frames and the terminating error code. */
 function model(bytes: Buffer, maxBytes: number): { readonly frames: string[]; readonly error: string | undefined } {
   const frames: string[] = []
   for (let at = 0; bytes.length - at >= 4; ) {
@@ -146,7 +146,7 @@ function model(bytes: Buffer, maxBytes: number): { readonly frames: string[]; re
   return { frames, error: undefined }
 }
 
-/** Bytes that are often nearly frames: lengths around every limit, with anything behind them. */
+/** Near-valid input: lengths around each limit, followed by arbitrary bytes. */
 const nearlyFrames = fc
   .array(
     fc.tuple(
@@ -165,7 +165,7 @@ const nearlyFrames = fc
     ),
   )
 
-describe('the splitter under fuzzing', () => {
+describe('FrameSplitter fuzzing', () => {
   it.prop(
     [
       fc.oneof(
@@ -177,7 +177,7 @@ describe('the splitter under fuzzing', () => {
     {
       numRuns: 3000,
     },
-  )('finds what the naive model finds, and throws nothing but its two errors', (bytes, lengths) => {
+  )('agrees with the reference model on frames and errors', (bytes, lengths) => {
     const { splitter, frames } = collector(64)
     let error: string | undefined
     for (const chunk of chunksOf(bytes, lengths)) {

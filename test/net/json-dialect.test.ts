@@ -6,25 +6,25 @@ import { JSON_DEPTH_MAX } from '../../src/net/json-limits.ts'
 
 const queue = { brokerName: 'b', queueId: 0, topic: 't' }
 
-/** Numbers that JSON gives back as they were. */
+/** Normalized to values that survive a JSON round trip. */
 const json = fc.jsonValue({ maxDepth: 4 }).map((value) => JSON.parse(JSON.stringify(value)) as unknown)
 
 const deep = (levels: number): string => `${'{0:'.repeat(levels)}1${'}'.repeat(levels)}`
 
-describe('the dialect', () => {
-  it.prop([json])('is JSON where JSON will do', (value) => {
+describe('fastjson dialect', () => {
+  it.prop([json])('equals standard JSON for plain values', (value) => {
     expect(toJson(value)).toBe(JSON.stringify(value))
     expect(parseJson(toJson(value))).toEqual(value)
   })
 
   it.prop([
     fc.array(fc.tuple(fc.record({ topic: fc.string(), queueId: fc.integer() }), json), { minLength: 1, maxLength: 6 }),
-  ])('keeps maps whose keys are objects', (pairs) => {
+  ])('round-trips maps with object keys', (pairs) => {
     expect(parseJson(toJson({ offsetTable: new Map(pairs) }))).toEqual({ offsetTable: new Map(pairs) })
   })
 
   it.prop([fc.uniqueArray(fc.tuple(fc.integer(), json), { selector: ([key]) => key, maxLength: 6 })])(
-    'keeps maps whose keys are numbers, quoted or not',
+    'round-trips maps with numeric keys, quoted or not',
     (pairs) => {
       const map = new Map(pairs)
       const expected = Object.fromEntries(pairs)
@@ -33,14 +33,14 @@ describe('the dialect', () => {
     },
   )
 
-  test('looks as fastjson writes it', () => {
+  test('matches fastjson output', () => {
     expect(toJson({ brokerAddrs: new Map([[0, 'a:1']]) })).toBe('{"brokerAddrs":{0:"a:1"}}')
     expect(toJson({ offsetTable: new Map([[queue, { maxOffset: 1 }]]) })).toBe(
       '{"offsetTable":{{"brokerName":"b","queueId":0,"topic":"t"}:{"maxOffset":1}}}',
     )
   })
 
-  test('in standard form quotes and sorts the keys of maps', () => {
+  test('quotes and sorts map keys in standard mode', () => {
     const map = new Map([
       [10, 'b'],
       [2, 'a'],
@@ -66,7 +66,7 @@ describe('the dialect', () => {
     ['{0:"\\u00zz"}', undefined],
     ['', undefined],
     ['{0:maybe}', undefined],
-  ] as const)('reads %s', ([text, expected]) => {
+  ] as const)('parses %s', ([text, expected]) => {
     let value: unknown
     let code: string | undefined
     try {
@@ -77,7 +77,7 @@ describe('the dialect', () => {
     expect([value, code]).toEqual([expected, expected === undefined ? 'REMOTING_BODY_INVALID' : undefined])
   })
 
-  test('is refused when it is nested too deep, not followed until the stack ends', () => {
+  test('rejects deep nesting without overflowing the stack', () => {
     expect(parseJson(deep(JSON_DEPTH_MAX))).toBeDefined()
     expect(() => parseJson(deep(JSON_DEPTH_MAX + 1))).toThrow('nested deeper than 64')
     expect(() => parseJson('['.repeat(1_000_000))).toThrow('nested deeper than 64')
@@ -92,7 +92,7 @@ describe('the dialect', () => {
     {
       numRuns: 5000,
     },
-  )('of any text is read or refused with the one error', (parts) => {
+  )('fails only with REMOTING_BODY_INVALID on arbitrary text', (parts) => {
     try {
       parseJson(parts.join(''))
     } catch (error) {

@@ -31,7 +31,7 @@ describe.for(['dialled', 'accepted'] as const)('a socket that was %s', (end) => 
     return end === 'dialled' ? [dialled, accepted] : [accepted, dialled]
   }
 
-  test('is read in the order in which it was written to', async () => {
+  test('delivers data in order', async () => {
     const [near, far] = await ends()
     const chunks: Buffer[] = []
     near.on('data', (chunk: Buffer) => chunks.push(Buffer.from(chunk)))
@@ -44,7 +44,7 @@ describe.for(['dialled', 'accepted'] as const)('a socket that was %s', (end) => 
     expect(Buffer.concat(chunks).equals(sent)).toBe(true)
   })
 
-  test('keeps what comes before anybody listens, whatever is read elsewhere meanwhile', async () => {
+  test('buffers data that arrives before a listener is attached', async () => {
     const [near, far] = await ends()
     far.write('early')
     await vi.waitFor(() => expect(near.readableLength).toBe(5))
@@ -68,7 +68,7 @@ test('an outbound socket reuses one read buffer', async () => {
   expect(buffers.size).toBe(1)
 })
 
-test('a dialled socket that is paused reads nothing until it goes on, and hears of the end', async () => {
+test('a paused outbound socket delivers data and end-of-stream only after resume', async () => {
   const { dialled, accepted } = await connected()
   const heard: string[] = []
   dialled.on('data', (chunk: Buffer) => {
@@ -89,7 +89,7 @@ test('a dialled socket that is paused reads nothing until it goes on, and hears 
   await vi.waitFor(() => expect(heard).toEqual(['one', 'two', 'end']))
 })
 
-test('an accepted socket that is paused keeps what comes, in its order, and only so much', async () => {
+test('a paused inbound socket buffers a bounded amount, in order', async () => {
   const { dialled, accepted } = await connected()
   const chunks: Buffer[] = []
   accepted.on('data', (chunk: Buffer) => chunks.push(Buffer.from(chunk))).pause()
@@ -102,7 +102,7 @@ test('an accepted socket that is paused keeps what comes, in its order, and only
   await vi.waitFor(() => expect(Buffer.concat(chunks).equals(sent)).toBe(true))
 })
 
-test('an accepted socket that is paused learns that its client has gone', async () => {
+test('a paused inbound socket detects a disconnect', async () => {
   const { dialled, accepted } = await connected()
   accepted.on('data', () => accepted.pause())
   dialled.write('one')
@@ -111,7 +111,7 @@ test('an accepted socket that is paused learns that its client has gone', async 
   await vi.waitFor(() => expect(accepted.closed).toBe(true))
 })
 
-test('a listener is closed once what it accepted is gone', async () => {
+test('closing a listener waits for its accepted sockets', async () => {
   const accepted = deferred<StreamSocket>()
   const accept = (socket: StreamSocket): void => accepted.resolve(socket)
   const listener = await nodeSockets.listen({ host: '127.0.0.1', port: 0, accept, failed() {} })
@@ -126,9 +126,9 @@ test('a listener is closed once what it accepted is gone', async () => {
   await closing
 })
 
-test('what is lent to a socket is held until the system has taken all of it', async () => {
+test('writeAll holds leases until the write completes', async () => {
   const { dialled, accepted } = await connected()
-  // More than the system takes for a socket that is not read.
+  // Larger than the kernel's socket buffers.
   const bytes = 32 * 1024 * 1024
   const blocks = new BufferPool(bytes)
   const block = blocks.take(bytes)

@@ -1,4 +1,4 @@
-/** Ports that speak TLS, over real sockets. */
+/** TLS listeners, over real sockets. */
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
@@ -27,7 +27,7 @@ interface Port {
   ask(tls?: ClientTls | (() => ClientTls), body?: Buffer): Promise<number>
 }
 
-/** `how` undefined: a port that speaks no TLS. */
+/** Starts a server; plain text if `tlsOptions` is undefined. */
 async function open(how?: Partial<ListeningByTls>, more: Partial<ServerDeps> = {}): Promise<Port> {
   const log = new RecordedLog()
   const clock = how?.clock ?? systemClock
@@ -62,7 +62,7 @@ async function open(how?: Partial<ListeningByTls>, more: Partial<ServerDeps> = {
   }
 }
 
-/** Connects, says no more than `bytes`, and hears when that ends. */
+/** Connects and sends `bytes`. `closed` resolves when the socket closes. */
 async function begin(server: RemotingServer, bytes: Buffer): Promise<{ readonly gone: Promise<unknown> }> {
   const socket = connect(server.port, host)
   socket.on('error', () => undefined)
@@ -72,8 +72,8 @@ async function begin(server: RemotingServer, bytes: Buffer): Promise<{ readonly 
   return { gone: once(socket, 'close') }
 }
 
-describe('a port', () => {
-  test('that is permissive takes clients by TLS and others, whatever they send at once', async () => {
+describe('a listener', () => {
+  test('in permissive mode accepts TLS and plain text, including large first requests', async () => {
     const port = await open({ isPlainTaken: true })
     const large = Buffer.alloc(3_000_000, 7)
     for (const tls of [undefined, clientAs(), clientAs('client')]) {
@@ -83,32 +83,32 @@ describe('a port', () => {
     expect(port.log.warnings).toEqual([])
   })
 
-  test('that enforces TLS ends others, and says so once however often they come', async () => {
+  test('in enforcing mode rejects plain text and logs it once', async () => {
     const port = await open({})
     expect(await port.ask(clientAs())).toBe(1)
     for (let times = 0; times < 3; times++) await expect(port.ask()).rejects.toThrow('connection closed')
     expect(port.log.warnings).toEqual([
-      { message: 'connection refused: the peer does not speak TLS', fields: { peer: host } },
+      { message: 'connection rejected: the peer does not use TLS', fields: { peer: host } },
     ])
   })
 
-  test('without TLS ends those who speak it, and says so once however often they come', async () => {
+  test('without TLS rejects TLS clients and logs it once', async () => {
     const port = await open()
     for (let times = 0; times < 3; times++) {
       await expect(port.ask(clientAs())).rejects.toMatchObject({ code: 'REMOTING_CONNECT_FAILED' })
     }
-    expect(port.log.texts).toEqual(['connection closed: the peer speaks TLS (tls.server.mode)'])
+    expect(port.log.texts).toEqual(['connection closed: the peer uses TLS (see tls.server.mode)'])
   })
 
-  test('that is probed by who speaks something else says so once however often it comes', async () => {
+  test('rejects other protocols and logs it once', async () => {
     const port = await open()
     for (let times = 0; times < 3; times++) {
       await (await begin(port.server, Buffer.from('GET / HTTP/1.1\r\n\r\n'))).gone
     }
-    expect(port.log.texts).toEqual(['connection closed: the peer sent what is no remoting command'])
+    expect(port.log.texts).toEqual(['connection closed: the input is malformed and contains no remoting command'])
   })
 
-  test('is not believed by a client with another authority, or under another name', async () => {
+  test('is rejected by clients that expect another CA or server name', async () => {
     const port = await open({})
     const failed = { code: 'REMOTING_CONNECT_FAILED' }
     await expect(port.ask({ ca: pem('stranger.pem') })).rejects.toMatchObject(failed)
@@ -118,11 +118,11 @@ describe('a port', () => {
   })
 })
 
-test('a client whose certificate is renewed while it runs shows the new one with its next connection', async () => {
+test('a client presents a renewed certificate on its next connection', async () => {
   const { server, log } = await open({ check: clientCheck({ auth: 'require', isVerified: true }) })
   let who: ClientTls | undefined = clientAs('client')
   const tls = (): ClientTls => {
-    if (who === undefined) throw new Error('it is being written')
+    if (who === undefined) throw new Error('the certificate is being replaced')
     return who
   }
   const client = new RemotingClient({
@@ -133,7 +133,7 @@ test('a client whose certificate is renewed while it runs shows the new one with
   onTestFinished(() => client.close())
   const place = `${host}:${server.port}`
   const ask = async (): Promise<number> => {
-    client.disconnect(place, 'to dial anew')
+    client.disconnect(place, 'force a reconnect')
     return (await client.invoke(place, { code: ECHO, body: Buffer.alloc(1) }, 5_000)).code
   }
   expect(await ask()).toBe(1)
@@ -146,23 +146,23 @@ test('a client whose certificate is renewed while it runs shows the new one with
   expect(await ask()).toBe(1)
 })
 
-describe('who may come in', () => {
+describe('client certificate check', () => {
   type Who = undefined | 'client' | 'stranger' | 'node'
   const rows: readonly (readonly [string, ClientRule, readonly Who[], readonly Who[]])[] = [
-    ['nobody is asked', { auth: 'none', isVerified: false }, [undefined, 'client', 'stranger'], []],
-    ['who likes shows any', { auth: 'optional', isVerified: false }, [undefined, 'client', 'stranger'], []],
-    ['who likes shows a good one', { auth: 'optional', isVerified: true }, [undefined, 'client'], ['stranger']],
-    ['all show any', { auth: 'require', isVerified: false }, ['client', 'stranger'], [undefined]],
-    ['all show a good one', { auth: 'require', isVerified: true }, ['client', 'node'], [undefined, 'stranger']],
+    ['not requested', { auth: 'none', isVerified: false }, [undefined, 'client', 'stranger'], []],
+    ['optional, unverified', { auth: 'optional', isVerified: false }, [undefined, 'client', 'stranger'], []],
+    ['optional, verified', { auth: 'optional', isVerified: true }, [undefined, 'client'], ['stranger']],
+    ['required, unverified', { auth: 'require', isVerified: false }, ['client', 'stranger'], [undefined]],
+    ['required, verified', { auth: 'require', isVerified: true }, ['client', 'node'], [undefined, 'stranger']],
   ]
-  test.for(rows)('where %s', async ([, rule, taken, refused]) => {
+  test.for(rows)('mode: %s', async ([, rule, taken, refused]) => {
     const port = await open({ check: clientCheck(rule) })
     for (const who of taken) expect(await port.ask(clientAs(who))).toBe(1)
     for (const who of refused) await expect(port.ask(clientAs(who))).rejects.toThrow('closed')
-    expect(port.log.texts).toEqual(refused.length > 0 ? ['connection refused: its certificate'] : [])
+    expect(port.log.texts).toEqual(refused.length > 0 ? ['connection rejected: invalid certificate'] : [])
   })
 
-  test('as a node are nodes alone, and no client with a certificate of the same authority', async () => {
+  test('nodeCheck rejects client certificates from the same CA', async () => {
     const port = await open({ check: nodeCheck })
     expect(await port.ask(clientAs('node'))).toBe(1)
     for (const who of [undefined, 'client', 'stranger'] as const) {
@@ -174,13 +174,13 @@ describe('who may come in', () => {
 describe('a handshake', () => {
   const begun = Buffer.from([0x16, 3, 1, 0, 200, 1])
 
-  test('that does not come to its end counts as a connection, and ends after its time', async () => {
+  test('counts as a connection while incomplete, and times out', async () => {
     const clock = new StandingClock()
     const port = await open({ clock }, { connectionsMax: 1 })
     const { gone } = await begin(port.server, begun)
-    // The first may still be on its way to the port.
+    // The server may not have seen the first connection yet.
     await vi.waitFor(() => expect(port.ask(clientAs())).rejects.toMatchObject({ code: 'REMOTING_CONNECT_FAILED' }))
-    expect(port.log.texts).toContain('connection refused: too many')
+    expect(port.log.texts).toContain('connection rejected: too many connections')
     await vi.waitFor(() => {
       clock.advance(10_000)
       return expect(port.ask(clientAs())).resolves.toBe(1)
@@ -188,7 +188,7 @@ describe('a handshake', () => {
     await gone
   })
 
-  test('that is under way, or has not begun, holds up no stop', async () => {
+  test('does not delay shutdown', async () => {
     const { server } = await open({})
     const both = [await begin(server, begun), await begin(server, Buffer.alloc(0))]
     await server.close()

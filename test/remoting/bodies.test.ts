@@ -16,8 +16,8 @@ const body = (json: string): Buffer => Buffer.from(json)
 const consumersOf = (json: string): unknown =>
   HeartbeatData.decode(body(`{"clientID":"c","consumerDataSet":[{"groupName":"g",${json}}]}`)).consumerDataSet
 
-describe('a body', () => {
-  test('takes the defaults of the Java class for what is absent or null', () => {
+describe('body codec', () => {
+  test('uses the Java defaults for absent and null members', () => {
     expect(TopicConfig.decode(body('{"topicName":"t","perm":null}'))).toEqual({
       attributes: new Map(),
       order: false,
@@ -36,11 +36,11 @@ describe('a body', () => {
     })
   })
 
-  test('ignores members that it does not know', () => {
+  test('ignores unknown members', () => {
     expect(HeartbeatData.decode(body('{"clientID":"c","future":[{}]}')).clientID).toBe('c')
   })
 
-  test('of a heartbeat names a consumer’s kind as Java’s clients do, also where C++ gives their place', () => {
+  test('accepts enums by name in any case and by ordinal', () => {
     const names = { consumeType: 'CONSUME_PASSIVELY', messageModel: 'CLUSTERING' }
     const from = { consumeFromWhere: 'CONSUME_FROM_FIRST_OFFSET' }
     expect(consumersOf('"consumeFromWhere":4,"consumeType":1,"messageModel":1')).toMatchObject([{ ...names, ...from }])
@@ -48,7 +48,7 @@ describe('a body', () => {
     expect(consumersOf('"messageModel":"LATER"')).toMatchObject([{ messageModel: 'LATER' }])
   })
 
-  test('is read with names in any case, as fastjson does: a client for .NET (NewLife.RocketMQ) writes capitals', () => {
+  test('matches member names case-insensitively, as NewLife.RocketMQ (.NET) requires', () => {
     const subscription = '{"Topic":"t","ExpressionType":"TAG","SubString":"*","SubVersion":638278631107467070}'
     const consumer = `{"ConsumeType":"CONSUME_ACTIVELY","GroupName":"g","SubscriptionDataSet":[${subscription}]}`
     expect(HeartbeatData.decode(body(`{"ClientID":"c","ConsumerDataSet":[${consumer}]}`))).toMatchObject({
@@ -58,7 +58,7 @@ describe('a body', () => {
     expect(HeartbeatData.decode(body('{"ClientID":"c","clientID":"d"}')).clientID).toBe('d')
   })
 
-  test('keyed by queues is read from fastjson’s form, and from keys that are JSON in a string', () => {
+  test('reads queue keys as fastjson objects and as JSON strings', () => {
     const fastjson = '{"offsetTable":{{"brokerName":"b","queueId":3,"topic":"t"}:17}}'
     const standard = '{"offsetTable":{"{\\"topic\\":\\"t\\",\\"brokerName\\":\\"b\\",\\"queueId\\":3}":17}}'
     expect(ResetOffsetBody.decode(body(fastjson)).offsetTable).toEqual([[queue, 17]])
@@ -66,7 +66,7 @@ describe('a body', () => {
     expect(String(ResetOffsetBody.encode({ offsetTable: [[queue, 17]] }))).toBe(fastjson)
   })
 
-  test('of a client’s running queues is read, as it answers 307', () => {
+  test('decodes ConsumerRunningInfo', () => {
     const json =
       '{"mqTable":{{"brokerName":"b","queueId":3,"topic":"t"}:{"commitOffset":5,"droped":false}},' +
       '"properties":{"PROP_CONSUME_TYPE":"CONSUME_PASSIVELY"},"statusTable":{"t":{"consumeRT":1.5}}}'
@@ -75,7 +75,7 @@ describe('a body', () => {
     expect(info.statusTable.get('t')?.consumeRT).toBe(1.5)
   })
 
-  test('of offsets by client and queue survives both ways', () => {
+  test('round-trips offsets by client and queue', () => {
     const status = {
       consumerTable: new Map([['client', [[queue, 4]] as const]]),
       messageQueueTable: [[queue, 5]] as const,
@@ -83,7 +83,7 @@ describe('a body', () => {
     expect(GetConsumerStatusBody.decode(GetConsumerStatusBody.encode(status))).toEqual(status)
   })
 
-  it.prop([fc.dictionary(fc.string(), fc.maxSafeInteger())])('keeps maps with any key', (table) => {
+  it.prop([fc.dictionary(fc.string(), fc.maxSafeInteger())])('round-trips maps with arbitrary keys', (table) => {
     const shape = bodyOf(mapOf(integer))
     const map = new Map(Object.entries(table))
     expect(shape.decode(shape.encode(map))).toEqual(map)
@@ -92,22 +92,22 @@ describe('a body', () => {
 
   test.for([
     ['{"clientID":7}', undefined],
-    ['{"clientID":{}}', 'the body.clientID is no string'],
+    ['{"clientID":{}}', 'the body.clientID is not a string'],
     ['{}', 'the body.clientID is missing'],
-    ['[]', 'the body is no object'],
+    ['[]', 'the body is not an object'],
     ['', 'the body is empty'],
-    ['{"clientID":"c","producerDataSet":{}}', 'the body.producerDataSet is no list'],
+    ['{"clientID":"c","producerDataSet":{}}', 'the body.producerDataSet is not a list'],
     ['{"clientID":"c","producerDataSet":[{},{}]}', 'the body.producerDataSet[0].groupName is missing'],
-    ['{"clientID":"c","heartbeatFingerprint":1.5}', 'the body.heartbeatFingerprint is no integer'],
-    ['{"clientID":"c","withoutSub":"perhaps"}', 'the body.withoutSub is no boolean'],
-    ['{"clientID', 'the body cannot be read: no JSON at character 11: a string does not end'],
-  ] as const)('%s is refused with its place: %s', ([json, message]) => {
+    ['{"clientID":"c","heartbeatFingerprint":1.5}', 'the body.heartbeatFingerprint is not an integer'],
+    ['{"clientID":"c","withoutSub":"perhaps"}', 'the body.withoutSub is not a boolean'],
+    ['{"clientID', 'the body cannot be read: invalid JSON at character 11: unterminated string'],
+  ] as const)('validates %s: %s', ([json, message]) => {
     expect(failure(() => HeartbeatData.decode(body(json)))).toEqual(
       message === undefined ? undefined : ['REMOTING_BODY_INVALID', message],
     )
   })
 
-  test('takes numbers and booleans in quotes, as fastjson does', () => {
+  test('accepts quoted numbers and booleans, as fastjson does', () => {
     expect([
       integer.read('5', ''),
       decimal.read('1.5', ''),
@@ -115,13 +115,13 @@ describe('a body', () => {
       flag.read(0, ''),
       text.read(5, ''),
     ]).toEqual([5, 1.5, true, false, '5'])
-    expect(failure(() => integer.read('', 'x'))).toEqual(['REMOTING_BODY_INVALID', 'x is no integer'])
-    expect(failure(() => decimal.read('', 'x'))).toEqual(['REMOTING_BODY_INVALID', 'x is no number'])
-    expect(failure(() => mapOf(anything).read([], 'x'))).toEqual(['REMOTING_BODY_INVALID', 'x is no map'])
+    expect(failure(() => integer.read('', 'x'))).toEqual(['REMOTING_BODY_INVALID', 'x is not an integer'])
+    expect(failure(() => decimal.read('', 'x'))).toEqual(['REMOTING_BODY_INVALID', 'x is not a number'])
+    expect(failure(() => mapOf(anything).read([], 'x'))).toEqual(['REMOTING_BODY_INVALID', 'x is not a map'])
     expect(listOf(anything).read([1, 'a', null], 'x')).toEqual([1, 'a', null])
   })
 
-  test('of a route and of consume stats is written as stock servers write it', () => {
+  test('encodes routes and consume stats like stock servers', () => {
     const route = {
       brokerDatas: [
         {
@@ -165,7 +165,7 @@ describe('a compressed registration', () => {
   it.prop([
     fc.uniqueArray(config, { selector: ({ topicName }) => topicName, maxLength: 8 }),
     fc.array(fc.string(), { maxLength: 3 }),
-  ])('says what the plain one says', (configs, filterServerList) => {
+  ])('decodes to the same value as the plain form', (configs, filterServerList) => {
     const plain = RegisterBrokerBody.read({ filterServerList }, 'body')
     const full = {
       filterServerList,
@@ -181,17 +181,17 @@ describe('a compressed registration', () => {
   })
 
   test.for<readonly [string, Buffer]>([
-    ['is no zlib stream', Buffer.from('nothing')],
-    ['ends too early', packed(2, '{}')],
-    ['lies about a length', packed(2, '{}', 1, 100, 'T 1 1 6 SINGLE_TAG')],
+    ['is not a zlib stream', Buffer.from('nothing')],
+    ['is truncated', packed(2, '{}')],
+    ['has an invalid length', packed(2, '{}', 1, 100, 'T 1 1 6 SINGLE_TAG')],
     ['has a negative count', packed(2, '{}', -1)],
-    ['has a topic that is none', packed(2, '{}', 1, 3, 'T 1', 2, '[]', 0)],
-    ['grows beyond all bounds', deflateSync(Buffer.alloc(80_000_000))],
-  ])('that %s is refused', ([, bytes]) => {
+    ['has a malformed topic', packed(2, '{}', 1, 3, 'T 1', 2, '[]', 0)],
+    ['exceeds the decompressed size limit', deflateSync(Buffer.alloc(80_000_000))],
+  ])('is rejected if it %s', ([, bytes]) => {
     expect(failure(() => decodeCompressed(bytes, 479))?.[0]).toBe('REMOTING_BODY_INVALID')
   })
 
-  test('with attributes that cannot be read goes without them', () => {
+  test('drops unparsable attributes', () => {
     const bytes = packed(2, '{}', 1, 21, 'T 1 2 6 MULTI_TAG {"a', 2, '[]', 0)
     expect(decodeCompressed(bytes, 479).topicConfigSerializeWrapper.topicConfigTable.get('T')).toMatchObject({
       attributes: new Map(),
@@ -212,7 +212,7 @@ test('data versions are ordered by state, then counter, then time', () => {
   expect([sameDataVersion(a, { ...a }), sameDataVersion(c, d)]).toEqual([true, false])
 })
 
-/** Numbers as 32-bit words, texts as they are, deflated. */
+/** Deflates the concatenation of 32-bit numbers and strings. */
 function packed(...pieces: readonly (number | string)[]): Buffer {
   const parts = pieces.map((piece) => {
     if (typeof piece === 'string') return Buffer.from(piece)

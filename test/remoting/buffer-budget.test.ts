@@ -1,4 +1,4 @@
-/** Peers that begin frames and do not end them, over real sockets. */
+/** The buffer budget against peers that never complete their frames, over real sockets. */
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { expect, onTestFinished, test, vi } from 'vitest'
@@ -14,7 +14,7 @@ import { RecordedLog } from '../support/recorded-log.ts'
 const ECHO = 1000
 const MiB = 1024 * 1024
 
-/** A server that lets frames that are not whole hold 5 MiB, a client of it, and a peer that ends none. */
+/** Starts a server with a 5 MiB buffer budget and a client. */
 async function start(limits: Partial<ServerDeps> = { bufferBytesMax: 5 * MiB }) {
   const log = new RecordedLog()
   const routes = [
@@ -35,7 +35,7 @@ async function start(limits: Partial<ServerDeps> = { bufferBytesMax: 5 * MiB }) 
   onTestFinished(() => client.close())
   const ask = async (bytes: number): Promise<number> =>
     (await client.invoke(`127.0.0.1:${server.port}`, { code: ECHO, body: Buffer.alloc(bytes) }, 20_000)).code
-  /** Says that it sends 3 MiB, and sends a little less. */
+  /** Declares a 3 MiB frame and sends slightly less. */
   const begin = async (): Promise<Socket> => {
     const socket = connect(server.port, '127.0.0.1').on('error', () => undefined)
     onTestFinished(() => void socket.destroy())
@@ -48,7 +48,7 @@ async function start(limits: Partial<ServerDeps> = { bufferBytesMax: 5 * MiB }) 
   return { server, log, ask, begin }
 }
 
-test('peers that begin large frames and do not end them take no more memory than they may, and keep no small request out', async () => {
+test('incomplete large frames stay within the budget and do not block small requests', async () => {
   const { server, log, ask, begin } = await start()
   const peers = [await begin(), await begin()]
   await Promise.race(peers.map((peer) => new Promise((gone) => peer.once('close', gone))))
@@ -60,7 +60,7 @@ test('peers that begin large frames and do not end them take no more memory than
   expect(await ask(3 * MiB)).toBe(3 * MiB)
 })
 
-test('a peer that does not end its frame gives way to the large requests of others', async () => {
+test('a stalled peer is evicted in favour of large requests from others', async () => {
   const { ask, begin } = await start()
   const peer = await begin()
   const gone = new Promise((resolve) => peer.once('close', resolve))
@@ -69,7 +69,7 @@ test('a peer that does not end its frame gives way to the large requests of othe
   await gone
 })
 
-test('unauthenticated connections have a budget of their own, which an authenticated one leaves', async () => {
+test('unauthenticated connections use a separate budget until they authenticate', async () => {
   const { ask, begin } = await start({ unauthenticatedBufferBytesMax: 5 * MiB })
   const peers = [await begin(), await begin()]
   await Promise.race(peers.map((peer) => new Promise((gone) => peer.once('close', gone))))
@@ -102,7 +102,7 @@ test('eviction takes the heaviest address first, then stale holders, then the la
   expect(evicted).toEqual(['stale', 'greedy'])
 })
 
-test('large frames are admitted in turns, and a stalled one does not hold up the others', () => {
+test('admits large frames in sequence, and a stalled one does not block the others', () => {
   const { time, budget, hold } = budgetOf(100)
   const [a, b, c] = [hold('a', 1, 30), hold('b', 1, 30), hold('c', 1, 30)]
   expect([budget.admit(a, false), budget.admit(b, false)]).toEqual([true, false])

@@ -12,7 +12,7 @@ import { nodeSockets, type Sockets } from '../../src/net/sockets.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { until } from '../support/until.ts'
 
-test('what is asked while a connection breaks goes over the next one', async () => {
+test('a retry from a failure callback uses a new connection', async () => {
   const accepted: Connection[] = []
   const cutFirst = route({
     code: 1,
@@ -38,7 +38,7 @@ test('what is asked while a connection breaks goes over the next one', async () 
   expect(ends).toEqual(['REMOTING_CONNECTION_CLOSED', undefined, 0])
 })
 
-/** A client that can dial a server and never comes to be connected, as where a machine is gone; and one that can. */
+/** A server and a client with a manual clock. Unless `isConnected`, connection attempts never complete. */
 async function dialling(isConnected: boolean) {
   const clock = new ManualClock()
   const world = { clock: systemClock, log: silentLog }
@@ -57,7 +57,7 @@ async function dialling(isConnected: boolean) {
   return { clock, client, server, address, ends, ask }
 }
 
-test('a request waits for its connection no longer than it may take', async () => {
+test('the request timeout includes the time to connect', async () => {
   const { clock, ends, ask } = await dialling(false)
   ask(500)
   ask(2_000)
@@ -67,21 +67,21 @@ test('a request waits for its connection no longer than it may take', async () =
   expect(ends).toHaveLength(2)
 })
 
-test('an address that is given up is dialled no more, and who waited for it hears so', async () => {
+test('disconnect aborts a connection attempt and fails its waiters', async () => {
   const { client, address, ends, ask } = await dialling(false)
   ask(2_000)
-  client.disconnect(address, 'it leads no more')
+  client.disconnect(address, 'no longer the leader')
   expect(ends).toEqual(['REMOTING_CONNECT_FAILED'])
 })
 
-test('a connection by which nothing comes is left when an answer is overdue, and one by which something does is not', async () => {
+test('closes a connection only after it has received nothing for the full interval', async () => {
   const { clock, client, address, ends, ask } = await dialling(true)
   const connection = await client.connect(address)
   ask(3_000)
   clock.advance(15_000)
   ask(3_000, 2)
   clock.turn()
-  await until('an answer', () => ends.length === 2)
+  await until('a response', () => ends.length === 2)
   clock.advance(15_000)
   client.leaveSilent(address)
   expect(connection.closed).toBe(false)
@@ -90,29 +90,29 @@ test('a connection by which nothing comes is left when an answer is overdue, and
   expect([connection.closed, ends]).toEqual([true, ['REMOTING_TIMEOUT', 3]])
 })
 
-test('an answer that came while the process stood still counts, though its time is over when it is read', async () => {
+test('a response received during a process pause does not time out', async () => {
   const { clock, client, address, ends, ask } = await dialling(true)
   await client.connect(address)
   ask(3_000, 2)
   clock.turn()
   clock.stall(5_000)
-  await until('an answer', () => ends.length > 0)
+  await until('a response', () => ends.length > 0)
   clock.turn()
   expect(ends).toEqual([3])
 })
 
-test('a server that stops answers what is on its way to it, and leaves nobody to guess', async () => {
+test('a stopping server responds to requests that are already in transit', async () => {
   const { clock, client, server, address, ends, ask } = await dialling(true)
   await client.connect(address)
   const stopped = server.close(5_000)
   ask(3_000, 2)
   clock.turn()
-  await until('an answer', () => ends.length > 0)
+  await until('a response', () => ends.length > 0)
   expect(ends).toEqual([3])
   await stopped
 })
 
-test('a connection keeps nothing of the web request that needed it first', async () => {
+test('a connection does not retain the async context of its first caller', async () => {
   const { address } = await dialling(true)
   const client = new RemotingClient({ clock: systemClock, log: silentLog })
   onTestFinished(() => client.close())

@@ -8,13 +8,13 @@ import { until } from '../support/until.ts'
 
 const host = '127.0.0.1'
 
-test('a program that waits for its server to stop goes on when whoever was connected leaves first', async () => {
+test('close keeps the process alive even if all clients disconnect first', async () => {
   const awake = new AwakeClock()
   const router = new Router({ routes: [], log: silentLog })
   const server = new RemotingServer({ host, port: 0, router, clock: awake.clock, log: silentLog })
   await server.listen()
   const socket = connect({ host, port: server.port })
-  await until('it is connected', () => server.connections.size === 1)
+  await until('the client is connected', () => server.connections.size === 1)
   awake.holdsAtWaits.length = 0
   const closed = server.close(1_000)
   socket.destroy()

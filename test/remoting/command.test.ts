@@ -31,7 +31,7 @@ function texts(record: HeaderRecord): Record<string, string> {
   )
 }
 
-/** A frame without its length word. */
+/** Builds a frame without its length prefix. */
 function jsonFrame(text: string | Buffer): Buffer {
   const bytes = Buffer.from(text)
   const word = Buffer.alloc(4)
@@ -52,9 +52,9 @@ function field(value: unknown, name: string): object | undefined {
   return typeof found === 'object' && found !== null ? found : undefined
 }
 
-describe('a command', () => {
+describe('command codec', () => {
   it.prop([head, header, fc.option(words, { nil: undefined }), fc.uint8Array({ maxLength: 6000 })])(
-    'that was written is read as it was, in both forms',
+    'round-trips in both header encodings',
     (parts, fields, remark, bytes) => {
       const frame = encodeFrame(parts, { header: fields, remark, body: Buffer.from(bytes) })
       expect(frame.readUInt32BE(0)).toBe(frame.length - 4)
@@ -86,7 +86,7 @@ describe('a command', () => {
   )
 
   it.prop([sendFields, int32, fc.option(anyText, { nil: undefined })])(
-    'in JSON form without a space, as stock clients write it, is read as JSON.parse reads it',
+    'decodes compact JSON the same as the JSON.parse fallback',
     (extFields, opaque, remark) => {
       const parts = { code: 310, extFields, flag: 0, language: 'JAVA', opaque, remark, version: 479 }
       const frames = [0, 1].map((space) => jsonFrame(JSON.stringify(parts, undefined, space)))
@@ -100,7 +100,7 @@ describe('a command', () => {
   )
 
   it.prop([sendFields, fc.nat(), fc.integer({ min: 0, max: 255 })])(
-    'in JSON form with a changed byte is refused, or read as JSON.parse reads it',
+    'rejects a mutated JSON header or agrees with JSON.parse',
     (extFields, place, byte) => {
       const text = Buffer.from(JSON.stringify({ code: 310, extFields, opaque: 7, version: 479 }))
       text[place % text.length] = byte
@@ -113,7 +113,7 @@ describe('a command', () => {
 
   it.prop([
     fc.array(fc.tuple(head, header, fc.array(fc.uint8Array({ maxLength: 9000 }), { maxLength: 3 })), { maxLength: 12 }),
-  ])('is whole among others that leave in the same write', (commands) => {
+  ])('batches frames without changing their bytes', (commands) => {
     const writer = new FrameWriter()
     for (const [parts, fields, pieces] of commands) {
       writer.write(
@@ -138,12 +138,12 @@ describe('a command', () => {
       fc.maxSafeNat(),
       fc.nat({ max: 21 }).map((power) => Math.min(10 ** power, Number.MAX_SAFE_INTEGER)),
     ),
-  ])('carries every number as its decimal digits', (number) => {
+  ])('encodes numbers as decimal digits', (number) => {
     const frame = encodeFrame(plain, { header: { number } })
     expect(decodeCommand(frame, 4).fields.get('number')).toBe(String(number))
   })
 
-  test('leaves with its large body as it lies, and with a small one in one piece', () => {
+  test('references large bodies and copies small ones', () => {
     const writer = new FrameWriter()
     const large = Buffer.alloc(100_000, 'x')
     writer.write(plain, { a: 'b' }, undefined, Buffer.from('small'))
@@ -154,7 +154,7 @@ describe('a command', () => {
     expect(pieces[1]).toBe(large)
   })
 
-  test('with many fields may outgrow a block without tearing', () => {
+  test('keeps a frame intact when it outgrows its block', () => {
     const fields = Object.fromEntries(Array.from({ length: 500 }, (_, i) => [`field${i}`, 'v'.repeat(i)]))
     const writer = new FrameWriter()
     writer.write(plain, { before: 1 }, 'first', undefined)
@@ -166,12 +166,12 @@ describe('a command', () => {
     expect([second.remark, String(second.body)]).toEqual(['second', 'body'])
   })
 
-  test('of POP, whose number does not fit the ROCKETMQ form, goes in JSON', () => {
+  test('falls back to JSON for codes over 16 bits', () => {
     const command = decodeCommand(encodeFrame({ ...plain, code: 200_050 }, { header: { topic: 't' } }), 4)
     expect([command.code, command.form]).toEqual([200_050, SerializeType.JSON])
   })
 
-  test('whose JSON carries numbers, null and nothing is read as fastjson reads it', () => {
+  test('handles numeric, null and absent JSON values like fastjson', () => {
     const json = Buffer.from('{"code":105,"extFields":{"queueId":3,"order":true,"gone":null},"opaque":7}')
     const word = Buffer.alloc(4)
     word.writeUInt32BE(json.length)
@@ -180,13 +180,13 @@ describe('a command', () => {
     expect(command).toMatchObject({ code: 105, opaque: 7, flag: 0, version: 0, language: LanguageCode.OTHER })
   })
 
-  test.each([30, 31, 70])('in JSON form keeps all of %i fields, be they more than are scanned', (length) => {
+  test.each([30, 31, 70])('keeps all %i JSON fields around the scanner limit', (length) => {
     const fields = Object.fromEntries(Array.from({ length }, (_, i) => [`f${i}`, `${i}`]))
     const frame = encodeFrame({ ...plain, form: SerializeType.JSON }, { header: fields })
     expect(decodeCommand(frame, 4).fields.toRecord()).toEqual(fields)
   })
 
-  test('may carry a field of any name', () => {
+  test('allows any field name', () => {
     for (const form of [SerializeType.JSON, SerializeType.ROCKETMQ]) {
       const names = ['__proto__', 'constructor', 'toString']
       const fields: HeaderRecord = JSON.parse('{"__proto__":"a","constructor":"b","toString":"c"}')
@@ -209,27 +209,27 @@ function binary(change: (content: Buffer) => void): Buffer {
   return frameOf(1, content.length, content)
 }
 
-describe('a frame that lies', () => {
+describe('malformed frames', () => {
   test.for<readonly [string, Buffer]>([
-    ['with no room for its header word', Buffer.alloc(3)],
-    ['about the length of its header', frameOf(0, 100, Buffer.from('{}'))],
-    ['with an unknown serialise type', frameOf(2, 2, Buffer.from('{}'))],
-    ['with JSON that is none', frameOf(0, 3, Buffer.from('{"a'))],
-    ['with JSON that is no object', frameOf(0, 2, Buffer.from('[]'))],
-    ['with JSON null', frameOf(0, 4, Buffer.from('null'))],
-    ['with a code that is no integer', frameOf(0, 14, Buffer.from('{"code":"ten"}'))],
-    ['with an opaque beyond 32 bits', frameOf(0, 21, Buffer.from('{"opaque":4294967296}'))],
-    ['with extFields that are no object', frameOf(0, 15, Buffer.from('{"extFields":1}'))],
-    ['with a field that nests without end', jsonFrame(`{"extFields":{"a":${'['.repeat(1e5)}${']'.repeat(1e5)}}}`)],
-    ['with a binary header that is cut off', frameOf(1, 20, Buffer.alloc(20))],
-    ['about its remark', binary((content) => content.writeInt32BE(1000, 13))],
-    ['with a negative remark', binary((content) => content.writeInt32BE(-8, 13))],
-    ['about its fields', binary((content) => content.writeInt32BE(1000, 22))],
-    ['with negative fields', binary((content) => content.writeInt32BE(-5, 22))],
-    ['about the length of a name', binary((content) => content.writeUInt16BE(900, 26))],
-    ['about the length of a value', binary((content) => content.writeInt32BE(4, 33))],
-    ['with a value of negative length', binary((content) => content.writeInt32BE(-1, 33))],
-  ])('%s is refused', ([, frame]) => {
+    ['a truncated header word', Buffer.alloc(3)],
+    ['an oversized header length', frameOf(0, 100, Buffer.from('{}'))],
+    ['an unknown serialize type', frameOf(2, 2, Buffer.from('{}'))],
+    ['invalid JSON', frameOf(0, 3, Buffer.from('{"a'))],
+    ['a JSON array', frameOf(0, 2, Buffer.from('[]'))],
+    ['JSON null', frameOf(0, 4, Buffer.from('null'))],
+    ['a non-integer code', frameOf(0, 14, Buffer.from('{"code":"ten"}'))],
+    ['an opaque over 32 bits', frameOf(0, 21, Buffer.from('{"opaque":4294967296}'))],
+    ['non-object extFields', frameOf(0, 15, Buffer.from('{"extFields":1}'))],
+    ['a deeply nested field', jsonFrame(`{"extFields":{"a":${'['.repeat(1e5)}${']'.repeat(1e5)}}}`)],
+    ['a truncated binary header', frameOf(1, 20, Buffer.alloc(20))],
+    ['an oversized remark length', binary((content) => content.writeInt32BE(1000, 13))],
+    ['a negative remark length', binary((content) => content.writeInt32BE(-8, 13))],
+    ['an oversized fields length', binary((content) => content.writeInt32BE(1000, 22))],
+    ['a negative fields length', binary((content) => content.writeInt32BE(-5, 22))],
+    ['an oversized name length', binary((content) => content.writeUInt16BE(900, 26))],
+    ['an oversized value length', binary((content) => content.writeInt32BE(4, 33))],
+    ['a negative value length', binary((content) => content.writeInt32BE(-1, 33))],
+  ])('rejects %s', ([, frame]) => {
     expect(thrown(() => decodeCommand(frame))).toBe('REMOTING_FRAME_MALFORMED')
   })
 
@@ -238,7 +238,7 @@ describe('a frame that lies', () => {
 
   it.prop([fc.nat(), fc.array(fc.tuple(fc.nat(), fc.nat({ max: 255 })), { maxLength: 8 }), fc.nat({ max: 64 })], {
     numRuns: 3000,
-  })('in any way is refused with the one error or read without harm', (which, changes, cut) => {
+  })('mutated golden frames fail only with REMOTING_FRAME_MALFORMED', (which, changes, cut) => {
     const file = goldens[which % goldens.length]
     const frame = Buffer.from(readFileSync(new URL(file ?? '', folder)).subarray(4))
     for (const [at, byte] of changes) frame[at % Math.min(frame.length, 300)] = byte

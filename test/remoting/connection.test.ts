@@ -1,4 +1,4 @@
-/** Connections over real sockets, with time in the test's hand where time matters. */
+/** Connections over real sockets, with a manual clock where timing matters. */
 import { connect, createServer, type Socket } from 'node:net'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { assert, AssertionError } from '../../src/lib/assert.ts'
@@ -78,7 +78,7 @@ function newClient(deps: Partial<ConstructorParameters<typeof RemotingClient>[0]
   return client
 }
 
-/** A socket without manners. */
+/** A raw TCP socket for sending arbitrary bytes. */
 async function rawSocket(server: RemotingServer): Promise<Socket> {
   const socket = connect({ host: '127.0.0.1', port: server.port })
   socket.on('error', () => undefined)
@@ -96,20 +96,23 @@ const holdFrame = (opaque: number): Buffer =>
   encodeFrame({ form: 0, code: HOLD, language: 0, version: 0, opaque, flag: 0 }, {})
 
 describe('a request', () => {
-  test.for([SerializeType.JSON, SerializeType.ROCKETMQ])('in form %i is answered in that form', async (form) => {
-    const { address } = await start()
-    const body = Buffer.alloc(100_000, 'x')
-    const answer = await newClient().invoke(
-      address,
-      { code: ECHO, header: { text: 'grün', times: 2 }, body, form },
-      5000,
-    )
-    expect([answer.code, answer.form, answer.isResponse]).toEqual([0, form, true])
-    expect(answer.fields.toRecord()).toEqual({ text: 'grüngrün' })
-    expect(answer.body.equals(body)).toBe(true)
-  })
+  test.for([SerializeType.JSON, SerializeType.ROCKETMQ])(
+    'in encoding %i receives a response in the same encoding',
+    async (form) => {
+      const { address } = await start()
+      const body = Buffer.alloc(100_000, 'x')
+      const answer = await newClient().invoke(
+        address,
+        { code: ECHO, header: { text: 'grün', times: 2 }, body, form },
+        5000,
+      )
+      expect([answer.code, answer.form, answer.isResponse]).toEqual([0, form, true])
+      expect(answer.fields.toRecord()).toEqual({ text: 'grüngrün' })
+      expect(answer.body.equals(body)).toBe(true)
+    },
+  )
 
-  test('finds its own answer, whatever the order of answers', async () => {
+  test('is matched with its response in any order', async () => {
     const { address, held } = await start()
     const client = newClient()
     const answers = [1, 2, 3].map(() => client.invoke(address, { code: HOLD }, 5000))
@@ -118,7 +121,7 @@ describe('a request', () => {
     expect((await Promise.all(answers)).map(({ code }) => code)).toEqual([98, 99, 100])
   })
 
-  test('is answered in one write with the others that came with it', async () => {
+  test('shares a response write with pipelined requests', async () => {
     const { server } = await start()
     const sizes: number[] = []
     const raw = await rawSocket(server)
@@ -129,7 +132,7 @@ describe('a request', () => {
     expect(sizes.length).toBeLessThan(5)
   })
 
-  test('that is one-way has no answer', async () => {
+  test('receives no response if it is one-way', async () => {
     const { server, handled, accepted } = await start()
     const socket = await rawSocket(server)
     const received: Buffer[] = []
@@ -143,7 +146,7 @@ describe('a request', () => {
     expect(String(answer)).toContain('"opaque":2')
   })
 
-  test('that nobody answers in time fails, and a late answer harms nobody', async () => {
+  test('times out, and a late response is ignored', async () => {
     const clock = new StandingClock()
     const { address, held } = await start()
     const client = newClient({ clock })
@@ -158,7 +161,7 @@ describe('a request', () => {
     expect((await patient).code).toBe(7)
   })
 
-  test('goes both ways over one connection', async () => {
+  test('can be sent in both directions on one connection', async () => {
     const { address, accepted } = await start()
     const heard: string[] = []
     const routes = [
@@ -167,26 +170,26 @@ describe('a request', () => {
         request: EmptyHeader,
         handle(_, call) {
           heard.push(call.connection.remoteAddress)
-          return { code: 0, remark: 'heard' }
+          return { code: 0, remark: 'ack' }
         },
       }),
     ]
     const client = newClient({ router: new Router({ routes, log: silentLog }) })
     await client.invoke(address, echo('hello'), 5000)
-    expect((await accepted[0]?.invoke({ code: 40 }, 5000))?.remark).toBe('heard')
+    expect((await accepted[0]?.invoke({ code: 40 }, 5000))?.remark).toBe('ack')
     expect((await accepted[0]?.invoke({ code: 41 }, 5000))?.code).toBe(3)
     expect(heard).toEqual([address])
   })
 })
 
 describe('a handler', () => {
-  test('that throws what nobody foresaw is answered 1, with a line', async () => {
+  test('that throws an unexpected error yields SYSTEM_ERROR and a log entry', async () => {
     const { address, log } = await start()
     expect(await newClient().invoke(address, { code: FAIL }, 5000)).toMatchObject({ code: 1, remark: 'went wrong' })
-    expect(log.errors).toEqual(['a request failed in a way that nobody foresaw'])
+    expect(log.errors).toEqual(['request failed with an unexpected error'])
   })
 
-  test('that breaks an invariant is not answered: it ends the node', async () => {
+  test('that fails an assertion causes an uncaught exception', async () => {
     const thrown: unknown[] = []
     const bug = route({
       code: 9,
@@ -207,35 +210,35 @@ describe('a handler', () => {
     await vi.waitFor(() => expect(thrown.map(errorCode)).toEqual(['RMQ_ASSERTION']))
   })
 
-  test('may answer once only', async () => {
+  test('can respond only once', async () => {
     const { address, held } = await start()
     const answer = newClient().invoke(address, { code: HOLD }, 5000)
     await vi.waitFor(() => expect(held).toHaveLength(1))
     held[0]?.respond({ code: 0 })
-    expect(() => held[0]?.respond({ code: 0 })).toThrow('a call was answered twice')
+    expect(() => held[0]?.respond({ code: 0 })).toThrow('respond was called twice')
     expect((await answer).code).toBe(0)
   })
 
-  test('may answer after the connection is gone', async () => {
+  test('can respond after the connection has closed', async () => {
     const { address, held, server } = await start()
     const client = newClient()
     const answer = client.invoke(address, { code: HOLD }, 5000)
     await vi.waitFor(() => expect(held).toHaveLength(1))
-    client.disconnect(address, 'given up')
-    await expect(answer).rejects.toThrow(`${address}: connection closed: given up`)
+    client.disconnect(address, 'aborted')
+    await expect(answer).rejects.toThrow(`${address}: connection closed: aborted`)
     await vi.waitFor(() => expect(server.connections.size).toBe(0))
     held[0]?.respond({ code: 0 })
   })
 })
 
-describe('bytes that are no commands', () => {
+describe('invalid input', () => {
   test.for<readonly [string, Buffer]>([
     ['a length over the limit', Buffer.from([0x7f, 0xff, 0xff, 0xff, 0, 0, 0, 0])],
     ['a length below the header word', Buffer.from([0, 0, 0, 1, 0])],
     ['a header longer than the frame', Buffer.from([0, 0, 0, 4, 0, 0, 0, 9])],
     ['HTTP', Buffer.from('GET / HTTP/1.1\r\n\r\n')],
     ['TLS', Buffer.from([0x16, 3, 1, 0, 200, 1])],
-  ])('such as %s close the connection with one line, and no other', async ([, bytes]) => {
+  ])('such as %s closes only that connection and logs one warning', async ([, bytes]) => {
     const { address, server, log } = await start()
     const client = newClient()
     await client.connect(address)
@@ -248,7 +251,7 @@ describe('bytes that are no commands', () => {
     expect((await client.invoke(address, echo('still here'), 5000)).code).toBe(0)
   })
 
-  test('behind good ones are no reason not to handle those', async () => {
+  test('does not affect the valid frames before it', async () => {
     const { server, handled } = await start()
     const socket = await rawSocket(server)
     const gone = closed(socket)
@@ -259,21 +262,21 @@ describe('bytes that are no commands', () => {
 })
 
 describe('limits', () => {
-  test('a peer with too many unanswered requests is not read on until some are answered', async () => {
+  test('pauses reading at requestsInFlightMax until a request completes', async () => {
     const { server, held, handled } = await start({ limits: { requestsInFlightMax: 3 } })
     const socket = await rawSocket(server)
     for (const opaque of [1, 2, 3]) socket.write(holdFrame(opaque))
     await vi.waitFor(() => expect(held).toHaveLength(3))
-    socket.write(echoFrame('behind them', 4))
+    socket.write(echoFrame('queued request', 4))
     const bystander = newClient()
     await bystander.invoke(`127.0.0.1:${server.port}`, echo('bystander'), 5000)
     await bystander.invoke(`127.0.0.1:${server.port}`, echo('bystander'), 5000)
     expect(handled).toEqual(['bystander', 'bystander'])
     held[0]?.respond({ code: 0 })
-    await vi.waitFor(() => expect(handled).toContain('behind them'))
+    await vi.waitFor(() => expect(handled).toContain('queued request'))
   })
 
-  test('too many bytes of unanswered requests over all connections are answered with system busy', async () => {
+  test('responds with SYSTEM_BUSY above the shared in-flight byte limit', async () => {
     const { address, held, handled, server } = await start({ requestBytesInFlightMax: 10_000 })
     const [first, second] = [newClient(), newClient()]
     const big = first.invoke(address, { code: HOLD, body: Buffer.alloc(20_000) }, 5000)
@@ -285,7 +288,7 @@ describe('limits', () => {
     held[0]?.respond({ code: 0 })
     await big
     expect((await second.invoke(address, echo('fits'), 5000)).code).toBe(0)
-    // A connection that goes gives back what it held.
+    // Closing a connection releases its share.
     const lost = first.invoke(address, { code: HOLD, body: Buffer.alloc(20_000) }, 5000)
     await vi.waitFor(() => expect(held).toHaveLength(2))
     first.close()
@@ -296,7 +299,7 @@ describe('limits', () => {
     expect(handled).toEqual(['fits', 'fits again'])
   })
 
-  test('a peer that does not read its answers is not read on, and is cut off when that lasts', async () => {
+  test('disconnects a slow reader after slowReaderMs', async () => {
     const clock = new StandingClock()
     const limits = { outgoingBytesSoftMax: 100_000, outgoingBytesHardMax: 1e9, slowReaderMs: 1000, idleMs: 1e9 }
     const large = Buffer.alloc(1_000_000)
@@ -310,7 +313,7 @@ describe('limits', () => {
       assert(first !== undefined, 'accepted')
       return first
     })
-    // What the sockets' own buffers take is not ours; one request at a time until more than that waits.
+    // Send requests until the kernel's socket buffers are full and the backlog exceeds the soft limit.
     while (connection.outgoingBytes <= limits.outgoingBytesSoftMax) {
       const before = connection.outgoingBytes
       socket.write(ask)
@@ -320,13 +323,13 @@ describe('limits', () => {
     clock.advance(900)
     expect(connection.closed).toBe(false)
     clock.advance(200)
-    // What has arrived is read first.
+    // The sweep runs at the end of the turn.
     await new Promise((resolve) => setImmediate(resolve))
     expect(connection.closed).toBe(true)
     expect(log.warnings).toEqual(['connection closed: the peer reads too slowly'])
   })
 
-  test('a peer that has too many bytes waiting is cut off at once', async () => {
+  test('disconnects immediately above outgoingBytesHardMax', async () => {
     const limits = { outgoingBytesSoftMax: 1000, outgoingBytesHardMax: 50_000_000 }
     const answerLarge = route({
       code: 5,
@@ -338,12 +341,12 @@ describe('limits', () => {
     socket.pause()
     const gone = closed(socket)
     socket.write(encodeFrame({ form: 0, code: 5, language: 0, version: 0, opaque: 1, flag: 0 }, {}))
-    await vi.waitFor(() => expect(log.warnings).toEqual(['connection closed: too many bytes wait for the peer']))
+    await vi.waitFor(() => expect(log.warnings).toEqual(['connection closed: too many unsent bytes']))
     socket.resume()
     await gone
   })
 
-  test('two ends that both have more to say than fits on the way go on reading', async () => {
+  test('does not deadlock when both ends have a large backlog', async () => {
     const { address } = await start({ limits: { outgoingBytesSoftMax: 65_536 } })
     const client = newClient()
     const request = { ...echo('much'), body: Buffer.alloc(16_384) }
@@ -351,13 +354,13 @@ describe('limits', () => {
     expect(answers.every(({ code, body }) => code === 0 && body.length === 16_384)).toBe(true)
   })
 
-  test('a request is refused while too much waits for a peer that does not read', async () => {
+  test('rejects requests above outgoingBytesRequestMax', async () => {
     const { address } = await start({ limits: { requestsInFlightMax: 1 } })
     const connection = await newClient({ limits: { outgoingBytesRequestMax: 100_000 } }).connect(address)
     while (connection.hasRoom) connection.invoke({ code: HOLD, body: Buffer.alloc(50_000) }, 5000).catch(() => null)
     await expect(connection.invoke({ code: HOLD }, 5000)).rejects.toMatchObject({ code: 'REMOTING_TOO_MANY_REQUESTS' })
   })
-  test('more invocations than allowed are refused', async () => {
+  test('rejects requests above invocationsMax', async () => {
     const { address, held } = await start()
     const client = newClient({ limits: { invocationsMax: 2 } })
     const connection = await client.connect(address)
@@ -366,19 +369,19 @@ describe('limits', () => {
     await vi.waitFor(() => expect(held).toHaveLength(2))
     for (const call of held) call.respond({ code: 0 })
     await Promise.all(waiting)
-    expect((await connection.invoke(echo('room again'), 5000)).code).toBe(0)
+    expect((await connection.invoke(echo('accepted again'), 5000)).code).toBe(0)
   })
 
-  test('more connections than allowed are turned away, which is said once however many they are', async () => {
+  test('rejects connections above connectionsMax and logs it once', async () => {
     const { server, log } = await start({ connectionsMax: 1 })
     const first = await rawSocket(server)
     await vi.waitFor(() => expect(server.connections.size).toBe(1))
     for (const _ of [1, 2, 3]) await closed(await rawSocket(server))
-    expect(log.warnings).toEqual(['connection refused: too many'])
+    expect(log.warnings).toEqual(['connection rejected: too many connections'])
     expect(first.destroyed).toBe(false)
   })
 
-  test('a connection without traffic is closed when its time is over, one with traffic is not', async () => {
+  test('closes idle connections and keeps active ones', async () => {
     const clock = new StandingClock()
     const { server, address } = await start({ clock, limits: { idleMs: 120_000 } })
     const busy = newClient()
@@ -395,8 +398,8 @@ describe('limits', () => {
   })
 })
 
-describe('a server that stops', () => {
-  test('lets what is in flight be answered', async () => {
+describe('server shutdown', () => {
+  test('completes in-flight requests', async () => {
     const { address, held, server } = await start()
     const client = newClient()
     const answer = client.invoke(address, { code: HOLD }, 5000)
@@ -409,7 +412,7 @@ describe('a server that stops', () => {
     await expect(newClient().connect(address)).rejects.toMatchObject({ code: 'REMOTING_CONNECT_FAILED' })
   })
 
-  test('answers also what comes while others are waited for', async () => {
+  test('handles requests that arrive while draining', async () => {
     const clock = new StandingClock()
     const { address, held, server } = await start({ clock })
     const client = newClient()
@@ -423,7 +426,7 @@ describe('a server that stops', () => {
     await stopped
   })
 
-  test('cuts what is not answered in its time of grace', async () => {
+  test('closes remaining connections after the grace period', async () => {
     const { address, held, server } = await start()
     const answer = newClient().invoke(address, { code: HOLD }, 60_000)
     await vi.waitFor(() => expect(held).toHaveLength(1))
@@ -434,7 +437,7 @@ describe('a server that stops', () => {
 })
 
 describe('a client', () => {
-  test('dials once for all who ask, and again when the connection was lost', async () => {
+  test('shares one connection attempt and reconnects after a disconnect', async () => {
     const { address, accepted } = await start()
     const client = newClient()
     await Promise.all([1, 2, 3].map((i) => client.invoke(address, echo(String(i)), 5000)))
@@ -445,7 +448,7 @@ describe('a client', () => {
     expect(accepted).toHaveLength(2)
   })
 
-  test('says where it could not connect, and why', async () => {
+  test('reports the address and cause of a failed connection attempt', async () => {
     const listener = createServer()
     await new Promise<void>((resolve) => listener.listen(0, '127.0.0.1', resolve))
     const address = listener.address()
@@ -462,32 +465,32 @@ describe('a client', () => {
     }
   })
 
-  test('sends a one-way request even if it closes right after', async () => {
+  test('flushes a one-way request on close', async () => {
     const { address, handled } = await start()
     const client = newClient()
     await client.connect(address)
-    await client.invokeOneway(address, echo('last words'))
+    await client.invokeOneway(address, echo('final request'))
     client.close()
-    await vi.waitFor(() => expect(handled).toEqual(['last words']))
+    await vi.waitFor(() => expect(handled).toEqual(['final request']))
   })
 
-  test('that is closed fails what waits and takes no more', async () => {
+  test('fails pending and new requests after close', async () => {
     const { address, held } = await start()
     const client = newClient()
     const waiting = client.invoke(address, { code: HOLD }, 5000)
     await vi.waitFor(() => expect(held).toHaveLength(1))
     const dialling = client.connect('127.0.0.1:1')
     const order: string[] = []
-    void dialling.catch(() => order.push('given up'))
+    void dialling.catch(() => order.push('aborted'))
     client.close()
     await Promise.resolve()
-    expect(order).toEqual(['given up'])
+    expect(order).toEqual(['aborted'])
     await expect(waiting).rejects.toMatchObject({ code: 'REMOTING_CONNECTION_CLOSED' })
     await expect(dialling).rejects.toMatchObject({ code: 'REMOTING_CLIENT_CLOSED' })
     await expect(client.connect(address)).rejects.toMatchObject({ code: 'REMOTING_CLIENT_CLOSED' })
   })
 
-  test('calls back without a promise', async () => {
+  test('supports callbacks', async () => {
     const { address } = await start()
     const client = newClient()
     const answer = await new Promise<RemotingCommand | undefined>((resolve) => {

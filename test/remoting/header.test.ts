@@ -46,9 +46,9 @@ const sample = fc.record<Sample>({
   ),
 })
 
-describe('a header', () => {
+describe('header codec', () => {
   it.prop([sample, fc.constantFrom(SerializeType.JSON, SerializeType.ROCKETMQ)])(
-    'is what was sent, under long names and under short ones, in both forms',
+    'round-trips with long and short names in both encodings',
     (header, form) => {
       expect(Sample.decode(sent(Sample.encode(header), form))).toEqual(header)
       expect(Sample.short.decode(sent(Sample.short.encode(header), form))).toEqual(header)
@@ -56,7 +56,7 @@ describe('a header', () => {
   )
 
   it.prop([fc.shuffledSubarray(Object.keys(PullMessageRequestHeader.fields)), fc.array(fc.string({ minLength: 1 }))])(
-    'is found whatever the order of its fields and whatever stands between them',
+    'decodes fields in any order among unknown fields',
     (names, others) => {
       const required = Object.entries(PullMessageRequestHeader.fields).filter(([, field]) => field.required)
       const fields: Record<string, string> = {}
@@ -71,25 +71,25 @@ describe('a header', () => {
     },
   )
 
-  test('keeps nothing of the one decoded before', () => {
+  test('does not leak values from the previous header', () => {
     for (const form of [SerializeType.JSON, SerializeType.ROCKETMQ]) {
       Sample.decode(sent({ name: 'a', words: 'w', count: 1, offset: 2, open: true, ratio: 0.5 }, form))
       expect(Sample.decode(sent({ name: 'b', count: 2 }, form))).toEqual({ name: 'b', count: 2 })
     }
   })
 
-  test('is read as it is when its texts are beginnings of others that came before', () => {
+  test('distinguishes cached strings that share a prefix', () => {
     for (const name of ['abcdef', 'abc', 'abcd', 'b', 'abcdef', 'abcdeg']) {
       expect(Sample.decode(sent({ name, count: 1 }, SerializeType.ROCKETMQ)).name).toBe(name)
     }
   })
 
-  test('that repeats a field has the last one', () => {
+  test('uses the last duplicate field', () => {
     const bytes = Buffer.concat([once('name', 'x'), once('count', '1'), once('count', '2')])
     expect(Sample.decode(Fields.ofBytes(bytes, 0, bytes.length)).count).toBe(2)
   })
 
-  test('of SEND_MESSAGE_V2 has the letters that stock clients send', () => {
+  test('uses the stock one-letter names for SEND_MESSAGE_V2', () => {
     const names = Object.entries(SendMessageRequestHeader.fields).map(([name, field]) => `${field.short} ${name}`)
     expect(names.sort()).toEqual([
       'a producerGroup',
@@ -109,7 +109,7 @@ describe('a header', () => {
     ])
   })
 
-  test('without fields takes whatever comes', () => {
+  test('EmptyHeader ignores all fields', () => {
     expect(EmptyHeader.decode(Fields.ofRecord({ a: '1' }))).toEqual({})
   })
 
@@ -135,7 +135,7 @@ describe('a header', () => {
     ['+5', 5],
     ['-5', -5],
     ['0000000000000000005', 5],
-  ] as const)('reads the long %s, saturated where a double does not hold it', ([word, expected]) => {
+  ] as const)('reads the long %s, saturating at the safe integer range', ([word, expected]) => {
     for (const form of [SerializeType.JSON, SerializeType.ROCKETMQ]) {
       expect(Sample.decode(sent({ name: 'n', count: 1, offset: word }, form)).offset).toBe(expected)
     }
@@ -152,7 +152,7 @@ describe('a header', () => {
     ['offset', '9223372036854775808', 'the custom field <offset> is not a 64-bit integer: 9223372036854775808'],
     ['offset', '1e3', 'the custom field <offset> is not a 64-bit integer: 1e3'],
     ['ratio', 'half', 'the custom field <ratio> is not a number: half'],
-  ] as const)('is refused when %s is %s', ([name, value, message]) => {
+  ] as const)('fails when %s is %s', ([name, value, message]) => {
     for (const form of [SerializeType.JSON, SerializeType.ROCKETMQ]) {
       const fields = sent({ name: 'n', count: 1, [name]: value }, form)
       const thrown = errorOf(() => Sample.decode(fields))
@@ -161,7 +161,7 @@ describe('a header', () => {
   })
 })
 
-/** A field as it lies in the ROCKETMQ form. */
+/** Encodes one field in the binary format. */
 function once(name: string, value: string): Buffer {
   const lengths = Buffer.alloc(6)
   lengths.writeUInt16BE(name.length)

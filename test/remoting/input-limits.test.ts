@@ -1,4 +1,4 @@
-/** Hostile input is rejected before it is parsed, and a flood of requests cannot keep the event loop from its timers. */
+/** Hostile input is rejected before it is parsed, and a request flood cannot starve timers. */
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { deflateSync } from 'node:zlib'
@@ -25,7 +25,7 @@ function withHeader(json: string): Buffer {
 }
 
 test.each([
-  ['over the limit of 1048576', `{"x":${'['.repeat(8e6)}${']'.repeat(8e6)}}`],
+  ['exceeds the limit of 1048576', `{"x":${'['.repeat(8e6)}${']'.repeat(8e6)}}`],
   ['nested deeper than 64', `{"x":${'['.repeat(1e5)}${']'.repeat(1e5)}}`],
   ['more than 1024 values', `{"extFields":{${times(2_000, (at) => `"${at}":"v"`)}}}`],
 ])('a JSON header is rejected: %s', (why, json) => {
@@ -37,7 +37,7 @@ test('a binary header with too many fields is rejected', () => {
   expect(() => decodeCommand(encodeFrame({ ...head, form: 1 }, { header: fields }), 4)).toThrow('more than 1024 fields')
 })
 
-test.each([0, 1] as const)('the longest properties pass in header form %i, whatever they contain', (form) => {
+test.each([0, 1] as const)('accepts maximum-size properties with any content in header encoding %i', (form) => {
   for (const properties of ['\u0001'.repeat(32_767), '[{,"'.repeat(8_000)]) {
     expect(decodeCommand(encodeFrame({ ...head, form }, { header: { properties } }), 4).fields.get('properties')).toBe(
       properties,
@@ -60,7 +60,7 @@ const subscription = (at: number): string =>
 const topic = (at: number): string =>
   `"t${at}":{"attributes":{"message.type":"NORMAL"},"order":false,"perm":6,"readQueueNums":8,"topicFilterType":"SINGLE_TAG","topicName":"t${at}","topicSysFlag":0,"writeQueueNums":8}`
 
-test('10,000 subscriptions and 30,000 topics pass', () => {
+test('accepts 10,000 subscriptions and 30,000 topics', () => {
   const heartbeat = `{"clientID":"c","consumerDataSet":[{"groupName":"g","subscriptionDataSet":[${times(10_000, subscription)}]}]}`
   expect(HeartbeatData.decode(Buffer.from(heartbeat)).consumerDataSet[0]?.subscriptionDataSet).toHaveLength(10_000)
   const body = RegisterBrokerBody.decode(
@@ -79,10 +79,10 @@ test('a compressed registration has the limits of an uncompressed one', () => {
     ...Array<Buffer>(100_000).fill(part('t 1 1 6 X')),
   ])
   expect(() => decodeCompressed(deflateSync(topics), 0)).toThrow('more than 600000 values')
-  expect(() => decodeCompressed(deflateSync(Buffer.alloc(2 ** 25)), 0)).toThrow('cannot be unpacked')
+  expect(() => decodeCompressed(deflateSync(Buffer.alloc(2 ** 25)), 0)).toThrow('cannot be decompressed')
 })
 
-test('pipelined requests are handled in slices, in order and to the last, although their sender has closed', async () => {
+test('handles all pipelined requests in order and in time slices, even after the sender closes', async () => {
   // Each request takes one millisecond of this clock.
   const handled: number[] = []
   const clock = { ...systemClock, monotonicMs: () => handled.length }

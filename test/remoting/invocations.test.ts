@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { Invocations } from '../../src/remoting/invocations.ts'
 
-test('requests that wait for answers say by when to look at them, and then when to look again', () => {
+test('reports the earliest deadline and times out expired requests', () => {
   const wanted: number[] = []
   const ended: string[] = []
   const invocations = new Invocations((deadlineMs) => wanted.push(deadlineMs))
@@ -12,7 +12,7 @@ test('requests that wait for answers say by when to look at them, and then when 
   add(3, 2_000)
   expect(wanted.splice(0)).toEqual([3_000, 1_000])
   expect(invocations.sweep(1_000, 'a')).toBe(2_000)
-  expect(ended.splice(0)).toEqual(['2 no answer from a in time'])
+  expect(ended.splice(0)).toEqual(['2 the request to a timed out'])
   expect(invocations.sweep(1_999, 'a')).toBe(2_000)
   expect(invocations.sweep(3_000, 'a')).toBe(Number.POSITIVE_INFINITY)
   expect(ended).toHaveLength(2)

@@ -1,4 +1,4 @@
-/** Floods of requests that nobody waits for, over real sockets. */
+/** Floods of one-way requests, over real sockets. */
 import { expect, onTestFinished, test } from 'vitest'
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
@@ -19,7 +19,7 @@ function newClient(): RemotingClient {
   return client
 }
 
-test('a peer with many one-way requests under way is not read on, and others are served', async () => {
+test('pauses a peer with too many held one-way requests and keeps serving others', async () => {
   const held: Call[] = []
   const routes = [
     route({
@@ -49,12 +49,12 @@ test('a peer with many one-way requests under way is not read on, and others are
   const sent = 1_000
   for (let n = 0; n < sent; n++) void flooder.invokeOneway(address, { code: SLOW, body: Buffer.alloc(BODY_BYTES) })
 
-  await until('the first arrive', () => held.length >= LIMIT_BYTES / BODY_BYTES)
+  await until('the first requests arrive', () => held.length >= LIMIT_BYTES / BODY_BYTES)
   expect((await newClient().invoke(address, { code: QUICK }, 5_000)).code).toBe(0)
-  // What one read of the socket brought is there, no more.
+  // At most one socket read beyond the limit was processed.
   expect(held.length).toBeLessThan((4 * LIMIT_BYTES) / BODY_BYTES)
   let answered = 0
-  await until('all arrive once others are done', () => {
+  await until('all requests are processed', () => {
     for (const call of held.splice(0)) {
       call.respond({ code: 0 })
       answered++

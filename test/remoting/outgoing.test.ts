@@ -1,4 +1,4 @@
-/** What a connection says, to a socket that takes it when the test lets it. */
+/** An `Outgoing` on a socket whose writes complete under test control. */
 import { Duplex } from 'node:stream'
 import { expect, test } from 'vitest'
 import { Activity } from '../../src/remoting/activity.ts'
@@ -34,7 +34,7 @@ function connect() {
   return { given, taken, waiting, system, say }
 }
 
-test('what a socket has taken makes room for what is said next', () => {
+test('reuses the write buffer after a write completes', () => {
   const { given, taken, say } = connect()
   const texts = Array.from({ length: 100 }, (_, at) => `text ${at}`)
   for (const text of texts) say(text)
@@ -42,7 +42,7 @@ test('what a socket has taken makes room for what is said next', () => {
   expect(new Set(given.map(({ buffer }) => buffer)).size).toBe(1)
 })
 
-test('what waits in a socket stays as it is while more is said', () => {
+test('does not overwrite output that the socket still buffers', () => {
   const { taken, waiting, system, say } = connect()
   say('one')
   system.isFull = true

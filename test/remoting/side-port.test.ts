@@ -1,4 +1,4 @@
-/** The port beside: where clients with a VIP channel connect. */
+/** The secondary port, used by clients with the VIP channel enabled. */
 import { createServer } from 'node:net'
 import { expect, onTestFinished, test } from 'vitest'
 import { unusedPorts } from '../../src/cluster/free-ports.ts'
@@ -28,7 +28,7 @@ async function ask(port: number): Promise<number> {
   return (await client.invoke(`${host}:${port}`, { code: PING }, 5_000)).code
 }
 
-test('requests are answered at the port beside as at the first', async () => {
+test('serves requests on both ports', async () => {
   const [beside = 0] = await unusedPorts(1, systemRandom)
   const server = await start(beside)
   expect([await ask(server.port), await ask(beside)]).toEqual([0, 0])
@@ -36,7 +36,7 @@ test('requests are answered at the port beside as at the first', async () => {
   await expect(ask(beside)).rejects.toThrow('cannot connect')
 })
 
-test('a port beside that somebody has is left to them, with a warning', async () => {
+test('logs a warning and continues if the secondary port is in use', async () => {
   const other = createServer()
   await new Promise<void>((resolve) => other.listen(0, host, resolve))
   onTestFinished(() => void other.close())
@@ -44,6 +44,6 @@ test('a port beside that somebody has is left to them, with a warning', async ()
   const beside = typeof address === 'object' && address !== null ? address.port : 0
   const warnings: string[] = []
   const server = await start(beside, { ...silentLog, warn: (_, message) => void warnings.push(message) })
-  expect(warnings).toEqual(['clients are not taken at the port beside'])
+  expect(warnings).toEqual(['cannot listen on the secondary client port'])
   expect(await ask(server.port)).toBe(0)
 })

@@ -6,8 +6,8 @@ import { SigningKey } from '../../src/net/signing-key.ts'
 const hmac = (secret: string, text: string): string => createHmac('sha1', secret).update(text).digest('base64')
 const user = { accessKey: 'app', secretKey: 'secret' }
 
-test('a request is signed over the values of its fields by name, and its body', () => {
-  const header = { topic: 'T', queueId: 3, batch: false, Zone: 'z', unsaid: undefined }
+test('signs the field values in name order, followed by the body', () => {
+  const header = { topic: 'T', queueId: 3, batch: false, Zone: 'z', omitted: undefined }
   const signed = requestSigner(user)({ code: 10, header, body: [Buffer.from('bo'), Buffer.from('dy')] })
   // Capitals come first: AARequest, AccessKey, Zone, batch, queueId, topic.
   expect(signed.header).toEqual({
@@ -24,7 +24,7 @@ test('a request is signed over the values of its fields by name, and its body', 
   })
 })
 
-test('a signature holds for its request and its key alone', () => {
+test('a signature is valid only for its request and key', () => {
   const signatures = new Signatures()
   const fields = { AccessKey: 'app', topic: 'T' }
   const body = Buffer.from('body')
@@ -58,7 +58,7 @@ test('a signature of our client is valid for no other request code, however its 
   expect(isValid(3005, { AARequest: 'raftmq-request:3005;', AccessKey: 'app' })).toBe(false)
 })
 
-test('headers with as many fields and other names are not taken for each other', () => {
+test('the field order cache distinguishes headers with equal field counts', () => {
   const signatures = new Signatures()
   const key = new SigningKey('secret')
   expect(signatures.sign(key, { b: '1', a: '2' }, undefined)).toBe(hmac('secret', '21'))
@@ -66,7 +66,7 @@ test('headers with as many fields and other names are not taken for each other',
   expect(signatures.sign(key, { d: '1', c: '2' }, undefined)).toBe(hmac('secret', '21'))
 })
 
-test('an HMAC is that of Node, however long key and message are', () => {
+test('SigningKey matches createHmac for all key and message lengths', () => {
   for (const keyBytes of [1, 20, 63, 64, 65, 200]) {
     const secret = 'ä'.repeat(keyBytes / 2) + 'k'.repeat(keyBytes % 2)
     const key = new SigningKey(secret)

@@ -1,4 +1,4 @@
-/** The tables are whole: every header can be built, sent and read; every code has one name. */
+/** Every declared header round-trips, and every code has a unique name. */
 import { expect, test } from 'vitest'
 import {
   RequestCode,
@@ -50,11 +50,11 @@ const modules: readonly Readonly<Record<string, Defined>>[] = [
 const headers = modules.flatMap((module) => Object.entries(module))
 const samples = { string: 'name', text: 'grün', int: -2147483648, long: 9007199254740991, boolean: true, double: 0.25 }
 
-test('there are as many headers as the protocol has', () => {
+test('declares more than 100 headers', () => {
   expect(headers.length).toBeGreaterThan(100)
 })
 
-test.for(headers)('%s survives both forms, under long names and short ones', ([, schema]) => {
+test.for(headers)('%s round-trips in both encodings, with long and short names', ([, schema]) => {
   const entries = Object.entries(schema.fields)
   const full = Object.fromEntries(entries.map(([name, { kind }]) => [name, samples[kind]]))
   const least = Object.fromEntries(
@@ -71,7 +71,7 @@ test.for(headers)('%s survives both forms, under long names and short ones', ([,
   }
 })
 
-test('every code has one name, and every name its code', () => {
+test('codes and names map one to one', () => {
   for (const [codes, nameOf] of [
     [RequestCode, requestCodeName],
     [ResponseCode, responseCodeName],

@@ -1,7 +1,4 @@
-/**
- * The files by which a server speaks TLS. They are read at its start, and again once they changed: who renews them on disk
- * needs no restart.
- */
+/** A server's TLS files, loaded at start-up and reloaded on change, so that certificate renewal needs no restart. */
 import { createPrivateKey } from 'node:crypto'
 import { readFileSync, statSync } from 'node:fs'
 import { createSecureContext, type SecureContext } from 'node:tls'
@@ -12,12 +9,12 @@ import { remotingErrors } from '../errors.ts'
 import { certificateOf, reasonOf } from './pem.ts'
 
 export interface CertificatePaths {
-  /** The certificate, then those between it and its authority. */
+  /** The certificate, followed by its intermediate certificates. */
   readonly certPath: string
   readonly keyPath: string
-  /** Empty: the key is not encrypted. */
+  /** Empty if the key is not encrypted. */
   readonly keyPassword: string
-  /** Authorities that others have their certificates from. Empty: nobody is verified. */
+  /** CA certificates for verifying peers. Empty if peers are not verified. */
   readonly trustCertPath: string
 }
 
@@ -27,21 +24,21 @@ export interface CertificateFilesDeps {
   readonly log: Log
 }
 
-/** As Node takes them. */
+/** In the form of Node's TLS options. */
 export interface Certificates {
   readonly cert: Buffer
   readonly key: Buffer
   readonly passphrase?: string
   readonly ca?: Buffer
-  /** The same, put together once for all that is dialled. */
+  /** Built once and shared by all outbound connections. */
   readonly context: SecureContext
-  /** The certificate counts from then to then. */
+  /** The certificate's validity period. */
   readonly valid: { readonly fromMs: number; readonly toMs: number }
 }
 
-/** The files are looked at before a handshake, no more often than this: with none nobody looks. */
+/** Minimum interval between checks for changed files. Checks happen only before a handshake. */
 const LOOK_MS = 1_000
-/** Of its time: what is renewed by itself is renewed before that. */
+/** Warn during this final fraction of the validity period; automated renewal happens earlier. */
 const LAST_PART = 0.1
 const LAST_PART_MAX_MS = 14 * 86_400_000
 const WARNING_PERIOD_MS = 86_400_000
@@ -49,25 +46,25 @@ const WARNING_PERIOD_MS = 86_400_000
 export class CertificateFiles {
   readonly #deps: CertificateFilesDeps
   #certificates: Certificates
-  /** Of the files that are used. */
+  /** Fingerprint of the files in use. */
   #marks: string
-  /** Of those that could not be, and were told of. */
+  /** Fingerprint of the last unusable files, so that they are logged only once. */
   #refused: string | undefined
   #lookedMs: number
-  /** When it was warned of the certificate's age. */
+  /** Time of the last expiry warning. */
   #warnedMs = Number.NEGATIVE_INFINITY
 
   /** @throws `REMOTING_TLS_FILE`, which names the file. */
   constructor(deps: CertificateFilesDeps) {
     this.#deps = deps
     this.#lookedMs = deps.clock.monotonicMs()
-    // Before the files: what changes while they are read is seen at the next look.
+    // Fingerprint first, so that the next check detects a change made during the read.
     this.#marks = marksOf(deps.paths)
     this.#certificates = this.#read()
     this.#warnOfAge()
   }
 
-  /** What to speak by now: another object once the files were renewed. */
+  /** The current certificates. Returns a new object after a reload. */
   get current(): Certificates {
     const nowMs = this.#deps.clock.monotonicMs()
     if (nowMs - this.#lookedMs < LOOK_MS) return this.#certificates
@@ -85,14 +82,12 @@ export class CertificateFiles {
       this.#certificates = this.#read()
       this.#marks = marks
       this.#warnedMs = Number.NEGATIVE_INFINITY
-      log.info({ file: paths.certPath }, 'new connections by TLS have the renewed certificate')
+      log.info({ file: paths.certPath }, 'TLS certificate reloaded for new connections')
     } catch (error) {
-      // The next look may find them to fit, as they are replaced one after the other; or to be readable, which marks do not show.
+      // Retry at the next check: the files may be mid-replacement, or lack a permission that the fingerprint does not
+      // cover.
       if (marks !== this.#refused) {
-        log.warn(
-          { reason: errorMessage(error) },
-          'renewed TLS files cannot be used: connections go on with the former ones',
-        )
+        log.warn({ reason: errorMessage(error) }, 'changed TLS files are unusable; keeping the previous certificate')
       }
       this.#refused = marks
     }
@@ -110,7 +105,7 @@ export class CertificateFiles {
     return { ...files, context: contextOf(certPath, files), valid }
   }
 
-  /** No reason to stop: clients that verify nobody go on, and those that do say so. */
+  /** Only warns: clients that do not verify certificates keep working, and the others report the error. */
   #warnOfAge(): void {
     const { clock, log, paths } = this.#deps
     const { fromMs, toMs } = this.#certificates.valid
@@ -121,16 +116,16 @@ export class CertificateFiles {
     this.#warnedMs = clock.monotonicMs()
     const validTo = new Date(toMs).toISOString()
     const isValid = nowMs >= fromMs && nowMs <= toMs
-    const what = isValid ? 'the certificate for TLS ends soon' : 'the certificate for TLS is not valid now'
+    const what = isValid ? 'the TLS certificate expires soon' : 'the TLS certificate is expired or not yet valid'
     log.warn({ file: paths.certPath, validFrom: new Date(fromMs).toISOString(), validTo }, what)
   }
 }
 
-/** What tells one state of the files from the next. */
+/** A value that changes when any of the files does. */
 const marksOf = ({ certPath, keyPath, trustCertPath }: CertificatePaths): string =>
   [certPath, keyPath, trustCertPath].map(markOf).join('\n')
 
-/** Links are followed: by them some replace files. Total, for who connects must not end the server. */
+/** Follows symbolic links, which are often used for rotation. Never throws, since it runs on incoming connections. */
 function markOf(path: string): string {
   try {
     const { ino, size, mtimeMs } = statSync(path)

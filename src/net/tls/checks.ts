@@ -1,13 +1,13 @@
-/** Who may come in by TLS: what a port asks of the certificates of others. */
+/** Verification of peer certificates on TLS listeners. */
 import { X509Certificate } from 'node:crypto'
 import { isIP } from 'node:net'
 import type { TLSSocket } from 'node:tls'
 import type { CertificateCheck } from './listener.ts'
 
 export interface ClientRule {
-  /** Whether clients are asked for a certificate, and must show one. */
+  /** Whether a client certificate is requested or required. */
   readonly auth: 'none' | 'optional' | 'require'
-  /** Whether one that is shown must be of a trusted authority. */
+  /** Whether a presented certificate must be signed by a trusted CA. */
   readonly isVerified: boolean
 }
 
@@ -17,7 +17,7 @@ export function clientCheck({ auth, isVerified }: ClientRule): CertificateCheck 
     isAsked: auth !== 'none',
     fault(socket) {
       if (auth === 'none') return undefined
-      if (!hasCertificate(socket)) return auth === 'require' ? 'it showed none' : undefined
+      if (!hasCertificate(socket)) return auth === 'require' ? 'no certificate was presented' : undefined
       return isVerified && !socket.authorized ? doubt(socket) : undefined
     },
   }
@@ -27,22 +27,24 @@ export function clientCheck({ auth, isVerified }: ClientRule): CertificateCheck 
 const FOR_SERVERS = '1.3.6.1.5.5.7.3.1'
 
 /**
- * Of nodes among themselves. Clients may have their certificates from the same authority: one that is not for servers
- * opens no node's door.
+ * The check between nodes. Client certificates may come from the same CA, so a node certificate must allow server
+ * authentication.
  */
 export const nodeCheck: CertificateCheck = {
   isAsked: true,
   fault(socket) {
-    if (!hasCertificate(socket)) return 'it showed none'
+    if (!hasCertificate(socket)) return 'no certificate was presented'
     if (!socket.authorized) return doubt(socket)
     const usages = socket.getPeerCertificate().ext_key_usage
-    return usages === undefined || usages.includes(FOR_SERVERS) ? undefined : 'it is for clients alone'
+    return usages === undefined || usages.includes(FOR_SERVERS)
+      ? undefined
+      : 'the certificate is valid only for client authentication'
   },
 }
 
 /**
- * Which certificates of the trusted authorities belong to nodes. Client certificates often have no `extendedKeyUsage`, or both
- * usages, so only a name tells them apart.
+ * Identifies node certificates among those of the trusted CAs. Client certificates often have no `extendedKeyUsage`, or
+ * both usages, so only a name distinguishes them.
  */
 export type NodeNames =
   /** One of these as common name or subjectAltName. */
@@ -50,10 +52,10 @@ export type NodeNames =
   /** One of these as subjectAltName, or the subject of this node's own certificate. */
   | { readonly hosts: readonly string[] }
 
-/** Why the certificate `shown` (DER) is not that of a node; undefined if it is. `own` is this node's (PEM). */
+/** Returns the reason why `peer` (DER) is not a node certificate, or undefined if it is. `own` is this node's (PEM). */
 export function nodeNameFault(shown: Buffer, own: Buffer, nodes: NodeNames): string | undefined {
   const certificate = new X509Certificate(shown)
-  // Undefined for an empty subject, whatever its type says.
+  // Undefined for an empty subject, despite its declared type.
   const subject: string = certificate.subject ?? ''
   const hasAltName = (name: string): boolean =>
     (isIP(name) === 0 ? certificate.checkHost(name, { subject: 'never' }) : certificate.checkIP(name)) !== undefined
@@ -64,8 +66,8 @@ export function nodeNameFault(shown: Buffer, own: Buffer, nodes: NodeNames): str
   return isNode ? undefined : `the certificate of ${JSON.stringify(subject)} names no node: see tls.node.names`
 }
 
-/** Node gives an empty object where there is none. */
+/** Node returns an empty object if there is no certificate. */
 const hasCertificate = (socket: TLSSocket): boolean => Object.keys(socket.getPeerCertificate()).length > 0
 
-/** Its type says an error; it is OpenSSL's code, as `CERT_HAS_EXPIRED`. */
+/** Declared as an Error, but actually an OpenSSL code such as `CERT_HAS_EXPIRED`. */
 const doubt = (socket: TLSSocket): string => String(socket.authorizationError)

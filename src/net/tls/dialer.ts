@@ -1,4 +1,4 @@
-/** Connections that are dialled by TLS. */
+/** Outbound TLS connections. */
 import {
   connect,
   type ConnectionOptions,
@@ -9,7 +9,7 @@ import {
 import type { Sockets } from '../sockets.ts'
 
 export interface DiallingByTls {
-  /** What to speak by, asked anew for each connection. */
+  /** Called for each connection, so that reloaded certificates apply. */
   readonly context: () => SecureContext
   readonly how?: Pick<ConnectionOptions, 'servername' | 'rejectUnauthorized' | 'checkServerIdentity'>
 }
@@ -26,7 +26,7 @@ export function diallingByTls({ context, how }: DiallingByTls): Sockets['connect
   }
 }
 
-/** The same for all connections. Throws what OpenSSL says of `parts`. */
+/** A context provider that always returns the same context. Throws OpenSSL errors for invalid `parts`. */
 export function fixedContext(parts: SecureContextOptions): () => SecureContext {
   const context = createSecureContext(parts)
   return () => context

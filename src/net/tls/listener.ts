@@ -1,6 +1,6 @@
 /**
- * A port that takes clients by TLS, others too where it may (RocketMQ NettyRemotingServer.TlsModeHandler): the first byte
- * tells. Until it is known how somebody speaks, and is agreed on, nobody behind the port hears of the connection.
+ * A listener that accepts TLS and optionally plain text on one port, distinguished by the first byte (RocketMQ
+ * NettyRemotingServer.TlsModeHandler). A connection is passed on only after detection and the handshake.
  */
 import { createServer, type Server, type TLSSocket } from 'node:tls'
 import type { Clock, Timer } from '../../lib/clock.ts'
@@ -11,11 +11,11 @@ import { type Listener, type ListenDeps, plainHost, type Sockets, type StreamSoc
 import type { CertificateFiles, Certificates } from './certificate-files.ts'
 import { reasonOf } from './pem.ts'
 
-/** What a port wants to see of those who connect by TLS. */
+/** A listener's policy for peer certificates. */
 export interface CertificateCheck {
-  /** Whether they are asked for a certificate. */
+  /** Whether a certificate is requested. */
   readonly isAsked: boolean
-  /** Why who showed this may not come in; undefined: it may. */
+  /** Returns the reason to reject the peer, or undefined to accept it. */
   fault(socket: TLSSocket): string | undefined
   /** Whether the certificate is a node's, at a port that serves nodes and clients alike. */
   isNode?(socket: TLSSocket): boolean
@@ -24,7 +24,7 @@ export interface CertificateCheck {
 export interface ListeningByTls {
   readonly sockets: Sockets
   readonly files: CertificateFiles
-  /** Whether those are taken, too, who do not speak TLS. */
+  /** Whether plain-text connections are also accepted. */
   readonly isPlainTaken: boolean
   readonly check: CertificateCheck
   readonly clock: Clock
@@ -33,18 +33,18 @@ export interface ListeningByTls {
 
 /** The first byte of a TLS record with a handshake. */
 const HANDSHAKE = 0x16
-/** From the first byte on. */
+/** Handshake timeout, measured from the first byte. */
 const HANDSHAKE_MS = 10_000
 /** Each blocks the event loop for a millisecond or more, and thousands may arrive at once. */
 const HANDSHAKES_PER_TURN = 16
-/** Some connect to see who is there, and say nothing for as long as a connection may be idle. */
+/** Timeout for the first byte. Equals the idle timeout, because some clients connect long before they send. */
 const SILENT_MS = 120_000
 
-/** Those who have not come in yet, by all ports that are opened together. */
+/** Connections that are not yet accepted, shared by all ports opened from one configuration. */
 interface Arriving {
-  /** What `admits` is told. */
+  /** Passed to `admits`. */
   readonly crowd: ConnectionLimiter
-  /** By both ends: Node does not say which connection it has secured, and no two have the same ends at a time. */
+  /** Keyed by address 4-tuple, because Node does not expose the raw socket under a TLS socket. */
   readonly byEnds: Map<string, StreamSocket>
 }
 
@@ -68,7 +68,7 @@ class Door {
   readonly #how: ListeningByTls
   readonly #deps: ListenDeps
   readonly #arriving: Arriving
-  /** Of those who come by this port. */
+  /** Timeouts of this port's pending connections. */
   readonly #deadlines = new Map<StreamSocket, Timer>()
   readonly #server: Server
   readonly #warnings: RateLimitedLogger
@@ -85,7 +85,7 @@ class Door {
     this.#warnings = new RateLimitedLogger(how)
     this.#certificates = how.files.current
     const asking = { requestCert: how.check.isAsked, rejectUnauthorized: false }
-    // It listens nowhere: connections are handed to it.
+    // This server never listens; connections are injected with `emit`.
     this.#server = createServer({ ...this.#certificates, ...asking })
     this.#server.on('secureConnection', (socket) => this.#secured(socket))
     this.#server.on('tlsClientError', (error, socket) => {
@@ -114,7 +114,7 @@ class Door {
     socket.on('readable', look)
   }
 
-  /** Ends those who have not come in. */
+  /** Destroys all pending connections. */
   close(): void {
     this.#isClosed = true
     for (const socket of this.#deadlines.keys()) socket.destroy()
@@ -135,7 +135,7 @@ class Door {
     }
     this.#passed(endsOf(socket), socket)
     if (this.#how.isPlainTaken) return this.#deps.accept(socket)
-    this.#warnings.warn({ peer: plainHost(socket.remoteAddress) }, 'connection refused: the peer does not speak TLS')
+    this.#warnings.warn({ peer: plainHost(socket.remoteAddress) }, 'connection rejected: the peer does not use TLS')
     socket.destroy()
   }
 
@@ -165,7 +165,7 @@ class Door {
       return this.#deps.accept(Object.assign(socket, { hasNodeCertificate: this.#how.check.isNode?.(socket) === true }))
     }
     if (reason !== undefined) {
-      this.#warnings.warn({ peer: plainHost(socket.remoteAddress), reason }, 'connection refused: its certificate')
+      this.#warnings.warn({ peer: plainHost(socket.remoteAddress), reason }, 'connection rejected: invalid certificate')
     }
     socket.on('error', () => undefined)
     socket.destroy()
@@ -179,7 +179,7 @@ class Door {
     if (byEnds.get(ends) === socket) byEnds.delete(ends)
   }
 
-  /** Connections that are there keep what they were made with. */
+  /** Existing connections keep their context. */
   #renew(): void {
     const { current } = this.#how.files
     if (current === this.#certificates) return

@@ -1,6 +1,6 @@
 /**
- * How servers speak TLS, in RocketMQ's words (TlsSystemConfig): there they are system properties or stand in a file
- * `tls.properties`, here they are keys like all others.
+ * Server TLS options. The keys are RocketMQ's (TlsSystemConfig), but are set in the main configuration file rather than
+ * as system properties or in `tls.properties`.
  */
 import type { Refusal } from '../../lib/file-policy.ts'
 import { boolean, must, oneOf, type OptionValues, type Problem, string } from '../../lib/options.ts'
@@ -9,29 +9,29 @@ import type { CertificatePaths } from './certificate-files.ts'
 export const tlsOptions = {
   'tls.server.mode': oneOf(['disabled', 'permissive', 'enforcing'], {
     default: 'disabled',
-    doc: 'Whether clients are taken by TLS, at the same port: none, those that speak it beside others, or no others.',
+    doc: 'TLS on the client port: off, accepted alongside plain text, or required.',
   }),
   'tls.server.certPath': string({
     default: '',
-    doc: 'The file (PEM) of the certificate, with those between it and its authority.',
+    doc: 'PEM file with the certificate and its intermediate certificates.',
   }),
-  'tls.server.keyPath': string({ default: '', doc: 'The file (PEM) of its key.' }),
+  'tls.server.keyPath': string({ default: '', doc: 'PEM file with the private key.' }),
   'tls.server.keyPassword': string({
     default: '',
     isSecret: true,
-    doc: 'The password of that file, if it is encrypted.',
+    doc: 'Password of the private key, if it is encrypted.',
   }),
   'tls.server.trustCertPath': string({
     default: '',
-    doc: 'The file (PEM) of the authorities that others have their certificates from.',
+    doc: 'PEM file with the CA certificates used to verify peers.',
   }),
   'tls.server.need.client.auth': oneOf(['none', 'optional', 'require'], {
     default: 'none',
-    doc: 'Whether clients are asked for a certificate, and must show one.',
+    doc: 'Whether a client certificate is requested or required.',
   }),
   'tls.server.authClient': boolean({
     default: false,
-    doc: 'Whether a certificate that a client shows must be of tls.server.trustCertPath.',
+    doc: 'Whether client certificates are verified against tls.server.trustCertPath.',
   }),
 } as const
 
@@ -46,7 +46,7 @@ export const tlsRules: readonly ((values: TlsOptions) => Problem<keyof TlsOption
     must(
       !v['tls.server.authClient'] || v['tls.server.need.client.auth'] !== 'none',
       'tls.server.need.client.auth',
-      'optional or require with tls.server.authClient=true: who is asked for no certificate shows none',
+      'optional or require with tls.server.authClient=true; otherwise clients present no certificate',
     ),
   (v) =>
     must(

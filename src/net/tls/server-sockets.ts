@@ -1,4 +1,4 @@
-/** The network of a server whose file says that it speaks TLS. */
+/** Builds a server's TLS-enabled `Sockets` from its options. */
 import type { PeerCertificate } from 'node:tls'
 import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
@@ -12,9 +12,9 @@ import { certificatePaths, type TlsOptions } from './options.ts'
 
 export interface ServerSocketsDeps {
   readonly options: TlsOptions
-  /** Whether others are dialled by TLS. */
+  /** Whether outbound connections use TLS. */
   readonly isDialling: boolean
-  /** What peers must be named in their certificates, in both directions; undefined: anything. */
+  /** Names required in peer certificates, in both directions. Undefined accepts any name. */
   readonly nodeNames?: NodeNames | undefined
   readonly sockets: Sockets
   readonly clock: Clock
@@ -22,13 +22,13 @@ export interface ServerSocketsDeps {
 }
 
 export interface ServerSockets {
-  /** Clients come in by these, and name servers are dialled. */
+  /** For the client port and for connections to name servers. */
   readonly clients: Sockets
-  /** As `clients`, for the port of a name server: it asks everybody for a certificate, to tell nodes from clients. */
+  /** For a name server's port. Like `clients`, but always requests a certificate in order to identify nodes. */
   readonly clientsAndNodes: Sockets
-  /** The same between nodes, each of which shows the other its certificate. */
+  /** For connections between nodes, with mutual authentication. */
   readonly nodes: Sockets
-  /** As `clients`, for a port that has a mode of its own. `log` hears of who is turned away there. */
+  /** Like `clients`, for a port with a separate TLS mode. Rejected connections are reported to `log`. */
   readonly inMode: (mode: TlsMode, log: Log) => Sockets
 }
 
@@ -41,7 +41,7 @@ export function serverSockets({ options, isDialling, nodeNames, ...deps }: Serve
   const files = new CertificateFiles({ ...deps, paths: certificatePaths(options) })
   const listening = (check: CertificateCheck, mode = options['tls.server.mode'], log = deps.log): Sockets['listen'] =>
     listeningByTls({ ...deps, log, files, check, isPlainTaken: mode === 'permissive' })
-  // Nodes are moved, and are known by addresses: what counts is who gave them their certificates, not for which name.
+  // Nodes are addressed by IP and may move, so verify the issuer but not the host name.
   const how = { checkServerIdentity: () => undefined }
   const dialling = isDialling
     ? { ...sockets, connect: diallingByTls({ context: () => files.current.context, how }) }
@@ -54,7 +54,7 @@ export function serverSockets({ options, isDialling, nodeNames, ...deps }: Serve
   }
   const checkServerIdentity = (_host: string, certificate: PeerCertificate): Error | undefined => {
     const reason = nameFault(certificate)
-    if (reason !== undefined) warnings.warn({ reason }, 'a dialled peer was refused for its certificate')
+    if (reason !== undefined) warnings.warn({ reason }, 'outbound connection rejected: invalid peer certificate')
     return reason === undefined ? undefined : new Error(reason)
   }
   const diallingPeers = isDialling
@@ -64,7 +64,7 @@ export function serverSockets({ options, isDialling, nodeNames, ...deps }: Serve
     auth: options['tls.server.need.client.auth'],
     isVerified: options['tls.server.authClient'],
   })
-  // Without authorities there is nothing to verify a node by: the others cannot speak TLS to it yet.
+  // Without a CA, nodes cannot be verified, so the peer port stays plain text.
   const hasTrust = options['tls.server.trustCertPath'] !== ''
   return {
     clients: { ...dialling, listen: listening(clients) },

@@ -1,7 +1,7 @@
-/** Users and rights (ACL v2). */
+/** Users and permissions (ACL v2). */
 import { bodyOf, defineRequestBody, listOf, objectOf, type Of, optional, text, withDefault } from '../../net/shape.ts'
 
-/** 3001, 3002 and the answer to 3004. */
+/** Request body of AUTH_CREATE_USER and AUTH_UPDATE_USER; response body of AUTH_GET_USER. */
 export const UserInfo = defineRequestBody({
   password: optional(text),
   userStatus: optional(text),
@@ -10,7 +10,7 @@ export const UserInfo = defineRequestBody({
 })
 export type UserInfo = Of<typeof UserInfo>
 
-/** Answers 3005. */
+/** Response body of AUTH_LIST_USER. */
 export const UserInfoList = bodyOf(listOf(UserInfo))
 
 const PolicyEntryInfo = objectOf({
@@ -25,12 +25,12 @@ const PolicyInfo = objectOf({
   policyType: optional(text),
 })
 
-/** 3006, 3007 and the answer to 3009. */
+/** Request body of AUTH_CREATE_ACL and AUTH_UPDATE_ACL; response body of AUTH_GET_ACL. */
 export const AclInfo = defineRequestBody({
   policies: withDefault(listOf(PolicyInfo), []),
   subject: optional(text),
 })
 export type AclInfo = Of<typeof AclInfo>
 
-/** Answers 3010. */
+/** Response body of AUTH_LIST_ACL. */
 export const AclInfoList = bodyOf(listOf(AclInfo))

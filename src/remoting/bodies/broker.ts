@@ -1,4 +1,4 @@
-/** What a broker tells of itself. */
+/** Broker runtime information and statistics. */
 import {
   decimal,
   defineBody,
@@ -14,7 +14,7 @@ import {
 } from '../../net/shape.ts'
 import { SubscriptionData } from './client.ts'
 
-/** Answers 28, 103 and 219: any table of texts. */
+/** A string map. Response body of GET_BROKER_RUNTIME_INFO, REGISTER_BROKER and GET_KVLIST_BY_NAMESPACE. */
 export const KvTable = defineBody({ table: withDefault(mapOf(text), new Map()) })
 export type KvTable = Of<typeof KvTable>
 
@@ -25,7 +25,7 @@ const BrokerStatsItem = objectOf({
 })
 const noStats = { avgpt: 0, sum: 0, tps: 0 }
 
-/** Answers 315. */
+/** Response body of VIEW_BROKER_STATS_DATA. */
 export const BrokerStatsData = defineBody({
   statsDay: withDefault(BrokerStatsItem, noStats),
   statsHour: withDefault(BrokerStatsItem, noStats),
@@ -43,7 +43,7 @@ const ConsumeQueueData = objectOf({
   tagsCode: withDefault(integer, 0),
 })
 
-/** Answers 321. */
+/** Response body of QUERY_CONSUME_QUEUE. */
 export const QueryConsumeQueueResponseBody = defineBody({
   filterData: optional(text),
   maxQueueIndex: withDefault(integer, 0),

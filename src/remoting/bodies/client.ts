@@ -1,4 +1,4 @@
-/** What clients say of themselves, and what is told of them. */
+/** Client heartbeats, connections and runtime information. */
 import {
   decimal,
   defineBody,
@@ -54,7 +54,7 @@ const ConsumerData = objectOf({
 })
 export type ConsumerData = Of<typeof ConsumerData>
 
-/** 34. A fingerprint other than 0 asks for the second form of heartbeats. */
+/** Request body of HEART_BEAT. A non-zero fingerprint selects heartbeat V2. */
 export const HeartbeatData = defineRequestBody({
   clientID: required(text),
   consumerDataSet: withDefault(listOf(ConsumerData), []),
@@ -64,7 +64,7 @@ export const HeartbeatData = defineRequestBody({
 })
 export type HeartbeatData = Of<typeof HeartbeatData>
 
-/** 46. */
+/** Request body of CHECK_CLIENT_CONFIG. */
 export const CheckClientRequestBody = defineRequestBody({
   clientId: required(text),
   group: required(text),
@@ -73,7 +73,7 @@ export const CheckClientRequestBody = defineRequestBody({
 })
 export type CheckClientRequestBody = Of<typeof CheckClientRequestBody>
 
-/** Answers 38. */
+/** Response body of GET_CONSUMER_LIST_BY_GROUP. */
 export const GetConsumerListByGroupResponseBody = defineBody({ consumerIdList: withDefault(listOf(text), []) })
 export type GetConsumerListByGroupResponseBody = Of<typeof GetConsumerListByGroupResponseBody>
 
@@ -86,7 +86,7 @@ const ClientConnection = objectOf({
 })
 export type ClientConnection = Of<typeof ClientConnection>
 
-/** Answers 203. */
+/** Response body of GET_CONSUMER_CONNECTION_LIST. */
 export const ConsumerConnection = defineBody({
   connectionSet: withDefault(listOf(ClientConnection), []),
   consumeFromWhere: optional(text),
@@ -96,7 +96,7 @@ export const ConsumerConnection = defineBody({
 })
 export type ConsumerConnection = Of<typeof ConsumerConnection>
 
-/** Answers 204. */
+/** Response body of GET_PRODUCER_CONNECTION_LIST. */
 export const ProducerConnection = defineBody({ connectionSet: withDefault(listOf(ClientConnection), []) })
 export type ProducerConnection = Of<typeof ProducerConnection>
 
@@ -108,11 +108,11 @@ const ProducerInfo = objectOf({
   version: withDefault(integer, 0),
 })
 
-/** Answers 328; by producer group. */
+/** Response body of GET_ALL_PRODUCER_INFO, keyed by producer group. */
 export const ProducerTableInfo = defineBody({ data: withDefault(mapOf(listOf(ProducerInfo)), new Map()) })
 export type ProducerTableInfo = Of<typeof ProducerTableInfo>
 
-/** Answers 345. */
+/** Response body of QUERY_SUBSCRIPTION_BY_CONSUMER. */
 export const QuerySubscriptionResponseBody = defineBody({
   group: optional(text),
   subscriptionData: optional(SubscriptionData),
@@ -152,7 +152,7 @@ const ConsumeStatus = objectOf({
   pullTPS: withDefault(decimal, 0),
 })
 
-/** A client's answer to 307; the broker relays its bytes. */
+/** A client's response to GET_CONSUMER_RUNNING_INFO, which the broker relays unchanged. */
 export const ConsumerRunningInfo = defineBody({
   jstack: optional(text),
   mqPopTable: withDefault(pairsOf(MessageQueue, PopProcessQueueInfo), []),

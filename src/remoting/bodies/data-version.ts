@@ -10,7 +10,7 @@ export type DataVersion = Of<typeof DataVersion>
 
 export const noDataVersion: DataVersion = { counter: 0, stateVersion: 0, timestamp: 0 }
 
-/** Positive when `a` is the newer one (RocketMQ DataVersion.compare: state, then counter, then time). */
+/** Positive if `a` is newer. Compares state version, counter, then timestamp (RocketMQ DataVersion.compare). */
 export function compareDataVersions(a: DataVersion, b: DataVersion): number {
   return a.stateVersion - b.stateVersion || a.counter - b.counter || a.timestamp - b.timestamp
 }

@@ -29,7 +29,7 @@ const SimpleSubscriptionData = objectOf({
   version: withDefault(integer, 0),
 })
 
-/** RocketMQ SubscriptionGroupConfig; 200 and the answer to 352. */
+/** Request body of UPDATE_AND_CREATE_SUBSCRIPTIONGROUP; response body of GET_SUBSCRIPTIONGROUP_CONFIG. */
 export const SubscriptionGroupConfig = defineRequestBody({
   attributes: withDefault(mapOf(text), new Map()),
   brokerId: withDefault(integer, 0),
@@ -53,7 +53,7 @@ export const SubscriptionGroupConfig = defineRequestBody({
 })
 export type SubscriptionGroupConfig = Of<typeof SubscriptionGroupConfig>
 
-/** Answers 201. */
+/** Response body of GET_ALL_SUBSCRIPTIONGROUP_CONFIG. */
 export const SubscriptionGroupWrapper = defineBody({
   dataVersion: withDefault(DataVersion, noDataVersion),
   forbiddenTable: withDefault(mapOf(mapOf(integer)), new Map()),
@@ -61,16 +61,16 @@ export const SubscriptionGroupWrapper = defineBody({
 })
 export type SubscriptionGroupWrapper = Of<typeof SubscriptionGroupWrapper>
 
-/** 225. */
+/** Request body of UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST. */
 export const SubscriptionGroupList = defineRequestBody({
   groupConfigList: withDefault(listOf(SubscriptionGroupConfig), []),
 })
 export type SubscriptionGroupList = Of<typeof SubscriptionGroupList>
 
-/** Answers 300. */
+/** Response body of QUERY_TOPIC_CONSUME_BY_WHO. */
 export const GroupList = defineBody({ groupList: withDefault(listOf(text), []) })
 export type GroupList = Of<typeof GroupList>
 
-/** Answers 353. */
+/** Response body of UPDATE_AND_GET_GROUP_FORBIDDEN. */
 export const GroupForbidden = defineBody({ group: required(text), readable: optional(flag), topic: required(text) })
 export type GroupForbidden = Of<typeof GroupForbidden>

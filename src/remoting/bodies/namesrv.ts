@@ -1,4 +1,4 @@
-/** RaftMQ's own bodies between name servers, brokers and tools. */
+/** RaftMQ extension bodies exchanged by name servers, brokers and tools. */
 import {
   bodyOf,
   defineBody,
@@ -20,7 +20,7 @@ export const VerifyAdminBody = defineBody({
   code: required(integer),
   fields: required(mapOf(text)),
   remoteHost: required(text),
-  /** The code with which the client sent it. */
+  /** The request code that the client sent. */
   signedCode: required(integer),
   version: required(integer),
 })
@@ -28,7 +28,7 @@ export const VerifyAdminBody = defineBody({
 const RejectedBroker = objectOf({
   address: required(text),
   brokerName: required(text),
-  /** It is a master, and so is another live broker of that name. */
+  /** Whether this broker and another live one both claim to be the master of `brokerName`. */
   isRival: required(flag),
   reason: required(text),
 })
@@ -36,7 +36,7 @@ export type RejectedBroker = Of<typeof RejectedBroker>
 
 /** The response field `raftmqReport` of a GET_BROKER_CLUSTER_INFO with `raftmqReport=true`. Stock name servers send none. */
 export const NamesrvReport = defineBody({
-  /** Refused requests since start-up, by `AuthRefusal`. */
+  /** Rejected requests since start-up, by kind. */
   authRefusals: withDefault(mapOf(integer), new Map()),
   rejected: withDefault(listOf(RejectedBroker), []),
 })

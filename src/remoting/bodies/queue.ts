@@ -32,7 +32,7 @@ const TopicOffset = objectOf({
   minOffset: withDefault(integer, 0),
 })
 
-/** Answers 202. */
+/** Response body of GET_TOPIC_STATS_INFO. */
 export const TopicStatsTable = defineBody({
   offsetTable: withDefault(pairsOf(MessageQueue, TopicOffset), []),
   topicPutTps: withDefault(decimal, 0),
@@ -46,14 +46,14 @@ const OffsetWrapper = objectOf({
   pullOffset: withDefault(integer, 0),
 })
 
-/** Answers 208. */
+/** Response body of GET_CONSUME_STATS. */
 export const ConsumeStats = defineBody({
   consumeTps: withDefault(decimal, 0),
   offsetTable: withDefault(pairsOf(MessageQueue, OffsetWrapper), []),
 })
 export type ConsumeStats = Of<typeof ConsumeStats>
 
-/** Answers 317. */
+/** Response body of GET_BROKER_CONSUME_STATS. */
 export const ConsumeStatsList = defineBody({
   brokerAddr: optional(text),
   consumeStatsList: withDefault(listOf(mapOf(listOf(ConsumeStats))), []),
@@ -62,7 +62,7 @@ export const ConsumeStatsList = defineBody({
 })
 export type ConsumeStatsList = Of<typeof ConsumeStatsList>
 
-/** 41 and 42. */
+/** Request body of LOCK_BATCH_MQ and UNLOCK_BATCH_MQ. */
 export const LockBatchRequestBody = defineRequestBody({
   clientId: required(text),
   consumerGroup: required(text),
@@ -71,11 +71,11 @@ export const LockBatchRequestBody = defineRequestBody({
 })
 export type LockBatchRequestBody = Of<typeof LockBatchRequestBody>
 
-/** Answers 41. */
+/** Response body of LOCK_BATCH_MQ. */
 export const LockBatchResponseBody = defineBody({ lockOKMQSet: withDefault(listOf(MessageQueue), []) })
 export type LockBatchResponseBody = Of<typeof LockBatchResponseBody>
 
-/** 220 and the answer to 222. */
+/** Request body of RESET_CONSUMER_CLIENT_OFFSET; response body of INVOKE_BROKER_TO_RESET_OFFSET. */
 export const ResetOffsetBody = defineBody({ offsetTable: withDefault(pairsOf(MessageQueue, integer), []) })
 export type ResetOffsetBody = Of<typeof ResetOffsetBody>
 
@@ -86,32 +86,35 @@ const MessageQueueForC = objectOf({
   topic: required(text),
 })
 
-/** 220 to clients of language CPP. */
+/** Request body of RESET_CONSUMER_CLIENT_OFFSET for C++ clients. */
 export const ResetOffsetBodyForC = defineBody({ offsetTable: withDefault(listOf(MessageQueueForC), []) })
 export type ResetOffsetBodyForC = Of<typeof ResetOffsetBodyForC>
 
-/** Answers 221 (`messageQueueTable`) and 223 (`consumerTable`, by client id). */
+/**
+ * Response body of GET_CONSUMER_STATUS_FROM_CLIENT (`messageQueueTable`) and INVOKE_BROKER_TO_GET_CONSUMER_STATUS
+ * (`consumerTable`, keyed by client id).
+ */
 export const GetConsumerStatusBody = defineBody({
   consumerTable: withDefault(mapOf(pairsOf(MessageQueue, integer)), new Map()),
   messageQueueTable: withDefault(pairsOf(MessageQueue, integer), []),
 })
 export type GetConsumerStatusBody = Of<typeof GetConsumerStatusBody>
 
-/** Answers 43; keys are `topic@group`, then queue id. */
+/** Response body of GET_ALL_CONSUMER_OFFSET; keys are `topic@group`, then queue id. */
 export const ConsumerOffsetSerializeWrapper = defineBody({
   dataVersion: optional(DataVersion),
   offsetTable: withDefault(mapOf(integerMapOf(integer)), new Map()),
 })
 export type ConsumerOffsetSerializeWrapper = Of<typeof ConsumerOffsetSerializeWrapper>
 
-/** Answers 45; by delay level. */
+/** Response body of GET_ALL_DELAY_OFFSET, keyed by delay level. */
 export const DelayOffsetSerializeWrapper = defineBody({
   dataVersion: optional(DataVersion),
   offsetTable: withDefault(integerMapOf(integer), new Map()),
 })
 export type DelayOffsetSerializeWrapper = Of<typeof DelayOffsetSerializeWrapper>
 
-/** Answers 308; by queue id. */
+/** Response body of QUERY_CORRECTION_OFFSET, keyed by queue id. */
 export const QueryCorrectionOffsetBody = defineBody({
   correctionOffsets: withDefault(integerMapOf(integer), new Map()),
 })
@@ -125,11 +128,13 @@ const QueueTimeSpan = objectOf({
   minTimeStamp: withDefault(integer, 0),
 })
 
-/** Answers 303. */
+/** Response body of QUERY_CONSUME_TIME_SPAN. */
 export const QueryConsumeTimeSpanBody = defineBody({ consumeTimeSpanSet: withDefault(listOf(QueueTimeSpan), []) })
 export type QueryConsumeTimeSpanBody = Of<typeof QueryConsumeTimeSpanBody>
 
-/** 400. `messageModel` is BROADCASTING or CLUSTERING, `strategyName` AVG or AVG_BY_CIRCLE. */
+/**
+ * Request body of QUERY_ASSIGNMENT. `messageModel` is BROADCASTING or CLUSTERING, `strategyName` AVG or AVG_BY_CIRCLE.
+ */
 export const QueryAssignmentRequestBody = defineRequestBody({
   clientId: required(text),
   consumerGroup: required(text),
@@ -145,13 +150,13 @@ const MessageQueueAssignment = objectOf({
   mode: withDefault(text, 'PULL'),
 })
 
-/** Answers 400. `mode` is PULL or POP. */
+/** Response body of QUERY_ASSIGNMENT. `mode` is PULL or POP. */
 export const QueryAssignmentResponseBody = defineBody({
   messageQueueAssignments: withDefault(listOf(MessageQueueAssignment), []),
 })
 export type QueryAssignmentResponseBody = Of<typeof QueryAssignmentResponseBody>
 
-/** 401. */
+/** Request body of SET_MESSAGE_REQUEST_MODE. */
 export const SetMessageRequestModeRequestBody = defineRequestBody({
   consumerGroup: required(text),
   mode: withDefault(text, 'PULL'),
@@ -160,13 +165,13 @@ export const SetMessageRequestModeRequestBody = defineRequestBody({
 })
 export type SetMessageRequestModeRequestBody = Of<typeof SetMessageRequestModeRequestBody>
 
-/** Answers 402; by topic, then group. */
+/** Response body of GET_ALL_MESSAGE_REQUEST_MODE, keyed by topic, then group. */
 export const MessageRequestModeSerializeWrapper = defineBody({
   messageRequestModeMap: withDefault(mapOf(mapOf(SetMessageRequestModeRequestBody)), new Map()),
 })
 export type MessageRequestModeSerializeWrapper = Of<typeof MessageRequestModeSerializeWrapper>
 
-/** One acknowledgement of 200151. `b` is a Java BitSet's bytes in base64. */
+/** One entry of BATCH_ACK_MESSAGE. `b` is a Java BitSet in base64. */
 const BatchAck = objectOf({
   b: optional(text),
   c: required(text),

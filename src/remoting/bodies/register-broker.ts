@@ -1,10 +1,10 @@
 /**
- * The body of 103 (RocketMQ RegisterBrokerBody): JSON, or with `compressed=true` a zlib stream of
+ * The body of REGISTER_BROKER (RocketMQ RegisterBrokerBody): JSON, or with `compressed=true` a zlib stream of
  *
  *   [4 n][n DataVersion JSON] [4 count] count × ([4 n][n TopicConfig text]) [4 n][n filter servers JSON]
  *   and from version 5.0 on   [4 count] count × ([4 n][n TopicQueueMappingInfo JSON])
  *
- * A TopicConfig's text is its fields with spaces between: name, read queues, write queues, perm, filter type, attributes.
+ * A TopicConfig is encoded as space-separated fields: name, read queues, write queues, perm, filter type, attributes.
  */
 import { crc32, deflateSync, inflateSync } from 'node:zlib'
 import { errorMessage } from '../../lib/errors.ts'
@@ -33,12 +33,12 @@ export const RegisterBrokerBody = defineRequestBody(
 )
 export type RegisterBrokerBody = Of<typeof RegisterBrokerBody>
 
-/** What a registration without a body says. */
+/** The default for a registration without a body. */
 export const noRegisterBrokerBody: RegisterBrokerBody = { filterServerList: [], topicConfigSerializeWrapper: noTopics }
 
-/** Unpacked size above which a compressed body is refused. */
+/** Maximum decompressed size of a body. */
 const UNPACKED_BYTES_MAX = 16_777_216
-/** What one part counts towards the limit on values, besides those of its JSON. */
+/** Fixed cost of each part towards the value limit, in addition to its JSON values. */
 const VALUES_PER_PART = 8
 /** A failed parse costs as much as a hundred values, so only the first few unreadable attribute maps are tolerated. */
 const UNREADABLE_ATTRIBUTES_MAX = 1_000
@@ -74,7 +74,7 @@ export function decodeCompressed(body: Buffer, version: number): RegisterBrokerB
   return { filterServerList, topicConfigSerializeWrapper: wrapper }
 }
 
-/** As a broker of version 5.0 or later writes it. */
+/** Encodes in the format of RocketMQ 5.0 and later. */
 export function encodeCompressed(body: RegisterBrokerBody): Buffer {
   const { dataVersion, topicConfigTable, topicQueueMappingInfoMap } = body.topicConfigSerializeWrapper
   const pieces = [sized(DataVersion.encode(dataVersion)), int32(topicConfigTable.size)]
@@ -95,7 +95,7 @@ function parseTopicConfig(line: string, onUnreadable: () => void): TopicConfig {
   )
 }
 
-/** Attributes that cannot be read are left out, as RocketMQ TopicConfig.decode leaves them. */
+/** Unparsable attributes are dropped, as in RocketMQ TopicConfig.decode. */
 function attributesOf(json: string, onUnreadable: () => void): unknown {
   if (json === '') return undefined
   try {
@@ -116,7 +116,11 @@ function inflate(body: Buffer): Buffer {
   try {
     return inflateSync(body, { maxOutputLength: UNPACKED_BYTES_MAX })
   } catch (error) {
-    throw remotingErrors.create('REMOTING_BODY_INVALID', `the body cannot be unpacked: ${errorMessage(error)}`, error)
+    throw remotingErrors.create(
+      'REMOTING_BODY_INVALID',
+      `the body cannot be decompressed: ${errorMessage(error)}`,
+      error,
+    )
   }
 }
 
@@ -150,11 +154,11 @@ class Parts {
 }
 
 function cutOff(): Error {
-  return invalid('is cut off')
+  return invalid('is truncated')
 }
 
 function invalid(what: string): Error {
-  return remotingErrors.create('REMOTING_BODY_INVALID', `the unpacked body ${what}`)
+  return remotingErrors.create('REMOTING_BODY_INVALID', `the decompressed body ${what}`)
 }
 
 function int32(value: number): Buffer {

@@ -1,4 +1,4 @@
-/** What name servers answer. */
+/** Route and cluster information served by name servers. */
 import {
   defineBody,
   flag,
@@ -34,7 +34,7 @@ const BrokerData = objectOf({
 })
 export type BrokerData = Of<typeof BrokerData>
 
-/** Answers 105; the body of 217. */
+/** Response body of GET_ROUTEINFO_BY_TOPIC; request body of REGISTER_TOPIC_IN_NAMESRV. */
 export const TopicRouteData = defineBody({
   brokerDatas: withDefault(listOf(BrokerData), []),
   filterServerTable: withDefault(mapOf(listOf(text)), new Map()),
@@ -44,14 +44,14 @@ export const TopicRouteData = defineBody({
 })
 export type TopicRouteData = Of<typeof TopicRouteData>
 
-/** Answers 106. */
+/** Response body of GET_BROKER_CLUSTER_INFO. */
 export const ClusterInfo = defineBody({
   brokerAddrTable: withDefault(mapOf(BrokerData), new Map()),
   clusterAddrTable: withDefault(mapOf(listOf(text)), new Map()),
 })
 export type ClusterInfo = Of<typeof ClusterInfo>
 
-/** Answers 206, 224, 304, 305, 311 to 313 and 343. */
+/** Response body of all requests that list topics, such as GET_ALL_TOPIC_LIST_FROM_NAMESERVER. */
 export const TopicList = defineBody({ brokerAddr: optional(text), topicList: withDefault(listOf(text), []) })
 export type TopicList = Of<typeof TopicList>
 
@@ -62,6 +62,6 @@ const BrokerMemberGroup = objectOf({
 })
 export type BrokerMemberGroup = Of<typeof BrokerMemberGroup>
 
-/** Answers 901. */
+/** Response body of GET_BROKER_MEMBER_GROUP. */
 export const GetBrokerMemberGroupResponseBody = defineBody({ brokerMemberGroup: optional(BrokerMemberGroup) })
 export type GetBrokerMemberGroupResponseBody = Of<typeof GetBrokerMemberGroupResponseBody>

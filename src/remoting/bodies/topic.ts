@@ -1,4 +1,4 @@
-/** Topics as brokers keep them and tell of them. */
+/** Topic configuration. */
 import {
   anything,
   defineBody,
@@ -29,7 +29,7 @@ export const TopicConfig = defineBody({
 })
 export type TopicConfig = Of<typeof TopicConfig>
 
-/** Static topics (RocketMQ TopicQueueMappingInfo); handed through to clients. */
+/** Static topic mappings (RocketMQ TopicQueueMappingInfo), passed through to clients. */
 export const TopicQueueMappingInfo = defineBody({
   bname: optional(text),
   currIdMap: withDefault(integerMapOf(integer), new Map()),
@@ -41,7 +41,9 @@ export const TopicQueueMappingInfo = defineBody({
 })
 export type TopicQueueMappingInfo = Of<typeof TopicQueueMappingInfo>
 
-/** Answers 21, and is part of 103 (RocketMQ TopicConfigAndMappingSerializeWrapper). */
+/**
+ * Response body of GET_ALL_TOPIC_CONFIG, and part of REGISTER_BROKER (RocketMQ TopicConfigAndMappingSerializeWrapper).
+ */
 export const TopicConfigWrapper = defineBody({
   dataVersion: withDefault(DataVersion, noDataVersion),
   mappingDataVersion: optional(DataVersion),
@@ -51,10 +53,10 @@ export const TopicConfigWrapper = defineBody({
 })
 export type TopicConfigWrapper = Of<typeof TopicConfigWrapper>
 
-/** 18. */
+/** Request body of UPDATE_AND_CREATE_TOPIC_LIST. */
 export const CreateTopicListRequestBody = defineRequestBody({ topicConfigList: withDefault(listOf(TopicConfig), []) })
 export type CreateTopicListRequestBody = Of<typeof CreateTopicListRequestBody>
 
-/** Answers 351. */
+/** Response body of GET_TOPIC_CONFIG. */
 export const TopicConfigAndQueueMapping = defineBody({ ...TopicConfig.members, mappingDetail: optional(anything) })
 export type TopicConfigAndQueueMapping = Of<typeof TopicConfigAndQueueMapping>

@@ -1,25 +1,25 @@
-/** ACL v2 administration: 3001 to 3010. */
+/** Headers for ACL v2 administration. */
 import { defineHeader, type HeaderOf, string } from '../header.ts'
 
-/** 3001 to 3004. */
+/** AUTH_CREATE_USER, AUTH_UPDATE_USER, AUTH_DELETE_USER and AUTH_GET_USER. */
 export const UserRequestHeader = defineHeader({
   username: string.optional(),
 })
 export type UserRequestHeader = HeaderOf<typeof UserRequestHeader.fields>
 
-/** 3005. */
+/** AUTH_LIST_USER. */
 export const ListUsersRequestHeader = defineHeader({
   filter: string.optional(),
 })
 export type ListUsersRequestHeader = HeaderOf<typeof ListUsersRequestHeader.fields>
 
-/** 3006, 3007 and 3009. */
+/** AUTH_CREATE_ACL, AUTH_UPDATE_ACL and AUTH_GET_ACL. */
 export const AclRequestHeader = defineHeader({
   subject: string.optional(),
 })
 export type AclRequestHeader = HeaderOf<typeof AclRequestHeader.fields>
 
-/** 3008. */
+/** AUTH_DELETE_ACL. */
 export const DeleteAclRequestHeader = defineHeader({
   subject: string.optional(),
   policyType: string.optional(),
@@ -27,7 +27,7 @@ export const DeleteAclRequestHeader = defineHeader({
 })
 export type DeleteAclRequestHeader = HeaderOf<typeof DeleteAclRequestHeader.fields>
 
-/** 3010. */
+/** AUTH_LIST_ACL. */
 export const ListAclsRequestHeader = defineHeader({
   subjectFilter: string.optional(),
   resourceFilter: string.optional(),

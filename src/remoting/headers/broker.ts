@@ -1,45 +1,45 @@
-/** A broker as a whole: 26, 315, 317, 354, 355, 902, 903, 905, 906, 908. */
+/** Headers for broker configuration, statistics and high availability. */
 import { boolean, defineHeader, type HeaderOf, long, string } from '../header.ts'
 
-/** 26. `version` is a DataVersion in JSON. */
+/** GET_BROKER_CONFIG. `version` is a DataVersion in JSON. */
 export const GetBrokerConfigResponseHeader = defineHeader({
   version: string.required(),
 })
 export type GetBrokerConfigResponseHeader = HeaderOf<typeof GetBrokerConfigResponseHeader.fields>
 
-/** 315. */
+/** VIEW_BROKER_STATS_DATA. */
 export const ViewBrokerStatsDataRequestHeader = defineHeader({
   statsName: string.required(),
   statsKey: string.required(),
 })
 export type ViewBrokerStatsDataRequestHeader = HeaderOf<typeof ViewBrokerStatsDataRequestHeader.fields>
 
-/** 317. */
+/** GET_BROKER_CONSUME_STATS. */
 export const GetConsumeStatsInBrokerRequestHeader = defineHeader({
   isOrder: boolean.optional(),
 })
 export type GetConsumeStatsInBrokerRequestHeader = HeaderOf<typeof GetConsumeStatsInBrokerRequestHeader.fields>
 
-/** 354. */
+/** CHECK_ROCKSDB_CQ_WRITE_PROGRESS. */
 export const CheckRocksdbCqWriteProgressRequestHeader = defineHeader({
   topic: string.required(),
   checkStoreTime: long.optional(),
 })
 export type CheckRocksdbCqWriteProgressRequestHeader = HeaderOf<typeof CheckRocksdbCqWriteProgressRequestHeader.fields>
 
-/** 355. */
+/** EXPORT_ROCKSDB_CONFIG_TO_JSON. */
 export const ExportRocksDbConfigToJsonRequestHeader = defineHeader({
   configType: string.required(),
 })
 export type ExportRocksDbConfigToJsonRequestHeader = HeaderOf<typeof ExportRocksDbConfigToJsonRequestHeader.fields>
 
-/** 902. */
+/** ADD_BROKER. */
 export const AddBrokerRequestHeader = defineHeader({
   configPath: string.optional(),
 })
 export type AddBrokerRequestHeader = HeaderOf<typeof AddBrokerRequestHeader.fields>
 
-/** 903. */
+/** REMOVE_BROKER. */
 export const RemoveBrokerRequestHeader = defineHeader({
   brokerName: string.required(),
   brokerClusterName: string.required(),
@@ -47,7 +47,7 @@ export const RemoveBrokerRequestHeader = defineHeader({
 })
 export type RemoveBrokerRequestHeader = HeaderOf<typeof RemoveBrokerRequestHeader.fields>
 
-/** 905, name server to broker. */
+/** NOTIFY_MIN_BROKER_ID_CHANGE, name server to broker. */
 export const NotifyMinBrokerIdChangeRequestHeader = defineHeader({
   minBrokerId: long.optional(),
   brokerName: string.optional(),
@@ -57,7 +57,7 @@ export const NotifyMinBrokerIdChangeRequestHeader = defineHeader({
 })
 export type NotifyMinBrokerIdChangeRequestHeader = HeaderOf<typeof NotifyMinBrokerIdChangeRequestHeader.fields>
 
-/** 906, both directions. */
+/** EXCHANGE_BROKER_HA_INFO, both directions. */
 export const ExchangeHaInfoHeader = defineHeader({
   masterHaAddress: string.optional(),
   masterFlushOffset: long.optional(),
@@ -65,7 +65,7 @@ export const ExchangeHaInfoHeader = defineHeader({
 })
 export type ExchangeHaInfoHeader = HeaderOf<typeof ExchangeHaInfoHeader.fields>
 
-/** 908. */
+/** RESET_MASTER_FLUSH_OFFSET. */
 export const ResetMasterFlushOffsetRequestHeader = defineHeader({
   masterFlushOffset: long.required(),
 })

@@ -1,7 +1,7 @@
-/** What clients say of themselves and hear: 34, 35, 38, 40, and what is relayed to one of them: 220 to 223, 307, 309. */
+/** Headers for client management, including requests that a broker relays to a client. */
 import { boolean, defineHeader, type HeaderOf, int, long, string } from '../header.ts'
 
-/** 35. */
+/** UNREGISTER_CLIENT. */
 export const UnregisterClientRequestHeader = defineHeader({
   clientID: string.required(),
   producerGroup: string.optional(),
@@ -9,19 +9,19 @@ export const UnregisterClientRequestHeader = defineHeader({
 })
 export type UnregisterClientRequestHeader = HeaderOf<typeof UnregisterClientRequestHeader.fields>
 
-/** 38. */
+/** GET_CONSUMER_LIST_BY_GROUP. */
 export const GetConsumerListByGroupRequestHeader = defineHeader({
   consumerGroup: string.required(),
 })
 export type GetConsumerListByGroupRequestHeader = HeaderOf<typeof GetConsumerListByGroupRequestHeader.fields>
 
-/** 40, broker to client. */
+/** NOTIFY_CONSUMER_IDS_CHANGED, broker to client. */
 export const NotifyConsumerIdsChangedRequestHeader = defineHeader({
   consumerGroup: string.required(),
 })
 export type NotifyConsumerIdsChangedRequestHeader = HeaderOf<typeof NotifyConsumerIdsChangedRequestHeader.fields>
 
-/** 220 and 222. `timestamp` -1 is the end of the queue. */
+/** RESET_CONSUMER_CLIENT_OFFSET and INVOKE_BROKER_TO_RESET_OFFSET. `timestamp` -1 is the end of the queue. */
 export const ResetOffsetRequestHeader = defineHeader({
   group: string.required(),
   topic: string.required(),
@@ -32,7 +32,7 @@ export const ResetOffsetRequestHeader = defineHeader({
 })
 export type ResetOffsetRequestHeader = HeaderOf<typeof ResetOffsetRequestHeader.fields>
 
-/** 221 and 223. */
+/** GET_CONSUMER_STATUS_FROM_CLIENT and INVOKE_BROKER_TO_GET_CONSUMER_STATUS. */
 export const GetConsumerStatusRequestHeader = defineHeader({
   topic: string.required(),
   group: string.required(),
@@ -40,7 +40,7 @@ export const GetConsumerStatusRequestHeader = defineHeader({
 })
 export type GetConsumerStatusRequestHeader = HeaderOf<typeof GetConsumerStatusRequestHeader.fields>
 
-/** 307. */
+/** GET_CONSUMER_RUNNING_INFO. */
 export const GetConsumerRunningInfoRequestHeader = defineHeader({
   consumerGroup: string.required(),
   clientId: string.required(),
@@ -48,7 +48,7 @@ export const GetConsumerRunningInfoRequestHeader = defineHeader({
 })
 export type GetConsumerRunningInfoRequestHeader = HeaderOf<typeof GetConsumerRunningInfoRequestHeader.fields>
 
-/** 309. */
+/** CONSUME_MESSAGE_DIRECTLY. */
 export const ConsumeMessageDirectlyResultRequestHeader = defineHeader({
   consumerGroup: string.required(),
   clientId: string.optional(),
@@ -62,13 +62,13 @@ export type ConsumeMessageDirectlyResultRequestHeader = HeaderOf<
   typeof ConsumeMessageDirectlyResultRequestHeader.fields
 >
 
-/** 203. */
+/** GET_CONSUMER_CONNECTION_LIST. */
 export const GetConsumerConnectionListRequestHeader = defineHeader({
   consumerGroup: string.required(),
 })
 export type GetConsumerConnectionListRequestHeader = HeaderOf<typeof GetConsumerConnectionListRequestHeader.fields>
 
-/** 204. */
+/** GET_PRODUCER_CONNECTION_LIST. */
 export const GetProducerConnectionListRequestHeader = defineHeader({
   producerGroup: string.required(),
 })

@@ -1,7 +1,7 @@
-/** The controller of auto-switch HA: 1001 to 1013. */
+/** Headers for RocketMQ's auto-switch HA controller. */
 import { boolean, defineHeader, type HeaderOf, int, long, string } from '../header.ts'
 
-/** 1001. */
+/** CONTROLLER_ALTER_SYNC_STATE_SET. */
 export const AlterSyncStateSetRequestHeader = defineHeader({
   brokerName: string.optional(),
   masterBrokerId: long.optional(),
@@ -15,7 +15,7 @@ export const AlterSyncStateSetResponseHeader = defineHeader({
 })
 export type AlterSyncStateSetResponseHeader = HeaderOf<typeof AlterSyncStateSetResponseHeader.fields>
 
-/** 1002. */
+/** CONTROLLER_ELECT_MASTER. */
 export const ElectMasterRequestHeader = defineHeader({
   clusterName: string.required(),
   brokerName: string.required(),
@@ -33,7 +33,7 @@ export const ElectMasterResponseHeader = defineHeader({
 })
 export type ElectMasterResponseHeader = HeaderOf<typeof ElectMasterResponseHeader.fields>
 
-/** 1003. */
+/** CONTROLLER_REGISTER_BROKER. */
 export const RegisterBrokerToControllerRequestHeader = defineHeader({
   clusterName: string.optional(),
   brokerName: string.optional(),
@@ -53,7 +53,7 @@ export const RegisterBrokerToControllerResponseHeader = defineHeader({
 })
 export type RegisterBrokerToControllerResponseHeader = HeaderOf<typeof RegisterBrokerToControllerResponseHeader.fields>
 
-/** 1004. */
+/** CONTROLLER_GET_REPLICA_INFO. */
 export const GetReplicaInfoRequestHeader = defineHeader({
   brokerName: string.optional(),
 })
@@ -66,7 +66,7 @@ export const GetReplicaInfoResponseHeader = defineHeader({
 })
 export type GetReplicaInfoResponseHeader = HeaderOf<typeof GetReplicaInfoResponseHeader.fields>
 
-/** 1005. */
+/** CONTROLLER_GET_METADATA_INFO. */
 export const GetMetaDataResponseHeader = defineHeader({
   group: string.optional(),
   controllerLeaderId: string.optional(),
@@ -76,7 +76,7 @@ export const GetMetaDataResponseHeader = defineHeader({
 })
 export type GetMetaDataResponseHeader = HeaderOf<typeof GetMetaDataResponseHeader.fields>
 
-/** 1008. */
+/** NOTIFY_BROKER_ROLE_CHANGED. */
 export const NotifyBrokerRoleChangedRequestHeader = defineHeader({
   masterAddress: string.optional(),
   masterEpoch: int.optional(),
@@ -85,7 +85,7 @@ export const NotifyBrokerRoleChangedRequestHeader = defineHeader({
 })
 export type NotifyBrokerRoleChangedRequestHeader = HeaderOf<typeof NotifyBrokerRoleChangedRequestHeader.fields>
 
-/** 1011. */
+/** CLEAN_BROKER_DATA. */
 export const CleanControllerBrokerDataRequestHeader = defineHeader({
   clusterName: string.optional(),
   brokerName: string.required(),
@@ -95,7 +95,7 @@ export const CleanControllerBrokerDataRequestHeader = defineHeader({
 })
 export type CleanControllerBrokerDataRequestHeader = HeaderOf<typeof CleanControllerBrokerDataRequestHeader.fields>
 
-/** 1012. */
+/** CONTROLLER_GET_NEXT_BROKER_ID. */
 export const GetNextBrokerIdRequestHeader = defineHeader({
   clusterName: string.optional(),
   brokerName: string.optional(),
@@ -109,7 +109,7 @@ export const GetNextBrokerIdResponseHeader = defineHeader({
 })
 export type GetNextBrokerIdResponseHeader = HeaderOf<typeof GetNextBrokerIdResponseHeader.fields>
 
-/** 1013. */
+/** CONTROLLER_APPLY_BROKER_ID. */
 export const ApplyBrokerIdRequestHeader = defineHeader({
   clusterName: string.optional(),
   brokerName: string.optional(),

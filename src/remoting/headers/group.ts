@@ -1,12 +1,12 @@
-/** Subscription groups: 201, 207, 208, 303, 308, 314, 343, 345, 352, 353. */
+/** Headers for subscription groups. */
 import { boolean, defineHeader, type HeaderOf, int, string } from '../header.ts'
 
-/** 201. Clients up to 5.3.3 send no header and want the whole table. */
+/** GET_ALL_SUBSCRIPTIONGROUP_CONFIG. Clients up to 5.3.3 send no header and expect the whole table. */
 export const GetAllSubscriptionGroupRequestHeader = defineHeader({
   groupSeq: int.optional(),
   dataVersion: string.optional(),
   maxGroupNum: int.optional(),
-  /** This one alone; RocketMQ's brokers do not look at it. To ask for it by 352 would make it. */
+  /** RaftMQ extension that selects one group. GET_SUBSCRIPTIONGROUP_CONFIG would create a missing group. */
   group: string.optional(),
 })
 export type GetAllSubscriptionGroupRequestHeader = HeaderOf<typeof GetAllSubscriptionGroupRequestHeader.fields>
@@ -16,14 +16,14 @@ export const GetAllSubscriptionGroupResponseHeader = defineHeader({
 })
 export type GetAllSubscriptionGroupResponseHeader = HeaderOf<typeof GetAllSubscriptionGroupResponseHeader.fields>
 
-/** 207. */
+/** DELETE_SUBSCRIPTIONGROUP. */
 export const DeleteSubscriptionGroupRequestHeader = defineHeader({
   groupName: string.required(),
   cleanOffset: boolean.optional(),
 })
 export type DeleteSubscriptionGroupRequestHeader = HeaderOf<typeof DeleteSubscriptionGroupRequestHeader.fields>
 
-/** 208. `topicList` is separated by semicolons. */
+/** GET_CONSUME_STATS. `topicList` is separated by semicolons. */
 export const GetConsumeStatsRequestHeader = defineHeader({
   consumerGroup: string.required(),
   topic: string.optional(),
@@ -31,14 +31,14 @@ export const GetConsumeStatsRequestHeader = defineHeader({
 })
 export type GetConsumeStatsRequestHeader = HeaderOf<typeof GetConsumeStatsRequestHeader.fields>
 
-/** 303. */
+/** QUERY_CONSUME_TIME_SPAN. */
 export const QueryConsumeTimeSpanRequestHeader = defineHeader({
   topic: string.required(),
   group: string.required(),
 })
 export type QueryConsumeTimeSpanRequestHeader = HeaderOf<typeof QueryConsumeTimeSpanRequestHeader.fields>
 
-/** 308. */
+/** QUERY_CORRECTION_OFFSET. */
 export const QueryCorrectionOffsetRequestHeader = defineHeader({
   filterGroups: string.optional(),
   compareGroup: string.required(),
@@ -46,7 +46,7 @@ export const QueryCorrectionOffsetRequestHeader = defineHeader({
 })
 export type QueryCorrectionOffsetRequestHeader = HeaderOf<typeof QueryCorrectionOffsetRequestHeader.fields>
 
-/** 314. */
+/** CLONE_GROUP_OFFSET. */
 export const CloneGroupOffsetRequestHeader = defineHeader({
   srcGroup: string.required(),
   destGroup: string.required(),
@@ -55,26 +55,26 @@ export const CloneGroupOffsetRequestHeader = defineHeader({
 })
 export type CloneGroupOffsetRequestHeader = HeaderOf<typeof CloneGroupOffsetRequestHeader.fields>
 
-/** 343. */
+/** QUERY_TOPICS_BY_CONSUMER. */
 export const QueryTopicsByConsumerRequestHeader = defineHeader({
   group: string.required(),
 })
 export type QueryTopicsByConsumerRequestHeader = HeaderOf<typeof QueryTopicsByConsumerRequestHeader.fields>
 
-/** 345. */
+/** QUERY_SUBSCRIPTION_BY_CONSUMER. */
 export const QuerySubscriptionByConsumerRequestHeader = defineHeader({
   group: string.required(),
   topic: string.optional(),
 })
 export type QuerySubscriptionByConsumerRequestHeader = HeaderOf<typeof QuerySubscriptionByConsumerRequestHeader.fields>
 
-/** 352. */
+/** GET_SUBSCRIPTIONGROUP_CONFIG. */
 export const GetSubscriptionGroupConfigRequestHeader = defineHeader({
   group: string.required(),
 })
 export type GetSubscriptionGroupConfigRequestHeader = HeaderOf<typeof GetSubscriptionGroupConfigRequestHeader.fields>
 
-/** 353. */
+/** UPDATE_AND_GET_GROUP_FORBIDDEN. */
 export const UpdateGroupForbiddenRequestHeader = defineHeader({
   group: string.required(),
   topic: string.required(),

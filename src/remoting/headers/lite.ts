@@ -1,7 +1,7 @@
-/** Lite topics of 5.5: 200070 to 200079. */
+/** Headers for lite topics (RocketMQ 5.5). */
 import { defineHeader, type HeaderOf, int, long, string } from '../header.ts'
 
-/** 200070. */
+/** POP_LITE_MESSAGE. */
 export const PopLiteMessageRequestHeader = defineHeader({
   clientId: string.required(),
   consumerGroup: string.required(),
@@ -24,7 +24,7 @@ export const PopLiteMessageResponseHeader = defineHeader({
 })
 export type PopLiteMessageResponseHeader = HeaderOf<typeof PopLiteMessageResponseHeader.fields>
 
-/** 200073, broker to client. */
+/** NOTIFY_UNSUBSCRIBE_LITE, broker to client. */
 export const NotifyUnsubscribeLiteRequestHeader = defineHeader({
   liteTopic: string.required(),
   consumerGroup: string.required(),
@@ -32,20 +32,20 @@ export const NotifyUnsubscribeLiteRequestHeader = defineHeader({
 })
 export type NotifyUnsubscribeLiteRequestHeader = HeaderOf<typeof NotifyUnsubscribeLiteRequestHeader.fields>
 
-/** 200075. */
+/** GET_PARENT_TOPIC_INFO. */
 export const GetParentTopicInfoRequestHeader = defineHeader({
   topic: string.required(),
 })
 export type GetParentTopicInfoRequestHeader = HeaderOf<typeof GetParentTopicInfoRequestHeader.fields>
 
-/** 200076. */
+/** GET_LITE_TOPIC_INFO. */
 export const GetLiteTopicInfoRequestHeader = defineHeader({
   parentTopic: string.required(),
   liteTopic: string.required(),
 })
 export type GetLiteTopicInfoRequestHeader = HeaderOf<typeof GetLiteTopicInfoRequestHeader.fields>
 
-/** 200077. */
+/** GET_LITE_CLIENT_INFO. */
 export const GetLiteClientInfoRequestHeader = defineHeader({
   parentTopic: string.optional(),
   group: string.optional(),
@@ -54,7 +54,7 @@ export const GetLiteClientInfoRequestHeader = defineHeader({
 })
 export type GetLiteClientInfoRequestHeader = HeaderOf<typeof GetLiteClientInfoRequestHeader.fields>
 
-/** 200078. */
+/** GET_LITE_GROUP_INFO. */
 export const GetLiteGroupInfoRequestHeader = defineHeader({
   group: string.required(),
   liteTopic: string.optional(),
@@ -62,7 +62,7 @@ export const GetLiteGroupInfoRequestHeader = defineHeader({
 })
 export type GetLiteGroupInfoRequestHeader = HeaderOf<typeof GetLiteGroupInfoRequestHeader.fields>
 
-/** 200079. */
+/** TRIGGER_LITE_DISPATCH. */
 export const TriggerLiteDispatchRequestHeader = defineHeader({
   group: string.required(),
   clientId: string.optional(),

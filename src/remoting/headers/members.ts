@@ -1,7 +1,10 @@
-/** Members of a broker group: codes of our own. */
+/** Headers for RaftMQ's membership requests. */
 import { defineHeader, type HeaderOf, string } from '../header.ts'
 
-/** `change`: add or move (with `place`, host:port), promote, remove, or replace (with `by`, the id that takes over). */
+/**
+ * CHANGE_MEMBERS. `change` is add or move (with `place` as host:port), promote, remove, or replace (with `by`, the
+ * replacement's id).
+ */
 export const ChangeMembersRequestHeader = defineHeader({
   change: string.required(),
   id: string.required(),
@@ -10,7 +13,7 @@ export const ChangeMembersRequestHeader = defineHeader({
 })
 export type ChangeMembersRequestHeader = HeaderOf<typeof ChangeMembersRequestHeader.fields>
 
-/** A slave asks its master. `place`: where its peers reach it, host:port; without `id` it asks for one. */
+/** JOIN_MASTER, sent by a slave. `place` is its peer address as host:port. Without `id`, the master assigns one. */
 export const JoinMasterRequestHeader = defineHeader({
   place: string.required(),
   id: string.optional(),

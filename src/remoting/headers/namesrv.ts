@@ -1,7 +1,7 @@
-/** The name server: 100 to 105, 205, 216, 217, 219, 224, 322, 327, 901, 904. */
+/** Headers for name server requests. */
 import { boolean, defineHeader, type HeaderOf, int, long, string } from '../header.ts'
 
-/** 100. */
+/** PUT_KV_CONFIG. */
 export const PutKvConfigRequestHeader = defineHeader({
   namespace: string.required(),
   key: string.required(),
@@ -9,7 +9,7 @@ export const PutKvConfigRequestHeader = defineHeader({
 })
 export type PutKvConfigRequestHeader = HeaderOf<typeof PutKvConfigRequestHeader.fields>
 
-/** 101 and 102. */
+/** GET_KV_CONFIG and DELETE_KV_CONFIG. */
 export const KvConfigRequestHeader = defineHeader({
   namespace: string.required(),
   key: string.required(),
@@ -21,7 +21,7 @@ export const GetKvConfigResponseHeader = defineHeader({
 })
 export type GetKvConfigResponseHeader = HeaderOf<typeof GetKvConfigResponseHeader.fields>
 
-/** 103. */
+/** REGISTER_BROKER. */
 export const RegisterBrokerRequestHeader = defineHeader({
   brokerName: string.required(),
   brokerAddr: string.required(),
@@ -32,11 +32,11 @@ export const RegisterBrokerRequestHeader = defineHeader({
   enableActingMaster: boolean.optional(),
   compressed: boolean.optional(),
   bodyCrc32: int.optional(),
-  /** The fields from here on are RaftMQ's; stock name servers ignore them. This one is the id of the group's log. */
+  /** The id of the group's log. This and the following fields are RaftMQ extensions that stock name servers ignore. */
   raftmqLogId: string.optional(),
   /** The body names all topics, not only those that changed. */
   raftmqComplete: boolean.optional(),
-  /** The broker authenticates or authorizes clients, and answers VERIFY_ADMIN. */
+  /** The broker authenticates or authorizes clients, and handles VERIFY_ADMIN. */
   raftmqControlsAccess: boolean.optional(),
 })
 export type RegisterBrokerRequestHeader = HeaderOf<typeof RegisterBrokerRequestHeader.fields>
@@ -49,7 +49,7 @@ export const RegisterBrokerResponseHeader = defineHeader({
 })
 export type RegisterBrokerResponseHeader = HeaderOf<typeof RegisterBrokerResponseHeader.fields>
 
-/** 104. */
+/** UNREGISTER_BROKER. */
 export const UnregisterBrokerRequestHeader = defineHeader({
   brokerName: string.required(),
   brokerAddr: string.required(),
@@ -58,14 +58,14 @@ export const UnregisterBrokerRequestHeader = defineHeader({
 })
 export type UnregisterBrokerRequestHeader = HeaderOf<typeof UnregisterBrokerRequestHeader.fields>
 
-/** 105. */
+/** GET_ROUTEINFO_BY_TOPIC. */
 export const GetRouteInfoRequestHeader = defineHeader({
   topic: string.required(),
   acceptStandardJsonOnly: boolean.optional(),
 })
 export type GetRouteInfoRequestHeader = HeaderOf<typeof GetRouteInfoRequestHeader.fields>
 
-/** 205 and 327. */
+/** WIPE_WRITE_PERM_OF_BROKER and ADD_WRITE_PERM_OF_BROKER. */
 export const WritePermOfBrokerRequestHeader = defineHeader({
   brokerName: string.required(),
 })
@@ -81,32 +81,32 @@ export const AddWritePermOfBrokerResponseHeader = defineHeader({
 })
 export type AddWritePermOfBrokerResponseHeader = HeaderOf<typeof AddWritePermOfBrokerResponseHeader.fields>
 
-/** 216. */
+/** DELETE_TOPIC_IN_NAMESRV. */
 export const DeleteTopicFromNamesrvRequestHeader = defineHeader({
   topic: string.required(),
   clusterName: string.optional(),
 })
 export type DeleteTopicFromNamesrvRequestHeader = HeaderOf<typeof DeleteTopicFromNamesrvRequestHeader.fields>
 
-/** 217. */
+/** REGISTER_TOPIC_IN_NAMESRV. */
 export const RegisterTopicRequestHeader = defineHeader({
   topic: string.required(),
 })
 export type RegisterTopicRequestHeader = HeaderOf<typeof RegisterTopicRequestHeader.fields>
 
-/** 219. */
+/** GET_KVLIST_BY_NAMESPACE. */
 export const GetKvListByNamespaceRequestHeader = defineHeader({
   namespace: string.required(),
 })
 export type GetKvListByNamespaceRequestHeader = HeaderOf<typeof GetKvListByNamespaceRequestHeader.fields>
 
-/** 224. */
+/** GET_TOPICS_BY_CLUSTER. */
 export const GetTopicsByClusterRequestHeader = defineHeader({
   cluster: string.required(),
 })
 export type GetTopicsByClusterRequestHeader = HeaderOf<typeof GetTopicsByClusterRequestHeader.fields>
 
-/** 322. */
+/** QUERY_DATA_VERSION. */
 export const QueryDataVersionRequestHeader = defineHeader({
   brokerName: string.required(),
   brokerAddr: string.required(),
@@ -120,14 +120,14 @@ export const QueryDataVersionResponseHeader = defineHeader({
 })
 export type QueryDataVersionResponseHeader = HeaderOf<typeof QueryDataVersionResponseHeader.fields>
 
-/** 901. */
+/** GET_BROKER_MEMBER_GROUP. */
 export const GetBrokerMemberGroupRequestHeader = defineHeader({
   clusterName: string.required(),
   brokerName: string.required(),
 })
 export type GetBrokerMemberGroupRequestHeader = HeaderOf<typeof GetBrokerMemberGroupRequestHeader.fields>
 
-/** 904. RocketMQ spells `heartbeatTimeoutMills` so. */
+/** BROKER_HEARTBEAT. `heartbeatTimeoutMills` is RocketMQ's spelling. */
 export const BrokerHeartbeatRequestHeader = defineHeader({
   clusterName: string.required(),
   brokerAddr: string.required(),

@@ -1,7 +1,7 @@
-/** Offsets of queues and of consumers: 14, 15, 29 to 32. */
+/** Headers for queue and consumer offsets. */
 import { boolean, defineHeader, type HeaderOf, int, long, string } from '../header.ts'
 
-/** 14. */
+/** QUERY_CONSUMER_OFFSET. */
 export const QueryConsumerOffsetRequestHeader = defineHeader({
   consumerGroup: string.required(),
   topic: string.required(),
@@ -10,7 +10,7 @@ export const QueryConsumerOffsetRequestHeader = defineHeader({
 })
 export type QueryConsumerOffsetRequestHeader = HeaderOf<typeof QueryConsumerOffsetRequestHeader.fields>
 
-/** 15. */
+/** UPDATE_CONSUMER_OFFSET. */
 export const UpdateConsumerOffsetRequestHeader = defineHeader({
   consumerGroup: string.required(),
   topic: string.required(),
@@ -19,7 +19,7 @@ export const UpdateConsumerOffsetRequestHeader = defineHeader({
 })
 export type UpdateConsumerOffsetRequestHeader = HeaderOf<typeof UpdateConsumerOffsetRequestHeader.fields>
 
-/** 29. `boundaryType` is LOWER or UPPER in any case; LOWER when absent. */
+/** SEARCH_OFFSET_BY_TIMESTAMP. `boundaryType` is LOWER or UPPER in any case; LOWER when absent. */
 export const SearchOffsetRequestHeader = defineHeader({
   topic: string.required(),
   queueId: int.required(),
@@ -28,7 +28,7 @@ export const SearchOffsetRequestHeader = defineHeader({
 })
 export type SearchOffsetRequestHeader = HeaderOf<typeof SearchOffsetRequestHeader.fields>
 
-/** 30. */
+/** GET_MAX_OFFSET. */
 export const GetMaxOffsetRequestHeader = defineHeader({
   topic: string.required(),
   queueId: int.required(),
@@ -36,21 +36,21 @@ export const GetMaxOffsetRequestHeader = defineHeader({
 })
 export type GetMaxOffsetRequestHeader = HeaderOf<typeof GetMaxOffsetRequestHeader.fields>
 
-/** 31. */
+/** GET_MIN_OFFSET. */
 export const GetMinOffsetRequestHeader = defineHeader({
   topic: string.required(),
   queueId: int.required(),
 })
 export type GetMinOffsetRequestHeader = HeaderOf<typeof GetMinOffsetRequestHeader.fields>
 
-/** 32. */
+/** GET_EARLIEST_MSG_STORETIME. */
 export const GetEarliestMsgStoretimeRequestHeader = defineHeader({
   topic: string.required(),
   queueId: int.required(),
 })
 export type GetEarliestMsgStoretimeRequestHeader = HeaderOf<typeof GetEarliestMsgStoretimeRequestHeader.fields>
 
-/** Answers 14, 29, 30 and 31. */
+/** Response header of QUERY_CONSUMER_OFFSET, SEARCH_OFFSET_BY_TIMESTAMP, GET_MAX_OFFSET and GET_MIN_OFFSET. */
 export const OffsetResponseHeader = defineHeader({
   offset: long.required(),
 })

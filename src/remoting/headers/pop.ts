@@ -1,7 +1,7 @@
-/** POP: 200050 to 200055. */
+/** Headers for POP consumption. */
 import { boolean, defineHeader, type HeaderOf, int, long, string, text } from '../header.ts'
 
-/** 200050. */
+/** POP_MESSAGE. */
 export const PopMessageRequestHeader = defineHeader({
   consumerGroup: string.required(),
   topic: string.required(),
@@ -29,7 +29,7 @@ export const PopMessageResponseHeader = defineHeader({
 })
 export type PopMessageResponseHeader = HeaderOf<typeof PopMessageResponseHeader.fields>
 
-/** 200051. */
+/** ACK_MESSAGE. */
 export const AckMessageRequestHeader = defineHeader({
   consumerGroup: string.required(),
   topic: string.required(),
@@ -39,7 +39,7 @@ export const AckMessageRequestHeader = defineHeader({
 })
 export type AckMessageRequestHeader = HeaderOf<typeof AckMessageRequestHeader.fields>
 
-/** 200052. */
+/** PEEK_MESSAGE. */
 export const PeekMessageRequestHeader = defineHeader({
   topic: string.required(),
   queueId: int.required(),
@@ -48,7 +48,7 @@ export const PeekMessageRequestHeader = defineHeader({
 })
 export type PeekMessageRequestHeader = HeaderOf<typeof PeekMessageRequestHeader.fields>
 
-/** 200053. */
+/** CHANGE_MESSAGE_INVISIBLETIME. */
 export const ChangeInvisibleTimeRequestHeader = defineHeader({
   consumerGroup: string.required(),
   topic: string.required(),
@@ -66,7 +66,7 @@ export const ChangeInvisibleTimeResponseHeader = defineHeader({
 })
 export type ChangeInvisibleTimeResponseHeader = HeaderOf<typeof ChangeInvisibleTimeResponseHeader.fields>
 
-/** 200054. */
+/** NOTIFICATION. */
 export const NotificationRequestHeader = defineHeader({
   consumerGroup: string.required(),
   topic: string.required(),
@@ -86,7 +86,7 @@ export const NotificationResponseHeader = defineHeader({
 })
 export type NotificationResponseHeader = HeaderOf<typeof NotificationResponseHeader.fields>
 
-/** 200055. */
+/** POLLING_INFO. */
 export const PollingInfoRequestHeader = defineHeader({
   consumerGroup: string.required(),
   topic: string.required(),

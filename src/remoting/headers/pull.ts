@@ -1,7 +1,7 @@
-/** Pulls: 11 and 361. RocketMQ PullMessageRequestHeader. */
+/** Headers for pulls. */
 import { defineHeader, type HeaderOf, int, long, string } from '../header.ts'
 
-/** 11 and 361. */
+/** PULL_MESSAGE and LITE_PULL_MESSAGE. */
 export const PullMessageRequestHeader = defineHeader({
   consumerGroup: string.required(),
   topic: string.required(),
@@ -20,7 +20,7 @@ export const PullMessageRequestHeader = defineHeader({
 })
 export type PullMessageRequestHeader = HeaderOf<typeof PullMessageRequestHeader.fields>
 
-/** The first four are always sent: the Java client reads them without a look. */
+/** The first four fields are always sent, because the Java client reads them without null checks. */
 export const PullMessageResponseHeader = defineHeader({
   suggestWhichBrokerId: long.required(),
   nextBeginOffset: long.required(),

@@ -1,7 +1,7 @@
-/** Finding messages: 12, 33, 321. */
+/** Headers for message queries. */
 import { defineHeader, type HeaderOf, int, long, string, text } from '../header.ts'
 
-/** 12. `indexType` (from 5.5 on) is K for keys, U for unique keys, T for tags. */
+/** QUERY_MESSAGE. `indexType` (from 5.5 on) is K for keys, U for unique keys, T for tags. */
 export const QueryMessageRequestHeader = defineHeader({
   topic: string.required(),
   key: text.required(),
@@ -18,14 +18,14 @@ export const QueryMessageResponseHeader = defineHeader({
 })
 export type QueryMessageResponseHeader = HeaderOf<typeof QueryMessageResponseHeader.fields>
 
-/** 33. `offset` is the byte offset in the CommitLog. */
+/** VIEW_MESSAGE_BY_ID. `offset` is the byte offset in the CommitLog. */
 export const ViewMessageRequestHeader = defineHeader({
   topic: string.optional(),
   offset: long.required(),
 })
 export type ViewMessageRequestHeader = HeaderOf<typeof ViewMessageRequestHeader.fields>
 
-/** 321. */
+/** QUERY_CONSUME_QUEUE. */
 export const QueryConsumeQueueRequestHeader = defineHeader({
   topic: string.optional(),
   queueId: int.optional(),

@@ -1,7 +1,7 @@
-/** Sends: 10, 310 and 320 (V2: `.short`), 324 and 325, 36 (send back), 370 (recall). RocketMQ SendMessageRequestHeader and its V2. */
+/** Headers for sending, replying, sending back and recalling messages. */
 import { boolean, defineHeader, type HeaderOf, int, long, string, text } from '../header.ts'
 
-/** 10; `.short` is the form of 310, 320 and 325. */
+/** SEND_MESSAGE. `.short` is used by SEND_MESSAGE_V2, SEND_BATCH_MESSAGE and SEND_REPLY_MESSAGE_V2. */
 export const SendMessageRequestHeader = defineHeader({
   producerGroup: string.optional('a'),
   topic: string.required('b'),
@@ -20,7 +20,7 @@ export const SendMessageRequestHeader = defineHeader({
 })
 export type SendMessageRequestHeader = HeaderOf<typeof SendMessageRequestHeader.fields>
 
-/** 700_021: what all parts of a send to many queues have in common. */
+/** SEND_TO_MANY_QUEUES: the fields shared by all parts. */
 export const SendToManyQueuesRequestHeader = defineHeader({
   producerGroup: string.required(),
   defaultTopic: string.required(),
@@ -28,7 +28,7 @@ export const SendToManyQueuesRequestHeader = defineHeader({
 })
 export type SendToManyQueuesRequestHeader = HeaderOf<typeof SendToManyQueuesRequestHeader.fields>
 
-/** `storeHost`: the offset message ids of all that was stored begin so. */
+/** `storeHost` is the common prefix of the stored messages' offset ids. */
 export const SendToManyQueuesResponseHeader = defineHeader({ storeHost: text.required() })
 export type SendToManyQueuesResponseHeader = HeaderOf<typeof SendToManyQueuesResponseHeader.fields>
 
@@ -42,7 +42,7 @@ export const SendMessageResponseHeader = defineHeader({
 })
 export type SendMessageResponseHeader = HeaderOf<typeof SendMessageResponseHeader.fields>
 
-/** 326, broker to client. */
+/** PUSH_REPLY_MESSAGE_TO_CLIENT, broker to client. */
 export const ReplyMessageRequestHeader = defineHeader({
   producerGroup: string.required(),
   topic: string.required(),
@@ -61,7 +61,7 @@ export const ReplyMessageRequestHeader = defineHeader({
 })
 export type ReplyMessageRequestHeader = HeaderOf<typeof ReplyMessageRequestHeader.fields>
 
-/** 36. */
+/** CONSUMER_SEND_MSG_BACK. */
 export const ConsumerSendMsgBackRequestHeader = defineHeader({
   offset: long.required(),
   group: string.required(),
@@ -73,7 +73,7 @@ export const ConsumerSendMsgBackRequestHeader = defineHeader({
 })
 export type ConsumerSendMsgBackRequestHeader = HeaderOf<typeof ConsumerSendMsgBackRequestHeader.fields>
 
-/** 370. */
+/** RECALL_MESSAGE. */
 export const RecallMessageRequestHeader = defineHeader({
   producerGroup: string.optional(),
   topic: string.required(),

@@ -1,7 +1,7 @@
-/** Topics of a broker: 17, 21, 202, 215, 300, 351, 513. */
+/** Headers for topic administration. */
 import { boolean, defineHeader, type HeaderOf, int, string } from '../header.ts'
 
-/** 17 and 513. `attributes` is `+key=value,-key`. */
+/** UPDATE_AND_CREATE_TOPIC and UPDATE_AND_CREATE_STATIC_TOPIC. `attributes` is `+key=value,-key`. */
 export const CreateTopicRequestHeader = defineHeader({
   topic: string.required(),
   defaultTopic: string.optional(),
@@ -16,12 +16,12 @@ export const CreateTopicRequestHeader = defineHeader({
 })
 export type CreateTopicRequestHeader = HeaderOf<typeof CreateTopicRequestHeader.fields>
 
-/** 21. Clients up to 5.3.3 send no header and want the whole table. */
+/** GET_ALL_TOPIC_CONFIG. Clients up to 5.3.3 send no header and expect the whole table. */
 export const GetAllTopicConfigRequestHeader = defineHeader({
   topicSeq: int.optional(),
   dataVersion: string.optional(),
   maxTopicNum: int.optional(),
-  /** This one alone; RocketMQ's brokers do not look at it. */
+  /** RaftMQ extension that selects one topic. Stock brokers ignore it. */
   topic: string.optional(),
 })
 export type GetAllTopicConfigRequestHeader = HeaderOf<typeof GetAllTopicConfigRequestHeader.fields>
@@ -31,25 +31,25 @@ export const GetAllTopicConfigResponseHeader = defineHeader({
 })
 export type GetAllTopicConfigResponseHeader = HeaderOf<typeof GetAllTopicConfigResponseHeader.fields>
 
-/** 202. */
+/** GET_TOPIC_STATS_INFO. */
 export const GetTopicStatsInfoRequestHeader = defineHeader({
   topic: string.required(),
 })
 export type GetTopicStatsInfoRequestHeader = HeaderOf<typeof GetTopicStatsInfoRequestHeader.fields>
 
-/** 215. */
+/** DELETE_TOPIC_IN_BROKER. */
 export const DeleteTopicRequestHeader = defineHeader({
   topic: string.required(),
 })
 export type DeleteTopicRequestHeader = HeaderOf<typeof DeleteTopicRequestHeader.fields>
 
-/** 300. */
+/** QUERY_TOPIC_CONSUME_BY_WHO. */
 export const QueryTopicConsumeByWhoRequestHeader = defineHeader({
   topic: string.required(),
 })
 export type QueryTopicConsumeByWhoRequestHeader = HeaderOf<typeof QueryTopicConsumeByWhoRequestHeader.fields>
 
-/** 351. */
+/** GET_TOPIC_CONFIG. */
 export const GetTopicConfigRequestHeader = defineHeader({
   topic: string.required(),
 })

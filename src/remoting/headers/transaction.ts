@@ -1,7 +1,7 @@
-/** Transactions: 37, 39, 323. */
+/** Headers for transactional messages. */
 import { boolean, defineHeader, type HeaderOf, int, long, string, text } from '../header.ts'
 
-/** 37. `commitOrRollback` is 8 to commit, 12 to roll back, 0 for unknown. */
+/** END_TRANSACTION. `commitOrRollback` is 8 to commit, 12 to roll back, 0 for unknown. */
 export const EndTransactionRequestHeader = defineHeader({
   topic: string.optional(),
   producerGroup: string.required(),
@@ -14,7 +14,7 @@ export const EndTransactionRequestHeader = defineHeader({
 })
 export type EndTransactionRequestHeader = HeaderOf<typeof EndTransactionRequestHeader.fields>
 
-/** 39, broker to client. */
+/** CHECK_TRANSACTION_STATE, broker to client. */
 export const CheckTransactionStateRequestHeader = defineHeader({
   topic: string.optional(),
   tranStateTableOffset: long.required(),
@@ -26,7 +26,7 @@ export const CheckTransactionStateRequestHeader = defineHeader({
 })
 export type CheckTransactionStateRequestHeader = HeaderOf<typeof CheckTransactionStateRequestHeader.fields>
 
-/** 323. */
+/** RESUME_CHECK_HALF_MESSAGE. */
 export const ResumeCheckHalfMessageRequestHeader = defineHeader({
   topic: string.optional(),
   msgId: text.optional(),

@@ -457,7 +457,7 @@ test('what speaks another protocol is said to be no name server, and warned of o
   opened(producer)
   const message = expect.stringMatching(`: ${address}: that is not a name server, as it speaks another protocol$`)
   await expect(producer.send({ topic: 'T', body: 'x' })).rejects.toMatchObject({ message })
-  expect(log.texts).toEqual(['connection closed: the peer sent what is no remoting command'])
+  expect(log.texts).toEqual(['connection closed: the input is malformed and contains no remoting command'])
 })
 
 test('several name servers: one that is down is passed over', async () => {

@@ -1,4 +1,4 @@
-/** What a server takes for its certificate, at its start and later. */
+/** Loading and reloading of TLS certificate files. */
 import { copyFileSync, mkdtempSync, renameSync, rmSync, symlinkSync, utimesSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -22,13 +22,13 @@ function folder(): string {
 const read = (paths: Partial<CertificatePaths>): CertificateFiles =>
   new CertificateFiles({ paths: { ...nodePaths, ...paths }, clock: new StandingClock(), log: new RecordedLog() })
 
-describe('files that cannot be used', () => {
+describe('unusable files', () => {
   const here = certificatePath('make.sh')
   const encrypted = certificatePath('node-encrypted.key')
   test.for<readonly [string, Partial<CertificatePaths>, string]>([
-    ['a certificate that is not there', { certPath: `${here}.pem` }, `${here}.pem cannot be used for TLS: ENOENT`],
-    ['a certificate that is something else', { certPath: here }, `${here} cannot be used for TLS: `],
-    ['a key that is something else', { keyPath: here }, `${here} cannot be used for TLS: `],
+    ['a missing certificate', { certPath: `${here}.pem` }, `${here}.pem cannot be used for TLS: ENOENT`],
+    ['a malformed certificate', { certPath: here }, `${here} cannot be used for TLS: `],
+    ['a malformed key', { keyPath: here }, `${here} cannot be used for TLS: `],
     [
       'the key of another certificate',
       { keyPath: certificatePath('client.key') },
@@ -36,20 +36,20 @@ describe('files that cannot be used', () => {
     ],
     ['an encrypted key without its password', { keyPath: encrypted }, `${encrypted} cannot be used for TLS: `],
     ['a wrong password', { keyPath: encrypted, keyPassword: 'x' }, `${encrypted} cannot be used for TLS: bad decrypt`],
-    ['authorities that are something else', { trustCertPath: here }, `${here} cannot be used for TLS: `],
-  ])('as %s are named', (row) => {
+    ['a malformed CA file', { trustCertPath: here }, `${here} cannot be used for TLS: `],
+  ])('reports %s with its path', (row) => {
     const [, paths, message] = row
     expect(() => read(paths)).toThrow(expect.objectContaining({ code: 'REMOTING_TLS_FILE' }))
     expect(() => read(paths)).toThrow(message)
   })
 })
 
-test('a key may be encrypted', () => {
+test('loads an encrypted key', () => {
   const files = read({ keyPath: certificatePath('node-encrypted.key'), keyPassword: 'secret' })
   expect(files.current.passphrase).toBe('secret')
 })
 
-test('a certificate that nobody renews is warned of before it ends, and from then on, once a day', () => {
+test('warns daily before and after the certificate expires', () => {
   const day = 86_400_000
   const [clock, log] = [new StandingClock(), new RecordedLog()]
   const endMs = Date.parse('2086-01-01T00:00:00Z')
@@ -65,13 +65,13 @@ test('a certificate that nobody renews is warned of before it ends, and from the
   }
   expect(log.texts).toEqual([])
   pass(2)
-  expect(log.texts).toEqual(['the certificate for TLS ends soon'])
+  expect(log.texts).toEqual(['the TLS certificate expires soon'])
   pass(14)
-  expect(log.texts.slice(1)).toEqual(['the certificate for TLS is not valid now'])
+  expect(log.texts.slice(1)).toEqual(['the TLS certificate is expired or not yet valid'])
 })
 
-describe('renewed files', () => {
-  test('that cannot even be looked at change nothing', () => {
+describe('reloading', () => {
+  test('keeps the current certificate if stat fails', () => {
     const dir = folder()
     const certPath = join(dir, 'tls.pem')
     copyFileSync(certificatePath('node.pem'), certPath)
@@ -82,10 +82,10 @@ describe('renewed files', () => {
     symlinkSync(certPath, certPath)
     clock.advance(1_000)
     expect(files.current).toBe(current)
-    expect(log.texts).toEqual(['renewed TLS files cannot be used: connections go on with the former ones'])
+    expect(log.texts).toEqual(['changed TLS files are unusable; keeping the previous certificate'])
   })
 
-  test('that could not be read are tried again, though they look the same', () => {
+  test('retries unusable files even if their fingerprint is unchanged', () => {
     const certPath = join(folder(), 'tls.pem')
     copyFileSync(certificatePath('node.pem'), certPath)
     const [clock, log] = [new StandingClock(), new RecordedLog()]
@@ -106,7 +106,7 @@ describe('renewed files', () => {
     expect(files.current).not.toBe(former)
   })
 
-  test('are for new connections, once they fit each other, and leave those that are there', async () => {
+  test('applies a matching certificate and key to new connections only', async () => {
     const dir = folder()
     const paths = { ...nodePaths, certPath: join(dir, 'tls.pem'), keyPath: join(dir, 'tls.key') }
     copyFileSync(certificatePath('node.pem'), paths.certPath)
@@ -140,7 +140,7 @@ describe('renewed files', () => {
     expect(first.getPeerCertificate().subject.CN).toBe('node')
     replace(paths.certPath, pem('renewed.pem'))
     expect(await nameNow()).toBe('node')
-    expect(log.texts).toEqual(['renewed TLS files cannot be used: connections go on with the former ones'])
+    expect(log.texts).toEqual(['changed TLS files are unusable; keeping the previous certificate'])
     replace(paths.keyPath, pem('renewed.key'))
     expect(await nameNow()).toBe('renewed')
     expect(log.warnings).toHaveLength(1)
