@@ -240,7 +240,7 @@ class Parser {
 
   #unexpected(wanted: string): Error {
     const token = this.#token
-    const found = token.kind === 'end' ? 'the end of the expression' : `${show(token.text)}`
+    const found = token.kind === 'end' ? 'the end of the expression' : show(token.text)
     return this.#error(token, `expected ${wanted}, found ${found}`)
   }
 

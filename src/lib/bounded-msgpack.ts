@@ -6,14 +6,34 @@ const DEPTH_MAX = 128
 
 /** Payload size of each fixed-size marker, from nil (0xc0) to fixext 1 (0xd4). */
 const fixedBytes: Readonly<Record<number, number>> = {
-  ...{ 0xc0: 0, 0xc2: 0, 0xc3: 0, 0xca: 4, 0xcb: 8, 0xd4: 2 },
-  ...{ 0xcc: 1, 0xcd: 2, 0xce: 4, 0xcf: 8, 0xd0: 1, 0xd1: 2, 0xd2: 4, 0xd3: 8 },
+  0xc0: 0,
+  0xc2: 0,
+  0xc3: 0,
+  0xca: 4,
+  0xcb: 8,
+  0xd4: 2,
+  0xcc: 1,
+  0xcd: 2,
+  0xce: 4,
+  0xcf: 8,
+  0xd0: 1,
+  0xd1: 2,
+  0xd2: 4,
+  0xd3: 8,
 }
 
 /** Length-prefixed markers: the prefix width and the number of values per counted unit (0 if it counts bytes). */
 const prefixed: Readonly<Record<number, readonly [width: number, valuesPerUnit: number]>> = {
-  ...{ 0xc4: [1, 0], 0xc5: [2, 0], 0xc6: [4, 0], 0xd9: [1, 0], 0xda: [2, 0], 0xdb: [4, 0] },
-  ...{ 0xdc: [2, 1], 0xdd: [4, 1], 0xde: [2, 2], 0xdf: [4, 2] },
+  0xc4: [1, 0],
+  0xc5: [2, 0],
+  0xc6: [4, 0],
+  0xd9: [1, 0],
+  0xda: [2, 0],
+  0xdb: [4, 0],
+  0xdc: [2, 1],
+  0xdd: [4, 1],
+  0xde: [2, 2],
+  0xdf: [4, 2],
 }
 
 /**
