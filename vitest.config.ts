@@ -1,36 +1,32 @@
 import { availableParallelism } from 'node:os'
 import { defineConfig } from 'vitest/config'
-import { BaseSequencer, type TestSpecification } from 'vitest/node'
 
-/** The simulator, and whole clusters: any of them that began last would keep one processor while the others are idle. */
-const LONG = ['/test/sim/', '/crash', '/test/cluster/', '/test/cli/']
-
-function rank({ moduleId }: TestSpecification): number {
-  const place = LONG.findIndex((part) => moduleId.includes(part))
-  return place < 0 ? LONG.length : place
-}
-
-class LongFirst extends BaseSequencer {
-  override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
-    return (await super.sort(files)).sort((a, b) => rank(a) - rank(b))
-  }
-}
+/** Tests that start clusters or child processes, or run simulations and crash campaigns: `npm run test:integration`. */
+const integration = [
+  'test/{bench,chaos,cli,cluster,docs,examples,sim,tools}/**/*.test.ts',
+  'test/**/*crash*.test.ts',
+  'test/{readme,scripts}.test.ts',
+]
+const interop = 'test/interop/**'
 
 export default defineConfig({
-  // The examples import the package; its sources are meant.
+  // The examples import the package by name; resolve it to the sources.
   resolve: { alias: { 'raftmq/client': new URL('src/client/index.ts', import.meta.url).pathname } },
   test: {
-    include: ['test/**/*.test.ts'],
-    exclude: ['test/interop/**', 'node_modules/**'],
+    projects: [
+      { extends: true, test: { name: 'unit', include: ['test/**/*.test.ts'], exclude: [...integration, interop] } },
+      { extends: true, test: { name: 'integration', include: integration, exclude: [interop] } },
+    ],
     pool: 'forks',
-    // Files share a process, one after the other: loading the sources anew for each took half of the time.
+    // Test files share a process: reloading the sources for each file doubles the run time.
     isolate: false,
-    setupFiles: ['test/at-rest.setup.ts'],
-    sequence: { sequencer: LongFirst },
-    // On two processors Vitest would run one file after the other, and those wait much.
+    setupFiles: ['test/idle-check.setup.ts'],
+    silent: 'passed-only',
+    // Vitest would use a single worker on two cores, but many tests mostly wait.
     maxWorkers: Math.max(2, availableParallelism() - 1),
-    testTimeout: 30_000,
-    hookTimeout: 30_000,
+    // Timeouts only catch hangs.
+    testTimeout: 90_000,
+    hookTimeout: 90_000,
     coverage: {
       provider: 'v8',
       include: ['src/**/*.ts'],

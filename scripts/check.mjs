@@ -5,6 +5,7 @@ const checks = [
   { name: 'format (biome)', command: () => [tool('@biomejs/biome', 'biome'), ['format', '.']] },
   { name: 'lint (oxlint, with types)', command: () => [tool('oxlint'), ['--type-aware', '--deny-warnings']] },
   { name: 'types (tsc)', command: () => [tool('typescript', 'tsc'), ['-p', '.']] },
+  { name: 'unused files and exports (knip)', command: () => [tool('knip'), []] },
   { name: 'package (publint)', command: () => [tool('publint'), ['--strict']] },
   {
     name: 'types of the package (attw)',
@@ -12,7 +13,7 @@ const checks = [
   },
 ]
 
-const USAGE = 'npm run check: format, lint, types, and the package as others will find it; in seconds'
+const USAGE = 'npm run check: checks formatting, lint rules, types, unused code and the published package'
 
 await main(async () => {
   await install()
@@ -32,9 +33,9 @@ await main(async () => {
   return counts.failed === 0 ? 0 : 1
 }, USAGE)
 
-/** attw calls npm by its name: it is found whatever the PATH of the caller. */
+/** attw runs `npm` by name, so make sure it is on the PATH. */
 function withNpm() {
   const separator = process.platform === 'win32' ? ';' : ':'
-  const folders = [dirname(process.execPath), dirname(npm()), process.env.PATH ?? '']
-  return { PATH: folders.join(separator), INIT_CWD: root }
+  const directories = [dirname(process.execPath), dirname(npm()), process.env.PATH ?? '']
+  return { PATH: directories.join(separator), INIT_CWD: root }
 }

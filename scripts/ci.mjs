@@ -1,4 +1,4 @@
-// What .ci/run runs after it found Node: every step, and one last line that adds them up.
+// Implements .ci/run: runs every check and prints the totals on the last line.
 import { join } from 'node:path'
 import { stripVTControlCharacters } from 'node:util'
 import { failuresIn } from './failures.mjs'
@@ -7,40 +7,41 @@ import { countStep, printTotals } from './totals.mjs'
 
 const MINUTE_MS = 60_000
 /** Timeouts only catch hangs. The overall one leaves time to print the failures before CI's own limit of 90 minutes. */
-const MINUTES_IN_ALL = 80
+const TOTAL_MINUTES = 80
 const script = (name, ...args) => [join(root, 'scripts', `${name}.mjs`), args]
 
-// A step that says no counts is one test. One that takes longer than its minutes hangs; machines differ by a factor of three.
+// Step timeouts are generous because machine speed varies threefold.
 const install = {
   name: 'install',
   minutes: 10,
   command: () => [npm(), ['ci', '--no-audit', '--no-fund', '--loglevel=error']],
 }
 
-/** They wait much, for elections, delays and retries, and what they find depends on how soon they get a processor. */
+/** These steps mostly wait for elections, delays and retries, and are sensitive to CPU starvation. */
 const inRealTime = [
   { name: 'Toxiproxy', minutes: 10, command: () => script('toxiproxy') },
+  { name: 'test', minutes: 20, command: () => script('test') },
   { name: 'check', minutes: 10, command: () => script('check') },
   { name: 'workflows', minutes: 10, command: () => script('check-workflows') },
-  { name: 'test', minutes: 35, command: () => script('test') },
+  { name: 'integration', minutes: 35, command: () => script('test', '--project=integration') },
   { name: 'interop', minutes: 45, command: () => script('test-interop', '--quick') },
   { name: 'chaos', minutes: 20, command: () => script('chaos', '--smoke') },
 ]
 
-/** They never wait, and find the same however slowly they run: they take the processor time that the others leave. */
+/** These steps are CPU-bound and deterministic, so they run in the background at low priority. */
 const inSimulatedTime = [
   { name: 'simulation of the core', minutes: 15, command: () => script('sim', '--seeds', '10000') },
   { name: 'simulation of nodes', minutes: 30, command: () => script('sim', '--scope', 'node', '--seeds', '500') },
   { name: 'mutants', minutes: 20, command: () => script('sim-mutants') },
 ]
 
-const USAGE = '.ci/run: a fresh install, then every step; one last line adds them up'
+const USAGE = '.ci/run: reinstalls dependencies, runs every check and prints the totals'
 
 await main(async () => {
   const results = [await run(install)]
   if (results[0].counts.tests.failed === 0) {
-    const real = inTurn(inRealTime)
-    const simulated = await inTurn(inSimulatedTime, real)
+    const real = runSequentially(inRealTime)
+    const simulated = await runSequentially(inSimulatedTime, real)
     results.push(...(await real), ...simulated)
     for (const { name, text } of simulated) console.log(`\n== ${name}\n${text.trimEnd()}`)
   }
@@ -49,26 +50,29 @@ await main(async () => {
   return printTotals(results.map(({ counts }) => counts))
 }, USAGE)
 
-async function inTurn(steps, others) {
+async function runSequentially(steps, others) {
   const results = []
   for (const step of steps) results.push(await run(step, others))
   return results
 }
 
-/** `others`: the end of the steps that this one gives way to. Its minutes count from then, and it prints nothing among theirs. */
+/**
+ * Runs one step. A background step gets `others`, a promise for the end of the foreground steps: it runs silently at
+ * low priority, and its timeout starts when that promise resolves.
+ */
 async function run({ name, command, minutes }, others) {
-  const givesWay = others !== undefined
-  if (!givesWay) console.log(`\n== ${name}`)
+  const lowPriority = others !== undefined
+  if (!lowPriority) console.log(`\n== ${name}`)
   const startedMs = performance.now()
   const time = new AbortController()
   const endIn = (ms) => setTimeout(() => time.abort(), Math.max(1, ms)).unref()
-  endIn(MINUTES_IN_ALL * MINUTE_MS - startedMs)
+  endIn(TOTAL_MINUTES * MINUTE_MS - startedMs)
   void Promise.resolve(others).then(() => endIn(minutes * MINUTE_MS))
   const output = []
   const [file, args] = command()
-  const code = await runNode(file, args, { capture: output, timeUp: time.signal, quiet: givesWay, givesWay })
+  const code = await runNode(file, args, { capture: output, abortSignal: time.signal, quiet: lowPriority, lowPriority })
   const text = stripVTControlCharacters(Buffer.concat(output).toString())
-  const late = time.signal.aborted ? ['ended, as its time was up'] : []
+  const late = time.signal.aborted ? ['killed after its timeout'] : []
   const failures = [...failuresIn(text), ...late].map((line) => `${name}: ${line}`)
   const seconds = Math.round((performance.now() - startedMs) / 1000)
   return { name, text, counts: countStep(code, text), failures, seconds }

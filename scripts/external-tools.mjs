@@ -10,8 +10,8 @@ const EXE = process.platform === 'win32' ? '.exe' : ''
 
 /** Returns the path of the Toxiproxy server, or undefined if it cannot be installed (it needs Go and network access). */
 export function installToxiproxy() {
-  const folder = join(root, 'node_modules/.toxiproxy')
-  return install(join(folder, `server${EXE}`), [['go', 'install', TOXIPROXY_MODULE]], { GOBIN: folder })
+  const directory = join(root, 'node_modules/.toxiproxy')
+  return install(join(directory, `server${EXE}`), [['go', 'install', TOXIPROXY_MODULE]], { GOBIN: directory })
 }
 
 /** Returns the command that runs actionlint, or undefined if it is not on the PATH and neither micromamba nor Go can install it. */

@@ -1,14 +1,15 @@
-// What failed in the output of a step, to be said again beside the counts: the end is what is kept of a long run.
+// Extracts failures from a step's output. They are repeated next to the totals because CI keeps only the end of a long
+// log.
 
 const FAILURES_SHOWN = 20
 const LINE_CHARACTERS = 300
-/** Of all failures of a step together, lest their reasons push the counts out of what is kept. */
+/** Detail lines shared by all failures of a step, so that the totals stay visible. */
 const REASON_LINES = 18
 
-/** A line that marks a failure, and the lines that are indented below it. */
+/** A line that reports a failure, and the indented lines below it. */
 const failure = /^((?:✗ |failed: |FAILED |.+ breaks \w+: |.+: NOT found ).*)((?:\n {4}.*)*)/gm
 
-/** A text for each failure: its line, and below that the beginning of its reason where it has one. */
+/** Returns one string per failure: its line, followed by the first lines of its details. */
 export function failuresIn(text) {
   const reasons = new Map([...text.matchAll(failure)].map(([, line, reason]) => [line, reason]))
   const shown = [...reasons].slice(0, FAILURES_SHOWN)

@@ -1,9 +1,9 @@
-// What npm runs after an install here, and before it packs a checkout: who installs the package from git gets it built.
+// npm runs this after a local install and before packing, so installing from Git also builds the package.
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { build, main, root } from './steps.mjs'
 
 await main(async () => {
-  // Without the development tools (npm ci --omit=dev) what was built before stays as it is.
+  // Without development dependencies (npm ci --omit=dev), keep the existing build.
   if (existsSync(join(root, 'node_modules/typescript'))) await build()
-}, 'npm run prepare: dist/ from src/, where there is a compiler')
+}, 'npm run prepare: builds dist/ from src/ if TypeScript is installed')

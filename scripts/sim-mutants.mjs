@@ -1,4 +1,5 @@
-// npm run sim:mutants -- [options]: plants known bugs one at a time and sees that the simulator finds them (docs/internals/testing.md).
+// npm run sim:mutants -- [options]: injects known bugs one at a time and checks that the simulator detects them
+// (docs/internals/testing.md).
 import { join } from 'node:path'
 import { buildDev, install, main, root, runNode } from './steps.mjs'
 

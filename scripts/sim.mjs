@@ -1,4 +1,4 @@
-// npm run sim -- [options]: the simulator, from the sources as they are (docs/internals/testing.md).
+// npm run sim -- [options]: builds and runs the simulator (docs/internals/testing.md).
 import { join } from 'node:path'
 import { buildDev, install, main, root, runNode } from './steps.mjs'
 

@@ -1,4 +1,4 @@
-// What the scripts share: install and build what is missing, run a program, count. Plain Node, no shell.
+// Helpers shared by the scripts: install, build, run a program and report counts. They need only Node.js.
 import { spawn } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import {
@@ -15,18 +15,23 @@ import {
 import { constants, setPriority } from 'node:os'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { joinModules } from './join-modules.mjs'
+import { bundleModules } from './bundle-modules.mjs'
 
 export const root = join(dirname(fileURLToPath(import.meta.url)), '..')
 
 /**
- * Runs a Node program; resolves with its exit code. `capture` gets what it prints, which is shown as well unless `quiet`;
- * `rewriteErrors` is what is shown for a piece of what it says on standard error.
- * When `timeUp` aborts it is killed, with everything it started. One that has that and `givesWay` gets only the processor time that
- * nobody else wants.
+ * Runs a Node.js program and resolves with its exit code.
+ * - `capture` collects the output, which is also shown unless `quiet` is set.
+ * - `rewriteErrors` transforms each chunk of standard error.
+ * - Aborting `abortSignal` kills the program and its children.
+ * - `lowPriority`, together with `abortSignal`, runs it at the lowest CPU priority.
  */
-export function runNode(script, args = [], { env = {}, capture, quiet = false, timeUp, givesWay, rewriteErrors } = {}) {
-  const isGroup = timeUp !== undefined && process.platform !== 'win32'
+export function runNode(
+  script,
+  args = [],
+  { env = {}, capture, quiet = false, abortSignal, lowPriority, rewriteErrors } = {},
+) {
+  const isGroup = abortSignal !== undefined && process.platform !== 'win32'
   const child = spawn(process.execPath, [script, ...args], {
     cwd: root,
     env: { ...process.env, ...env },
@@ -34,7 +39,7 @@ export function runNode(script, args = [], { env = {}, capture, quiet = false, t
       capture !== undefined ? ['ignore', 'pipe', 'pipe'] : ['inherit', 'inherit', rewriteErrors ? 'pipe' : 'inherit'],
     detached: isGroup,
   })
-  if (isGroup && givesWay) giveWay(child.pid)
+  if (isGroup && lowPriority) lowerPriority(child.pid)
   if (capture !== undefined) {
     for (const [stream, show] of [
       [child.stdout, process.stdout],
@@ -50,30 +55,30 @@ export function runNode(script, args = [], { env = {}, capture, quiet = false, t
     child.stderr.setEncoding('utf8').on('data', (text) => process.stderr.write(rewriteErrors(text)))
   }
   const pass = (signal) => (isGroup ? killGroup(child.pid, signal) : child.kill(signal))
-  // Ctrl-C reaches the child from the terminal unless it has a group of its own; how this ends is the child's to decide.
+  // The terminal sends Ctrl-C directly to a child in our process group. The child decides how to exit.
   const interrupt = (signal) => isGroup && pass(signal)
   process.on('SIGTERM', pass).on('SIGINT', interrupt)
   const end = () => pass('SIGKILL')
-  timeUp?.addEventListener('abort', end)
+  abortSignal?.addEventListener('abort', end)
   return new Promise((resolve, reject) => {
     child.on('error', reject)
     child.on('close', (code, signal) => {
-      timeUp?.removeEventListener('abort', end)
+      abortSignal?.removeEventListener('abort', end)
       process.off('SIGTERM', pass).off('SIGINT', interrupt)
       resolve(signal === null ? (code ?? 1) : 128)
     })
   })
 }
 
-/** Of a process that has a session of its own and has started nothing yet: what it starts inherits this. */
-function giveWay(pid) {
+/** Lowers the priority of a new session leader. Its future children inherit the priority. */
+function lowerPriority(pid) {
   const { PRIORITY_LOW } = constants.priority
   setPriority(pid, PRIORITY_LOW)
   try {
-    // Linux may share time among sessions first, and by the priorities of processes only within each (sched(7), autogroup).
+    // Linux may divide CPU time between sessions before it applies process priorities (sched(7), autogroup).
     writeFileSync(`/proc/${pid}/autogroup`, String(PRIORITY_LOW))
   } catch {
-    // This system does not.
+    // Autogroups are not available.
   }
 }
 
@@ -81,48 +86,48 @@ function killGroup(pid, signal) {
   try {
     process.kill(-pid, signal)
   } catch {
-    // It ended by itself.
+    // The process has already exited.
   }
 }
 
 /**
- * Takes the end of the parent for a SIGTERM: npm passes one on to the shell it runs a script in, and that ends without
- * telling its child. Not on Windows, where an orphan keeps the number of its parent.
+ * Treats the parent's exit as SIGTERM. npm signals only the shell that runs a script, and the shell does not forward
+ * the signal. Has no effect on Windows, where an orphan keeps its parent PID.
  */
-export function endWithParent() {
+export function exitWithParent() {
   const parent = process.ppid
-  const look = setInterval(() => {
+  const poll = setInterval(() => {
     if (process.ppid === parent) return
-    clearInterval(look)
+    clearInterval(poll)
     process.kill(process.pid, 'SIGTERM')
   }, 500).unref()
 }
 
-/** The path of a development tool's program, from the manifest of its package. */
+/** Returns the path of a development tool's executable, read from its package.json. */
 export function tool(packageName, binName) {
-  const folder = join(root, 'node_modules', packageName)
-  const { bin } = readJson(join(folder, 'package.json'))
-  return join(folder, typeof bin === 'string' ? bin : bin[binName ?? packageName])
+  const directory = join(root, 'node_modules', packageName)
+  const { bin } = readJson(join(directory, 'package.json'))
+  return join(directory, typeof bin === 'string' ? bin : bin[binName ?? packageName])
 }
 
-/** npm itself: the one that runs this script, else the one that lies beside this Node. */
+/** Returns the path of the npm that runs this script, or of the one installed with this Node.js. */
 export function npm() {
   const given = process.env.npm_execpath
   const beside = dirname(process.execPath)
-  const places = [
+  const candidates = [
     ...(given !== undefined && /npm-cli\.c?js$/.test(given) ? [given] : []),
     join(beside, 'node_modules/npm/bin/npm-cli.js'),
     join(beside, '../lib/node_modules/npm/bin/npm-cli.js'),
     join(beside, '../share/nodejs/npm/bin/npm-cli.js'),
     join(beside, '../share/npm/bin/npm-cli.js'),
   ]
-  const found = places.find((place) => existsSync(place))
+  const found = candidates.find((path) => existsSync(path))
   if (found === undefined)
-    throw new Error('npm was not found beside node; run this as an npm script (npm start, npm test)')
+    throw new Error('npm was not found next to node; run this as an npm script (npm start, npm test)')
   return found
 }
 
-/** Installs what the lock file names, unless exactly that is there. */
+/** Runs `npm ci` unless node_modules already matches the lock file. */
 export async function install() {
   if (isInstalled()) return
   console.error('Installing dependencies (npm ci)')
@@ -137,25 +142,25 @@ function isInstalled() {
   const present = readJson(installed).packages
   return Object.entries(wanted).every(([path, { version, optional, peer, link }]) => {
     if (path === '' || link) return true
-    // What another platform needs is not installed here.
+    // Optional packages for other platforms are not installed.
     if (present[path] === undefined) return optional === true || peer === true
     return present[path].version === version && existsSync(join(root, path))
   })
 }
 
-/** Builds `dist/` from `src/`, unless it was built from exactly these sources. */
+/** Builds `dist/` from `src/` unless it is up to date. */
 export async function build() {
   await compile({
     out: 'dist',
     config: 'tsconfig.build.json',
-    sources: ['src', 'scripts/join-modules.mjs'],
+    sources: ['src', 'scripts/bundle-modules.mjs'],
     entry: 'cli/main.js',
-    finish: joinModules,
+    finish: bundleModules,
   })
   chmodSync(join(root, 'dist/cli/main.js'), 0o755)
 }
 
-/** Builds `dist-dev/`: the chaos suite, the simulator and the benchmarks with the sources they stand on. */
+/** Builds `dist-dev/`: the chaos suite, the simulator, the benchmarks and the sources they import. */
 export async function buildDev() {
   await compile({
     out: 'dist-dev',
@@ -171,27 +176,27 @@ async function compile({ out, config, sources, entry, finish }) {
   const target = join(root, out)
   if (existsSync(join(target, entry)) && existsSync(stampFile) && readFileSync(stampFile, 'utf8') === stamp) return
   console.error(`Building ${out}/`)
-  // Built aside and moved, so that a build that fails or runs twice at once leaves no half.
-  const aside = join(root, `.${out}-${process.pid}`)
+  // Build in a temporary directory and rename it, so that a failed or concurrent build leaves no partial output.
+  const temporary = join(root, `.${out}-${process.pid}`)
   try {
-    const code = await runNode(tool('typescript', 'tsc'), ['-p', config, '--outDir', aside])
+    const code = await runNode(tool('typescript', 'tsc'), ['-p', config, '--outDir', temporary])
     if (code !== 0) throw new Error('the build failed')
-    await finish?.(aside)
-    replace(target, aside)
+    await finish?.(temporary)
+    replace(target, temporary)
   } finally {
-    rmSync(aside, { recursive: true, force: true })
+    rmSync(temporary, { recursive: true, force: true })
   }
   mkdirSync(dirname(stampFile), { recursive: true })
   writeFileSync(stampFile, stamp)
 }
 
-function replace(target, aside) {
+function replace(target, temporary) {
   for (;;) {
     rmSync(target, { recursive: true, force: true })
     try {
-      return renameSync(aside, target)
+      return renameSync(temporary, target)
     } catch (error) {
-      // Who builds at the same time was faster.
+      // A concurrent build finished first.
       if (error.code !== 'ENOTEMPTY') throw error
     }
   }
@@ -223,25 +228,26 @@ export function readJson(path) {
   return JSON.parse(readFileSync(path, 'utf8'))
 }
 
-/** The one form in which every script says how it went, which `ci.mjs` adds up. */
+/** The result line that every script prints and `ci.mjs` adds up. */
 export const summary = ({ passed, failed, skipped }) => `${passed} passed, ${failed} failed, ${skipped} skipped`
 
-/** The last such line of a text. */
+/** Parses the last result line in `text`. */
 export function readSummary(text) {
   const [, passed, failed, skipped] = [...text.matchAll(/^(\d+) passed, (\d+) failed, (\d+) skipped$/gm)].at(-1) ?? []
   return passed === undefined ? undefined : { passed: +passed, failed: +failed, skipped: +skipped }
 }
 
 /**
- * Runs a script's work: an error is one line and exit code 1. A script with a `usage` takes no options: it is what `--help`
- * prints, and anything else is refused.
+ * Runs a script's main function. An error is printed on one line and sets exit code 1. A script with a `usage` text
+ * accepts only `--help`.
  */
 export async function main(work, usage) {
   const args = process.argv.slice(2)
   try {
-    refuseOldNode()
+    checkNodeVersion()
     if (usage !== undefined && args.includes('--help')) return console.log(usage)
-    if (usage !== undefined && args.length > 0) throw new Error(`there are no options here, ${args[0]} is none`)
+    if (usage !== undefined && args.length > 0)
+      throw new Error(`unexpected argument ${args[0]}: this script takes no options`)
     process.exitCode = (await work(args)) ?? 0
   } catch (error) {
     console.error(error instanceof Error ? error.message : error)
@@ -249,10 +255,10 @@ export async function main(work, usage) {
   }
 }
 
-/** Before anything is installed: npm only warns, and what was built would say that some module lacks an export. */
-function refuseOldNode() {
+/** npm only warns about an unsupported Node.js version, and the build would later fail with an obscure import error. */
+function checkNodeVersion() {
   const [oldest] = /\d[\d.]*/.exec(readJson(join(root, 'package.json')).engines.node)
   const running = process.versions.node
   if (running.localeCompare(oldest, 'en', { numeric: true }) >= 0) return
-  throw new Error(`Node.js ${oldest} or later is needed, and this is ${running}`)
+  throw new Error(`Node.js ${oldest} or later is required, but this is ${running}`)
 }

@@ -1,5 +1,5 @@
-// npm test: installs and builds what is missing, then all tests that need only Node. Arguments go to vitest
-// (npm test -- test/raft, npm test -- --coverage).
+// npm test: installs and builds if necessary, then runs the fast suite. Arguments are passed to Vitest (npm test --
+// test/cluster, npm test -- --coverage).
 import { existsSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, relative } from 'node:path'
@@ -7,36 +7,43 @@ import { build, install, main, readJson, root, runNode, summary, tool } from './
 
 const hasFailed = ({ status }) => status === 'failed'
 
-/** A file that could not be loaded, or whose hooks failed: none of its tests did, and it counts as one that failed. */
+/** A file that failed to load or whose hooks failed. It counts as one failed test. */
 const isBroken = (file) => hasFailed(file) && !file.assertionResults.some(hasFailed)
 
-let isRefused = false
+let hasUsageError = false
 
 await main(async (args) => {
   await install()
   await build()
-  const folder = mkdtempSync(join(tmpdir(), 'raftmq-test-'))
+  const directory = mkdtempSync(join(tmpdir(), 'raftmq-test-'))
   try {
-    const results = join(folder, 'results.json')
-    const reporters = ['--reporter=default', '--reporter=json', `--outputFile.json=${results}`]
-    const code = await runNode(tool('vitest'), ['run', ...reporters, ...args], { rewriteErrors: plainly })
-    // It had nothing to run: it said its usage, or which argument is wrong.
+    const results = join(directory, 'results.json')
+    const reporters = ['--reporter=dot', '--reporter=json', `--outputFile.json=${results}`]
+    const code = await runNode(tool('vitest'), ['run', ...reporters, ...projectFor(args), ...args], {
+      rewriteErrors: shortenUsageError,
+    })
+    // Vitest ran nothing: it printed its usage or an argument error.
     if (!existsSync(results)) return code
     const report = readJson(results)
     for (const line of failures(report)) console.log(line)
     console.log(summary(counts(report)))
     return code
   } finally {
-    rmSync(folder, { recursive: true, force: true })
+    rmSync(directory, { recursive: true, force: true })
   }
 })
 
-/** Of an option that it does not know vitest makes a stack trace, and ends: shown is the line that says so. */
-function plainly(text) {
-  if (isRefused) return ''
-  const [, refusal] = /^CACError: (.+)$/m.exec(text) ?? []
-  isRefused = refusal !== undefined
-  return isRefused ? `${refusal}\n` : text
+/** Without a file filter, a project or coverage, only the fast suite runs. */
+function projectFor(args) {
+  return args.some((arg) => /^(?!-)|^--(project|coverage)/.test(arg)) ? [] : ['--project=unit']
+}
+
+/** Reduces Vitest's stack trace for an unknown option to its message. */
+function shortenUsageError(text) {
+  if (hasUsageError) return ''
+  const [, usageError] = /^CACError: (.+)$/m.exec(text) ?? []
+  hasUsageError = usageError !== undefined
+  return hasUsageError ? `${usageError}\n` : text
 }
 
 function counts({ numPassedTests, numFailedTests, numPendingTests, numTodoTests, testResults }) {
@@ -47,11 +54,11 @@ function counts({ numPassedTests, numFailedTests, numPendingTests, numTodoTests,
   }
 }
 
-/** One line for everything that failed, so that the end of a long output says it. */
+/** One line per failure, repeated at the end of the output. */
 function failures({ testResults }) {
   return testResults.flatMap((file) => {
     const line = (name, text = '') => `✗ ${relative(root, file.name)} ${name}: ${text.split('\n')[0]}`
-    if (isBroken(file)) return [line('cannot be run', file.message)]
+    if (isBroken(file)) return [line('failed to run', file.message)]
     return file.assertionResults.filter(hasFailed).map((test) => line(test.fullName, test.failureMessages[0]))
   })
 }

@@ -13,41 +13,45 @@ function run(name: string, arg: string): { readonly code: number | null; readonl
 }
 
 test.each(['build', 'check', 'check-workflows', 'ci', 'nightly', 'toxiproxy'])(
-  'the script %s takes no options: it says what it does when asked, and starts nothing with one',
+  '%s prints its usage for --help and rejects other options',
   (name) => {
     expect(run(name, '--help')).toMatchObject({ code: 0, out: expect.stringMatching(/^.+: .+\n$/), err: '' })
-    expect(run(name, '--nope')).toEqual({ code: 1, out: '', err: 'there are no options here, --nope is none\n' })
+    expect(run(name, '--nope')).toEqual({
+      code: 1,
+      out: '',
+      err: 'unexpected argument --nope: this script takes no options\n',
+    })
   },
 )
 
-test('npm builds the package before it packs a checkout, as for who installs it from git', () => {
+test('the prepare script builds the package, so installing from Git works', () => {
   const { scripts: named } = JSON.parse(readFileSync(`${scripts}../package.json`, 'utf8'))
   expect(named.prepare).toBe('node scripts/prepare.mjs')
   expect(run('prepare', '--help')).toMatchObject({ code: 0, out: expect.stringContaining('dist/ from src/') })
 })
 
-test.skipIf(process.platform === 'win32')('what npm start runs ends with the shell that npm runs it in', async () => {
-  const program = `import { endWithParent } from '${scripts}steps.mjs'
-    endWithParent()
+test.skipIf(process.platform === 'win32')('npm start exits when the shell that npm started exits', async () => {
+  const program = `import { exitWithParent } from '${scripts}steps.mjs'
+    exitWithParent()
     setInterval(() => undefined, 1_000)
     console.log('up')`
-  // A second command, lest the shell become the program.
+  // The second command prevents the shell from exec-ing the program.
   const script = '"$0" --input-type=module -e "$1"; true'
   const shell = spawn('sh', ['-c', script, process.execPath, program], { stdio: ['ignore', 'pipe', 'inherit'] })
   await once(shell.stdout, 'data')
   shell.kill('SIGTERM')
-  // The program holds the other end of the pipe for as long as it lives.
+  // The pipe closes only when the program exits.
   await once(shell.stdout, 'close')
 })
 
-test.skipIf(process.platform === 'win32')('what a step starts ends with it when its time is up', () => {
-  // It holds the step's output open, for longer than it is waited for.
+test.skipIf(process.platform === 'win32')('a step timeout also kills the processes that the step started', () => {
+  // The worker holds the step's output open for longer than the test waits.
   const worker = 'console.log("up"); setTimeout(() => undefined, 30_000)'
   const step = `child_process.spawn(process.execPath, ['-e', '${worker}'], { stdio: 'inherit' })`
   const program = `import { runNode } from '${scripts}steps.mjs'
     const time = new AbortController()
     const capture = { push: () => time.abort() }
-    console.log('ended with ' + (await runNode('-e', [${JSON.stringify(step)}], { capture, timeUp: time.signal })))`
+    console.log('ended with ' + (await runNode('-e', [${JSON.stringify(step)}], { capture, abortSignal: time.signal })))`
   const options = { encoding: 'utf8', timeout: 15_000, killSignal: 'SIGKILL' } as const
   const { stdout } = spawnSync(process.execPath, ['--input-type=module', '-e', program], options)
   expect(stdout).toBe('up\nended with 128\n')
@@ -75,28 +79,28 @@ test('the totals count a campaign as one test and report its seeds and mutants s
   })
 })
 
-test('the end of a run says again what failed and why, each once', () => {
+test('the summary repeats each failure once with its details', () => {
   const failed = ['✗ a script (1.0 s)', '    1 of 402 steps:', '        stock 0', '        here  1']
   const output = ['✓ one', '    no reason', ...failed, '    ', '✓ two', 'failed: kill: 1 lost', 'failed: kill: 1 lost']
   expect(failuresIn(output)).toEqual([failed.join('\n'), 'failed: kill: 1 lost'])
   expect(failuresIn(['✓ one'])).toEqual([])
 })
 
-test('long reasons share the room at the end of a run, and hide no other failure', () => {
+test('long failure details are truncated and hide no other failure', () => {
   const reason = Array.from({ length: 40 }, () => '    why')
-  const said = failuresIn(['✗ one', ...reason, '✗ two', `    ${'x'.repeat(999)}`, ...reason, '✗ three'])
-  expect(said.map((one) => one.split('\n').length)).toEqual([10, 10, 1])
-  expect(said[1]?.split('\n')[1]).toHaveLength(300)
+  const reported = failuresIn(['✗ one', ...reason, '✗ two', `    ${'x'.repeat(999)}`, ...reason, '✗ three'])
+  expect(reported.map((one) => one.split('\n').length)).toEqual([10, 10, 1])
+  expect(reported[1]?.split('\n')[1]).toHaveLength(300)
 })
 
-test('the interop scenarios run where no verb is said, and all of them where none is named', () => {
+test('interop runs all scenarios by default', () => {
   expect(readOptions([], ['a'])).toMatchObject({ verb: 'run', target: 'raftmq', only: [], lanes: 3, repeat: 1 })
   expect(readOptions(['run', '--only', 'a'], ['a'])).toMatchObject({ verb: 'run', only: ['a'] })
   expect(readOptions(['serve', '37000'], ['a'])).toEqual({ verb: 'serve', namesrvPort: 37_000 })
   expect(readOptions(['record'], ['a'])).toEqual({ verb: 'record' })
 })
 
-test('the interop scenarios say their options when asked, whatever the verb', () => {
+test('every interop subcommand accepts --help', () => {
   expect(['run', 'serve', 'record'].map((verb) => readOptions([verb, '--help'], []))).toEqual(['help', 'help', 'help'])
 })
 
@@ -109,7 +113,7 @@ test.each([
   [['--fill', 'abc'], '--fill is a number from 0, not abc'],
   [['serve', 'abc'], 'a port is a whole number from 1 to 65535, not abc'],
   [['record', '--nope'], "Unknown option '--nope'"],
-])('the interop scenarios refuse %j in one line', (args, line) => {
+])('interop rejects %j with a one-line error', (args, line) => {
   const refused = (): unknown => readOptions(args, ['a'])
   expect(refused).toThrow(line)
   expect(refused).not.toThrow('\n')

@@ -31,6 +31,7 @@ jobs:
           cache: npm
       - run: npm ci
       - run: npm test
+      - run: npm run test:integration
 
   full:
     name: Checks, interop, chaos and simulation

@@ -329,7 +329,7 @@ test('npm start says where the options stand that it advises', () => {
       env: { ...process.env, npm_lifecycle_event },
       encoding: 'utf8',
     }).stderr
-  const hint = 'Options of npm start stand behind --: npm start -- --dir other --port 20911\n'
+  const hint = 'Pass options to npm start after "--": npm start -- --dir other --port 20911\n'
   expect(startedBy('start')).toMatch(new RegExp(`integer from 1 to 7.*${hint}$`, 's'))
   expect(startedBy('')).not.toContain(hint)
 }, 60_000)

@@ -27,7 +27,7 @@ async function start(nodes: number): Promise<Cluster> {
   return cluster
 }
 
-/** What a send says: `stored`, or why not. */
+/** Sends one message. Resolves with `stored` or the error text. */
 async function send(namesrv: string, who: { readonly accessKey?: string; readonly secretKey?: string }, topic: string) {
   const producer = new Producer({ namesrv, group: 'senders', retries: 0, ...who })
   try {
@@ -41,7 +41,7 @@ async function send(namesrv: string, who: { readonly accessKey?: string; readonl
   }
 }
 
-test('a group takes a request only of a user that has the right to it, whoever leads', {
+test('enforces user permissions before and after a failover', {
   timeout: 90_000,
 }, async () => {
   const { namesrv } = await start(3)
@@ -101,7 +101,9 @@ test('no response contains a password, and none can be enabled remotely', { time
   at.close()
 })
 
-test('ACL 1.0 is enforced by every node, and on what a node without it forwards', { timeout: 90_000 }, async () => {
+test('every node enforces ACL 1.0, also on requests forwarded by a node that has it disabled', {
+  timeout: 90_000,
+}, async () => {
   const aclFile = join(mkdtempSync(join(tmpdir(), 'raftmq-acl-')), 'plain_acl.yml')
   onTestFinished(() => rmSync(dirname(aclFile), { recursive: true }))
   const properties: Record<string, string> = { aclEnable: 'true', aclFile }
@@ -125,7 +127,9 @@ test('ACL 1.0 is enforced by every node, and on what a node without it forwards'
   }
 })
 
-test('a follower refuses by itself, and what it passes on is not checked again', { timeout: 60_000 }, async () => {
+test('a follower authenticates requests itself, and the leader does not check them again', {
+  timeout: 60_000,
+}, async () => {
   const { namesrv } = await start(3)
   const follower = cluster.nodes.find((node) => node !== cluster.leader())?.address ?? ''
   const request = { code: RequestCode.GET_TOPIC_CONFIG, header: { topic: 'TBW102' } }
@@ -136,7 +140,7 @@ test('a follower refuses by itself, and what it passes on is not checked again',
   at.close()
 })
 
-test('a group that is running takes on access control node by node, and takes sends at every step', {
+test('a rolling restart enables access control without interrupting sends', {
   timeout: 120_000,
 }, async () => {
   const properties: Record<string, string> = {}
@@ -164,7 +168,7 @@ test('a group that is running takes on access control node by node, and takes se
   expect(await send(namesrv, root, 'others')).toBe('stored')
 })
 
-test('who may make a topic or a group needs no other right to change of it what is said', {
+test('the Create permission is enough to update a topic or a group', {
   timeout: 60_000,
 }, async () => {
   const { namesrv } = await start(1)

@@ -1,4 +1,4 @@
-/** Requests to a node's own port that the client library has no method for. */
+/** Admin requests to a specific node that the client library does not expose. */
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { RaftmqCode, RequestCode } from '../../src/remoting/codes.ts'

@@ -4,7 +4,7 @@ import { AdminConnection, Producer, PushConsumer, setRequestMode } from '../../s
 import { opened } from '../support/open.ts'
 import { until } from '../support/until.ts'
 
-test('consumers take the queues that brokers assign, and pull or pop them as an operator says', {
+test('consumers follow broker-side assignment and switch between PULL and POP', {
   timeout: 60_000,
 }, async () => {
   const of = opened(await startCluster({ nodes: 1 }))
@@ -22,10 +22,10 @@ test('consumers take the queues that brokers assign, and pull or pop them as an 
       const body = message.body.toString()
       handled.push(body)
       context.delayLevel = 1
-      if (body === 'again' && context.deliveries === 0) throw new Error('not now')
+      if (body === 'again' && context.deliveries === 0) throw new Error('simulated failure')
     })
   }
-  // Once at least: who takes a queue over may begin before the one that had it said how far it was.
+  // Delivery is at least once: a queue's new owner may start before the previous owner has committed.
   const times = (body: string): number => handled.filter((one) => one === body).length
   const share = async (what: string, ...wanted: readonly string[]): Promise<void> => {
     await until(what, () => {
@@ -36,16 +36,16 @@ test('consumers take the queues that brokers assign, and pull or pop them as an 
       return shares.toSorted().join() === wanted.join()
     })
   }
-  await share('each pulls its half', '0 1', '2 3')
+  await share('each consumer pulls half of the queues', '0 1', '2 3')
   await until('the first message', () => times('first') > 0)
 
   await setRequestMode(admin, { group: 'g', topic: 'T', mode: 'POP' })
-  await share('both pop all', '-1', '-1')
+  await share('both consumers pop from all queues', '-1', '-1')
   for (const body of ['popped', 'again']) await producer.send({ topic: 'T', body })
-  await until('the messages, one of them twice', () => times('popped') > 0 && times('again') > 1)
+  await until('both messages and one redelivery', () => times('popped') > 0 && times('again') > 1)
 
   await setRequestMode(admin, { group: 'g', topic: 'T', mode: 'PULL' })
-  await share('each pulls its half again', '0 1', '2 3')
+  await share('each consumer pulls half of the queues again', '0 1', '2 3')
   await producer.send({ topic: 'T', body: 'last' })
   await until('the last message', () => times('last') > 0)
   expect(new Set(handled)).toEqual(new Set(['first', 'popped', 'again', 'last']))

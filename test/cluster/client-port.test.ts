@@ -14,7 +14,7 @@ import { until } from '../support/until.ts'
 import { pullHeader } from '../gateway/remoting/processors/request-headers.ts'
 import { runtime, withRemoting } from './admin-calls.ts'
 
-/** A node that listens for clients at `listenPort`. */
+/** Starts a node that listens for clients on `listenPort`. */
 async function start(
   listenPort: number,
   more: {
@@ -42,7 +42,7 @@ async function start(
   })
 }
 
-test.each([true, false])('a node takes clients two ports below its own as vipChannel=%s says', async (vipChannel) => {
+test.each([true, false])('listens on listenPort - 2 only if vipChannel is set (vipChannel=%s)', async (vipChannel) => {
   const beside = await freePorts(4)
   await start(beside + 2, { vipChannel })
   const answers = await withRemoting((client) =>
@@ -51,11 +51,11 @@ test.each([true, false])('a node takes clients two ports below its own as vipCha
   expect(answers.map(({ status }) => status)).toEqual(['fulfilled', vipChannel ? 'fulfilled' : 'rejected'])
 })
 
-test('clients take no more than half of the files that a process may have open, or all but a thousand', () => {
+test('derives the connection limit from the open file limit', () => {
   expect([1_024, 4_096, 20_000, undefined].map(clientsTaken)).toEqual([512, 3_096, 10_000, 10_000])
 })
 
-test('clients leave a node what its log needs of the files that it may have open', async () => {
+test('rejects connections that would use up the file descriptors reserved for the log', async () => {
   const port = await freePorts(2)
   await start(port, { openFilesMax: 4 })
   const ask = (): Promise<unknown> => withRemoting((client) => runtime(client, `127.0.0.1:${port}`))
@@ -65,7 +65,7 @@ test('clients leave a node what its log needs of the files that it may have open
       await expect(ask()).rejects.toThrow()
     }),
   )
-  await until('there is room again', () =>
+  await until('a connection is accepted again', () =>
     ask().then(
       () => true,
       () => false,
@@ -73,12 +73,12 @@ test('clients leave a node what its log needs of the files that it may have open
   )
 })
 
-test('pulls that wait for messages keep no other request out, however many they are', async () => {
+test('long-polling pulls do not count against the in-flight limit', async () => {
   const port = await freePorts(2)
   await start(port, { options: { maxInFlightBytes: 65_536, maxMessageSize: 1_000 } })
   const address = `127.0.0.1:${port}`
   await withRemoting(async (client) => {
-    // As long as thousands of them.
+    // One large body stands in for thousands of pulls.
     const body = Buffer.alloc(250_000)
     const pull = (sysFlag: number) => ({
       code: RequestCode.PULL_MESSAGE,
@@ -87,7 +87,7 @@ test('pulls that wait for messages keep no other request out, however many they 
     })
     const isThere = async (): Promise<boolean> =>
       (await client.invoke(address, pull(4), 30_000)).code === ResponseCode.PULL_NOT_FOUND
-    await until('the topic is there', isThere)
+    await until('the topic exists', isThere)
     const answers: unknown[] = []
     for (let at = 0; at < 40; at++) client.invokeCallback(address, pull(6), 60_000, (...answer) => answers.push(answer))
     expect((await client.invoke(address, { code: RequestCode.GET_BROKER_RUNTIME_INFO }, 30_000)).code).toBe(0)

@@ -1,4 +1,4 @@
-/** What tests ask a whole cluster: who leads, what a node says of itself, whether all have the same. */
+/** Test helpers that inspect a cluster: its leader, runtime information and convergence. */
 import type { Cluster, ClusterNode } from '../../src/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import { until } from '../support/until.ts'
@@ -8,16 +8,16 @@ export function leaderOf(cluster: Cluster): ClusterNode {
   return present(cluster.leader(), 'a leader')
 }
 
-/** Resolves once another node than `old` leads. */
+/** Resolves when a node other than `old` is the leader. */
 export function nextLeader(cluster: Cluster, old: ClusterNode): Promise<ClusterNode> {
-  return until('another node leads', () => cluster.leader() !== old && cluster.leader())
+  return until('a new leader is elected', () => cluster.leader() !== old && cluster.leader())
 }
 
 export function figuresOf(node: ClusterNode): Promise<ReadonlyMap<string, string>> {
   return withRemoting((client) => runtime(client, node.address))
 }
 
-/** Every node applied the same and has the same tables. */
+/** Whether all nodes have the same applied index and table digest. */
 export async function converged({ nodes }: Cluster): Promise<boolean> {
   const states = await withRemoting((client) => Promise.all(nodes.map(({ address }) => tablesState(client, address))))
   return states.every(

@@ -1,4 +1,4 @@
-/** The log of a node by itself has rotted, and it is to become a group: docs/operations/membership.md, "Rot that nobody can repair". */
+/** Growing a single node with a corrupt log into a group (docs/operations/membership.md). */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
@@ -26,7 +26,7 @@ const log: Log = {
   warn: (_fields, text) => warnings.push(text),
   error: (_fields, text) => warnings.push(text),
 }
-/** How much later it is for the nodes than for others. */
+/** How far the nodes' monotonic clock is ahead of the system's. */
 let aheadMs = 0
 const clock: Clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + aheadMs }
 
@@ -39,14 +39,14 @@ interface Grown {
   readonly namesrv: string
   readonly admin: Admin
   readonly leader: RunningBroker
-  /** Adds a node, which is not filled yet. */
+  /** Adds a learner and starts it, without waiting for its initial sync. */
   readonly add: (id: string) => Promise<RunningBroker>
   readonly isFilled: (id: string) => Promise<boolean>
 }
 
 const MESSAGES = 300
 
-/** A node that has 300 messages, started again after `harm` was done to the first segment of its log. */
+/** Stores 300 messages on one node, applies `corrupt` to its first segment and restarts it. */
 async function damaged(harm: (segment: Buffer) => void): Promise<Grown> {
   warnings.length = 0
   const dir = temporaryFolder()
@@ -68,7 +68,7 @@ async function damaged(harm: (segment: Buffer) => void): Promise<Grown> {
     listenPort: String(ports[3 + Number(id.slice(1))]),
   })
   const before = await start(fileOf('n0'))
-  await until('it takes messages', () => before.status.isReady)
+  await until('the node is ready', () => before.status.isReady)
   const producer = new Producer({ namesrv, group: 'test-producers' })
   await producer.start()
   for (let at = 0; at < MESSAGES; at++)
@@ -81,7 +81,7 @@ async function damaged(harm: (segment: Buffer) => void): Promise<Grown> {
   writeFileSync(segment, bytes)
 
   const leader = await start(fileOf('n0'))
-  await until('it leads', () => leader.status.isReady)
+  await until('the node is the leader', () => leader.status.isReady)
   const admin = opened(new Admin({ namesrv }))
   return {
     namesrv,
@@ -98,17 +98,19 @@ async function damaged(harm: (segment: Buffer) => void): Promise<Grown> {
   }
 }
 
-test('a node by itself whose log has a rotted message grows to three, and the others give all that came after it', {
+test('a single node with a corrupt message grows to three, and the new nodes serve all other messages', {
   timeout: 90_000,
 }, async () => {
   const of = await damaged((bytes) => bytes.write('X', bytes.indexOf('9 of many') + 2))
   await of.add('n1')
-  await until('its leader cannot go on', () => warnings.some((text) => text.includes('no member has them: the disk')))
+  await until('the leader reports the unrecoverable entry', () =>
+    warnings.some((text) => text.includes('no member has them: the disk')),
+  )
   expect(await of.isFilled('n1')).toBe(false)
   aheadMs += 60_000
-  await until('n1 has what the log has', () => of.isFilled('n1'))
+  await until('n1 has caught up', () => of.isFilled('n1'))
   await of.add('n2')
-  await until('n2 has what the log has', () => of.isFilled('n2'))
+  await until('n2 has caught up', () => of.isFilled('n2'))
   for (const id of ['n1', 'n2']) await of.admin.changeMembers('broker-a', { change: 'promote', id })
   await of.leader.close()
 
@@ -118,27 +120,29 @@ test('a node by itself whose log has a rotted message grows to three, and the ot
     seen.push(Number.parseInt(message.body.toString()))
     return Promise.resolve()
   })
-  await until('all others came', () => seen.length >= MESSAGES - 1)
+  await until('all intact messages are delivered', () => seen.length >= MESSAGES - 1)
   const producer = new Producer({ namesrv: of.namesrv, group: 'test-producers' })
   await producer.start()
   for (let at = MESSAGES; at < MESSAGES + 20; at++) await producer.send({ topic: 'traffic', body: String(at) })
   await producer.close()
-  await until('what was sent since came, too', () => seen.length >= MESSAGES + 19)
+  await until('the later messages are delivered', () => seen.length >= MESSAGES + 19)
   await consumer.close()
   const all = Array.from({ length: MESSAGES + 20 }, (_, at) => at)
   expect(seen.toSorted((a, b) => a - b)).toEqual(all.filter((at) => at !== 9))
 })
 
-test('where a topic was made by what has rotted, a new member is filled once that was let go of by hand', {
+test('a corrupt topic creation blocks the initial sync until the operator deletes that segment', {
   timeout: 90_000,
 }, async () => {
   const of = await damaged((bytes) => bytes.write('X', bytes.indexOf('traffic')))
   await of.add('n1')
-  await until('its leader cannot go on', () => warnings.some((text) => text.includes('no member has them: the disk')))
+  await until('the leader reports the unrecoverable entry', () =>
+    warnings.some((text) => text.includes('no member has them: the disk')),
+  )
   aheadMs += 60_000
-  await until('it says why', () => warnings.some((text) => text.includes('may have changed topics')))
+  await until('the leader logs the reason', () => warnings.some((text) => text.includes('may have changed topics')))
   expect(await of.isFilled('n1')).toBe(false)
   await of.admin.updateConfig('broker-a', { fileReservedTime: '0' })
   expect((await cli(['clean', 'log', '-n', of.namesrv, '--broker', 'broker-a'])).error).toBeUndefined()
-  await until('the new member has what the log has', () => of.isFilled('n1'))
+  await until('the new member has caught up', () => of.isFilled('n1'))
 })

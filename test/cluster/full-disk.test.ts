@@ -30,7 +30,7 @@ afterEach(async () => {
   await rm(dir, { recursive: true, force: true })
 })
 
-/** What a send says of where the message goes, and when. */
+/** The destination, properties and size of a test message. */
 interface Sent {
   readonly topic: string
   readonly properties?: string
@@ -57,7 +57,7 @@ function trySend(client: RemotingClient, address: string, { topic, properties, b
   return client.invoke(address, request, 10_000)
 }
 
-/** A broker by itself, whose log lies on `disk`, in segments of 64 KiB. Resolves with its address once it leads. */
+/** Starts a single broker on `disk` with 64 KiB segments. Resolves with its address once it is the leader. */
 async function start(disk: FaultyFileSystem, properties: Readonly<Record<string, string>> = {}): Promise<string> {
   const [port, peerPort] = await unusedPorts(2, systemRandom)
   const all = {
@@ -74,11 +74,11 @@ async function start(disk: FaultyFileSystem, properties: Readonly<Record<string,
     readBrokerOptions(propertiesOf(all, 'a test'), { ...thisMachine(), namesrvAddr: undefined }),
     { log: silentLog, clock: systemClock, random: systemRandom, pid: process.pid, fileSystem: disk },
   )
-  await until('the broker leads itself', () => running?.status.isReady)
+  await until('the broker is the leader', () => running?.status.isReady)
   return `127.0.0.1:${port}`
 }
 
-test('a disk that something else has filled to the last byte takes messages again, for old segments go', {
+test('deletes old segments and accepts sends again after another program fills the disk', {
   timeout: 60_000,
 }, async () => {
   const disk = new FaultyFileSystem()
@@ -86,16 +86,16 @@ test('a disk that something else has filled to the last byte takes messages agai
   await withRemoting(async (client) => {
     const sends = (): Promise<boolean> => send(client, address, { topic: 'demo' })
     for (let i = 0; i < 40; i++) expect(await sends()).toBe(true)
-    await until('room is kept back', () => disk.paths().some((path) => path.endsWith('/reserve')))
+    await until('the reserve file exists', () => disk.paths().some((path) => path.endsWith('/reserve')))
     const { totalBytes, freeBytes } = await disk.space()
     disk.capacityBytes = totalBytes - freeBytes
     await until('messages are stored again', () => sends().catch(() => false))
-    // The first one had waited for room in the log; the others come to the door after it.
-    for (let i = 0; i < 3; i++) await until('more of them are', () => sends().catch(() => false))
+    // The first send waited for space in the log; these go through admission afterwards.
+    for (let i = 0; i < 3; i++) await until('another message is stored', () => sends().catch(() => false))
   })
 })
 
-test('messages that wait outlive a disk that fills up several times within a moment, and keep nobody from writing', {
+test('scheduled messages survive a repeatedly full disk and do not block sends', {
   timeout: 60_000,
 }, async () => {
   const disk = new FaultyFileSystem()
@@ -113,6 +113,6 @@ test('messages that wait outlive a disk that fills up several times within a mom
       const { fields } = await client.invoke(address, { code: RequestCode.GET_MAX_OFFSET, header }, 10_000)
       return Number(fields.get('offset'))
     }
-    await until('all that waited has come', async () => (await count()) === 30)
+    await until('all scheduled messages are delivered', async () => (await count()) === 30)
   })
 })

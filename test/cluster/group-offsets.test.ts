@@ -3,7 +3,7 @@ import { Admin, AdminConnection, GroupOffsets, Producer } from '../../src/client
 import { startCluster } from '../../src/index.ts'
 import { opened } from '../support/open.ts'
 
-test('a place that an administrator commits counts, also of a group that was sent elsewhere and has not gone there', {
+test('an offset committed by an admin overrides a pending reset', {
   timeout: 60_000,
 }, async () => {
   const { namesrv } = opened(await startCluster({ nodes: 1 }))

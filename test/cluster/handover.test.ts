@@ -8,7 +8,7 @@ import { until } from '../support/until.ts'
 import { withRemoting } from './admin-calls.ts'
 import { leaderOf, nextLeader } from './cluster-state.ts'
 
-test('an offset that came right before leadership was handed over is known to the next leader', {
+test('the new leader has an offset committed just before a leadership transfer', {
   timeout: 60_000,
 }, async () => {
   const started = opened(await startCluster())
@@ -26,7 +26,7 @@ test('an offset that came right before leadership was handed over is known to th
         code: RequestCode.UPDATE_CONSUMER_OFFSET,
         header: { ...queue, commitOffset },
       })
-    // The first begins a period, the second waits for its end.
+    // The first commit starts a batching interval; the second waits for its end.
     await commit(1)
     await commit(2)
     const to = started.nodes.find(({ id }) => id !== old.id)?.id ?? ''
@@ -37,12 +37,12 @@ test('an offset that came right before leadership was handed over is known to th
   })
 })
 
-test('a producer whose sends are forwarded asks who leads, and does not wait for its next round of routes', {
+test('a producer refreshes its route as soon as its sends are forwarded', {
   timeout: 60_000,
 }, async () => {
   const started = opened(await startCluster())
   const old = leaderOf(started)
-  // One that is made by the first send has a borrowed route, which is asked for again after a second.
+  // Create the topic explicitly: an auto-created topic's provisional route is refreshed after a second anyway.
   await opened(new Admin({ namesrv: started.namesrv })).createTopic({ topic: 'demo', queues: 4 })
   const producer = opened(new Producer({ namesrv: started.namesrv, group: 'p', routeRefreshMs: 600_000 }))
   await producer.start()
@@ -56,7 +56,7 @@ test('a producer whose sends are forwarded asks who leads, and does not wait for
   const hear = (event: unknown): void => void (isKnown ||= JSON.stringify(event).includes(`"${next.address}"`))
   channels.route.subscribe(hear)
   onTestFinished(() => channels.route.unsubscribe(hear))
-  await until('the producer knows the next leader', async () => {
+  await until("the producer has the new leader's route", async () => {
     await producer.send({ topic: 'demo', body: 'after' })
     return isKnown
   })

@@ -12,7 +12,7 @@ import { systemRandom } from '../../src/lib/prng.ts'
 import { opened } from '../support/open.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 
-test('a cluster in this process takes messages, survives its leader, and leaves nothing behind', async () => {
+test('an in-process cluster accepts messages, survives a leader kill and removes its data on close', async () => {
   const cluster = await startCluster()
   const folder = dirname(dirname(cluster.nodes[0]?.dir ?? ''))
   try {
@@ -25,7 +25,7 @@ test('a cluster in this process takes messages, survives its leader, and leaves 
     await producer.start()
     await producer.send({ topic: 'test', body: Buffer.from('one') })
     const leader = cluster.leader()
-    if (leader === undefined) throw new Error('nobody leads a cluster that is ready')
+    if (leader === undefined) throw new Error('the cluster is ready but has no leader')
     cluster.kill(leader)
     await cluster.ready()
     expect(cluster.leader()?.id).not.toBe(leader.id)
@@ -39,7 +39,7 @@ test('a cluster in this process takes messages, survives its leader, and leaves 
   expect(existsSync(folder)).toBe(false)
 })
 
-test('a cluster starts at other ports where another process took one of its own a moment before', async () => {
+test('retries with other ports if a chosen port is already in use', async () => {
   const other = createServer().listen(0, '127.0.0.1')
   onTestFinished(() => void other.close())
   await once(other, 'listening')
@@ -56,7 +56,7 @@ test('a cluster starts at other ports where another process took one of its own 
   expect([cluster.leader()?.id, ports]).toEqual(['n0', []])
 })
 
-test('a cluster ends with the block that it is used in, and tells a log of the program what its nodes do', async () => {
+test("supports `await using` and logs to the caller's logger", async () => {
   const said: object[] = []
   const tell = (about: object, text: string): void => void said.push({ ...about, text })
   let folder = ''
@@ -70,7 +70,7 @@ test('a cluster ends with the block that it is used in, and tells a log of the p
 })
 
 test.each([{ flush: 'yes' }, { replication: 'SYNC' }])(
-  'a mode that is none is refused: it had been taken for async (%j)',
+  'rejects an invalid mode instead of treating it as async (%j)',
   async (mode) => {
     const [[name, value] = []] = Object.entries(mode)
     await expect(Reflect.apply(startCluster, undefined, [{ ...mode, nodes: 1 }])).rejects.toMatchObject({
@@ -80,7 +80,7 @@ test.each([{ flush: 'yes' }, { replication: 'SYNC' }])(
   },
 )
 
-test('a single broker in a folder of its own keeps its data', async () => {
+test('keeps data and mode in a caller-provided directory', async () => {
   const dir = temporaryFolder()
   const first = await startCluster({ nodes: 1, dir, flush: 'async' })
   await first.close()
@@ -91,26 +91,26 @@ test('a single broker in a folder of its own keeps its data', async () => {
   await again.close()
 })
 
-test('a cluster that is closed while a node of it starts leaves none running', async () => {
+test('closing during a node restart leaves no node running', async () => {
   const dir = temporaryFolder()
   const cluster = await startCluster({ nodes: 1, dir })
   const [node] = cluster.nodes
-  if (node === undefined) throw new Error('one node wanted')
+  if (node === undefined) throw new Error('expected one node')
   await cluster.stop(node)
   const restarting = cluster.restart(node)
   for (let turns = 0; turns < 5; turns++) await turn()
   await cluster.close()
   await restarting
-  // Its folder is free.
+  // The directory lock has been released.
   const again = await startCluster({ nodes: 1, dir })
   await again.close()
 })
 
-test('a cluster none of whose nodes runs is ready once one leads again, not at once', async () => {
+test('ready() waits for a leader when all nodes were stopped', async () => {
   const cluster = await startCluster({ nodes: 1 })
   try {
     const [node] = cluster.nodes
-    if (node === undefined) throw new Error('one node wanted')
+    if (node === undefined) throw new Error('expected one node')
     await cluster.stop(node)
     const restarting = cluster.restart(node)
     await cluster.ready()
@@ -121,7 +121,7 @@ test('a cluster none of whose nodes runs is ready once one leads again, not at o
   }
 })
 
-test('who waits for a cluster that is closed hears so at once', async () => {
+test('ready() rejects as soon as the cluster is closed', async () => {
   const cluster = await startCluster({ nodes: 1 })
   for (const node of cluster.nodes) cluster.kill(node)
   const before = expect(cluster.ready()).rejects.toThrow('the cluster was closed')
@@ -130,7 +130,7 @@ test('who waits for a cluster that is closed hears so at once', async () => {
   await expect(cluster.ready()).rejects.toThrow('the cluster was closed')
 })
 
-test('a cluster and its clients go on where the test of a program has timers that stand still', async () => {
+test('the cluster and its clients work under fake timers', async () => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
   const cluster = await startCluster({ nodes: 1 })
@@ -145,7 +145,7 @@ test('a cluster and its clients go on where the test of a program has timers tha
   }
 })
 
-test('an option that there is not is refused, and nothing is started', async () => {
+test('rejects unknown and invalid options', async () => {
   const options = { nodes: 1, node: 1 }
   await expect(startCluster(options)).rejects.toMatchObject({
     code: 'CLUSTER_INVALID',
@@ -160,24 +160,24 @@ test('an option that there is not is refused, and nothing is started', async () 
   })
 })
 
-test('a value of its properties that is impossible is said to be startCluster’s', async () => {
+test('attributes an invalid property value to startCluster', async () => {
   await expect(startCluster({ nodes: 1, properties: { maxMessageSize: 'much' } })).rejects.toThrow(
     'startCluster: maxMessageSize is "much", it must be an integer',
   )
 })
 
-test('a node is printed as it is told, and what is none is named', async () => {
+test('inspects a node by its public fields and rejects an unknown node', async () => {
   await using cluster = await startCluster({ nodes: 1 })
   const [node] = cluster.nodes
   expect(inspect(node)).toMatch(/^\{\s+broker: 'broker-a',\s+id: 'n0',\s+address: '127\.0\.0\.1:\d+',/)
   expect(inspect(node)).not.toContain('plan')
-  // As JavaScript does with what `leader` gives while nobody leads.
+  // JavaScript callers may pass the result of `leader()`, which is undefined during an election.
   const kill: unknown = Reflect.get(cluster, 'kill')
   if (typeof kill !== 'function') throw new TypeError('no method kill')
   expect(() => Reflect.apply(kill, cluster, [undefined])).toThrow('not a node of this cluster: undefined')
 })
 
-test('a folder in which a cluster runs is refused, by whatever name it is called', async () => {
+test('rejects a directory that is in use, also through another path', async () => {
   await using cluster = await startCluster({ nodes: 1 })
   const [node] = cluster.nodes
   const same = `${node?.dir}/../../`

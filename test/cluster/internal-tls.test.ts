@@ -5,18 +5,18 @@ import { pem, tlsProperties } from '../support/certificates.ts'
 const server = (mode: string): ReadonlyMap<string, string> =>
   new Map(Object.entries({ ...tlsProperties, 'tls.server.mode': mode }))
 
-test('a cluster is spoken to in the clear as long as all its servers take that', () => {
+test('uses plaintext while all servers accept it', () => {
   expect(tlsAmongOwn([new Map(), server('disabled'), server('permissive')])).toBeUndefined()
 })
 
-test('one server that enforces TLS lends its certificate', () => {
+test('uses the certificate of a server that enforces TLS', () => {
   expect(tlsAmongOwn([server('permissive'), server('enforcing')])).toMatchObject({
     cert: pem('node.pem'),
     key: pem('node.key'),
   })
 })
 
-test('a server without TLS beside one that speaks nothing else is refused: they would never find each other', () => {
+test('rejects a mix of TLS-only and plaintext-only servers', () => {
   expect(() => tlsAmongOwn([new Map(), server('enforcing')])).toThrow(
     'go into namesrv/namesrv.properties and the broker',
   )

@@ -1,4 +1,7 @@
-/** Most machines of a group are gone for good: it goes on with the one folder that is left (`raftmq recover --force-single-node`). */
+/**
+ * Recovery from one surviving data directory after a permanent loss of the majority (`raftmq recover
+ * --force-single-node`).
+ */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -26,7 +29,7 @@ type Properties = Readonly<Record<string, string>>
 
 const recover = runWith([register])
 
-/** Runs the command on the node that is started with `properties`. */
+/** Runs the command against the node configured by `properties`. */
 function recoverAlone(dir: string, properties: Properties, ...words: string[]): Promise<Outcome> {
   const file = join(dir, 'broker.properties')
   const lines = Object.entries(properties).map(([key, value]) => `${key}=${value}\n`)
@@ -34,7 +37,7 @@ function recoverAlone(dir: string, properties: Properties, ...words: string[]): 
   return recover(['recover', '--force-single-node', '-c', file, ...words])
 }
 
-/** What the file of a cluster's node says of its folder. */
+/** The properties that locate a cluster node's data directory. */
 const fileOf = ({ id, dir }: ClusterNode): Properties => ({
   brokerName: 'broker-a',
   enableDLegerCommitLog: 'true',
@@ -44,7 +47,7 @@ const fileOf = ({ id, dir }: ClusterNode): Properties => ({
 })
 
 const untilLeft = (folder: string): Promise<unknown> =>
-  until(`nobody works on ${folder}`, () => !existsSync(join(folder, 'lock', 'holder')))
+  until(`${folder} is unlocked`, () => !existsSync(join(folder, 'lock', 'holder')))
 
 async function send(namesrv: string, bodies: readonly string[]): Promise<void> {
   const producer = new Producer({ namesrv, group: 'test-producers' })
@@ -53,7 +56,7 @@ async function send(namesrv: string, bodies: readonly string[]): Promise<void> {
   await producer.close()
 }
 
-/** What `group` gets that goes on where it is, until it has `count` messages. */
+/** Consumes `count` messages from the committed offsets of `group`. */
 async function consume(namesrv: string, group: string, count: number): Promise<readonly string[]> {
   const consumer = new PushConsumer({ namesrv, group, from: 'first' }).subscribe('traffic')
   const seen: string[] = []
@@ -76,7 +79,7 @@ async function rolesIn(of: Cluster): Promise<Properties> {
   return Object.fromEntries(members.map(({ id, role }) => [id, role]))
 }
 
-test('the folder that is left of three brings all back that was acknowledged, and its group grows again', {
+test('one surviving node recovers all acknowledged messages, and the group grows again', {
   timeout: 120_000,
 }, async () => {
   const errors: string[] = []
@@ -85,9 +88,9 @@ test('the folder that is left of three brings all back that was acknowledged, an
   const before = numbered('before', 100)
   await send(of.namesrv, before)
   expect(await consume(of.namesrv, 'readers', 100)).toEqual(before)
-  await until('the replicas are equal', () => converged(of))
+  await until('the replicas converge', () => converged(of))
   const [left, back, gone] = of.nodes
-  if (left === undefined || back === undefined || gone === undefined) throw new Error('three nodes')
+  if (left === undefined || back === undefined || gone === undefined) throw new Error('expected three nodes')
   expect((await recoverAlone(left.dir, fileOf(left))).error).toContain('is in use')
   of.kill(left)
   await untilLeft(join(left.dir, 'store'))
@@ -108,43 +111,43 @@ test('the folder that is left of three brings all back that was acknowledged, an
   await of.restart(left)
   await of.ready()
   expect(await rolesIn(of)).toEqual({ n0: 'voter' })
-  await until('the loss is declared, without a bound', async () =>
+  await until('an unbounded loss is declared', async () =>
     (await figuresOf(left)).get('raftmq.losses')?.includes('"maxBytes":null,"inDoubt":true'),
   )
   const after = numbered('later', 50)
   await send(of.namesrv, after)
-  // Its group had consumed all of the others.
+  // This group has already consumed the earlier messages.
   expect(await consume(of.namesrv, 'readers', 50)).toEqual(after)
   expect(await consume(of.namesrv, 'new-readers', 150)).toEqual([...before, ...after])
 
   await of.addNode()
   expect(await rolesIn(of)).toEqual({ n0: 'voter', n3: 'voter' })
   await of.restart(back)
-  await until('n1 is turned away', () => back.status === undefined)
+  await until('n1 is rejected', () => back.status === undefined)
   expect(errors).toContain('n1 was removed from broker-a, for good; this node stops')
   expect(await rolesIn(of)).toEqual({ n0: 'voter', n3: 'voter' })
 })
 
-test('those that come back after all, a majority of what the group was, do not outvote the node that went on alone', {
+test('a returning former majority does not override the recovered node', {
   timeout: 90_000,
 }, async () => {
   const of = opened(await startCluster())
   await send(of.namesrv, numbered('before', 20))
-  await until('the replicas are equal', () => converged(of))
+  await until('the replicas converge', () => converged(of))
   const [left, ...others] = of.nodes
-  if (left === undefined) throw new Error('three nodes')
+  if (left === undefined) throw new Error('expected three nodes')
   for (const node of of.nodes) of.kill(node)
   for (const node of of.nodes) await untilLeft(join(node.dir, 'store'))
   expect((await recoverAlone(left.dir, fileOf(left), '--confirm')).error).toBeUndefined()
   await Promise.all(others.map((node) => of.restart(node)))
-  await until('one of the others leads', () => of.leader())
+  await until('a former member is the leader', () => of.leader())
   await of.restart(left)
   const untilAlone = async (): Promise<void> => {
-    await until('both are turned away', () => others.every(({ status }) => status === undefined))
+    await until('both former members are rejected', () => others.every(({ status }) => status === undefined))
     await until('n0 leads', () => of.leader()?.id === 'n0')
   }
   await untilAlone()
-  // Started together with it, they are told while they recover.
+  // When all start together, the former members learn of their removal during start-up.
   await of.stop(left)
   await Promise.all(of.nodes.map((node) => of.restart(node)))
   await untilAlone()
@@ -158,7 +161,7 @@ async function start(properties: Properties): Promise<RunningBroker> {
   return opened(await startBroker(readBrokerOptions(propertiesOf(properties, 'a test'), thisMachine()), parts))
 }
 
-test('a slave whose master is lost goes on as a group of its own', { timeout: 90_000 }, async () => {
+test('a slave whose master is lost recovers as a single-node group', { timeout: 90_000 }, async () => {
   const dir = temporaryFolder()
   const namesrv = opened(await startNamesrv(localNamesrvOptions(dir, 0), silentLog))
   const namesrvAddr = `127.0.0.1:${namesrv.port}`
@@ -188,7 +191,7 @@ test('a slave whose master is lost goes on as a group of its own', { timeout: 90
   const before = numbered('before', 20)
   await send(namesrvAddr, before)
   const admin = opened(new Admin({ namesrv: namesrvAddr }))
-  await until('the slave has what the master has', async () => {
+  await until('the slave has caught up', async () => {
     const rows = (await admin.members('broker-a')).members
     return rows.some(({ role, isFilled, lagEntries }) => role === 'learner' && isFilled && lagEntries === 0)
   })
@@ -204,13 +207,13 @@ test('a slave whose master is lost goes on as a group of its own', { timeout: 90
   const file = { ...slaveFile, ...Object.fromEntries(said.split(/, | and /).map((pair) => pair.split('='))) }
   expect((await recoverAlone(dir, file, '--confirm')).notes).toContain('n1 is the only voter of broker-a now')
   const node = await start(file)
-  await until('it leads', () => node.status.role === 'leader' && node.status.isReady)
+  await until('the node is the leader', () => node.status.role === 'leader' && node.status.isReady)
   const after = numbered('later', 20)
   await send(namesrvAddr, after)
   expect(await consume(namesrvAddr, 'readers', 40)).toEqual([...before, ...after])
 })
 
-test('a node by itself goes on without what has rotted before it applied it', { timeout: 90_000 }, async () => {
+test('a single node recovers by dropping corrupt entries that it had not applied', { timeout: 90_000 }, async () => {
   const dir = temporaryFolder()
   const namesrv = opened(await startNamesrv(localNamesrvOptions(dir, 0), silentLog))
   const namesrvAddr = `127.0.0.1:${namesrv.port}`
@@ -230,7 +233,7 @@ test('a node by itself goes on without what has rotted before it applied it', { 
   await send(namesrvAddr, numbered('before', 20))
   const segment = join(store, 'commitlog', '0'.repeat(20))
   const place = readFileSync(segment).indexOf('before 010')
-  await until('it is known to be on the disk', () =>
+  await until('the sync mark covers the message', () =>
     [...readFileSync(join(store, 'sync-mark'), 'latin1').matchAll(/"at":\[(\d+)/g)].some(
       ([, at]) => Number(at) > place + 10,
     ),
@@ -243,7 +246,7 @@ test('a node by itself goes on without what has rotted before it applied it', { 
   await rm(join(store, 'derived', 'checkpoint'), { force: true })
 
   const stuck = await start(file)
-  await until('it leads', () => stuck.status.role === 'leader')
+  await until('the node is the leader', () => stuck.status.role === 'leader')
   expect(stuck.status.isReady).toBe(false)
   stuck.kill()
   await stuck.ended
@@ -251,10 +254,10 @@ test('a node by itself goes on without what has rotted before it applied it', { 
   const done = await recoverAlone(dir, file, '--unsafe', '--confirm')
   expect(done.notes).toContain('n0 goes on without what has rotted: start it')
   const node = await start(file)
-  await until('it takes messages again', () => node.status.isReady)
+  await until('the node is ready', () => node.status.isReady)
   await send(namesrvAddr, numbered('later', 20))
   const admin = opened(new Admin({ namesrv: namesrvAddr }))
-  await until('what is gone is counted', async () =>
+  await until('the loss is reported', async () =>
     (await admin.nodes()).some(({ runtime }) => runtime?.get('raftmq.losses')?.includes('"rottenBytes":') === true),
   )
 })

@@ -38,8 +38,8 @@ const request: ClusterRequest = {
   clusterName: 'DefaultCluster',
   ports: portsFrom(10_911),
 }
-describe('the plan of a local cluster', () => {
-  test('gives every node ports of its own: 10 apart in a group, 100 between groups, peers next to clients', () => {
+describe('local cluster plan', () => {
+  test('spaces ports 10 apart within a group and 100 apart between groups', () => {
     const plans = planCluster({ ...request, brokers: 2 })
     expect(plans.map(({ broker, id, ports }) => [broker, id, ports.client, ports.peer])).toEqual([
       ['broker-a', 'n0', 10_911, 10_912],
@@ -56,7 +56,7 @@ describe('the plan of a local cluster', () => {
     expect(new Set(largest).size).toBe(largest.length)
   })
 
-  test.each([1, 3])('writes properties that a broker takes without a warning (%i nodes)', (nodes) => {
+  test.each([1, 3])('writes properties that a broker accepts without warnings (%i nodes)', (nodes) => {
     for (const plan of planCluster({ ...request, nodes, flush: 'async', replication: 'async' })) {
       const file = parseProperties(formatProperties(plan.properties), 'f')
       const { options, warnings } = readBrokerOptions(file, machine)
@@ -73,11 +73,11 @@ describe('the plan of a local cluster', () => {
     }
   })
 
-  test("leaves a node's own settings in its file, and says anew where it is and who its group is", () => {
+  test("preserves a node's custom settings and rewrites its addresses and peers", () => {
     const dir = temporaryFolder()
     const planned = (port: number): NodePlan => {
       const [plan] = planCluster({ ...request, flush: undefined, dir, ports: portsFrom(port) })
-      if (plan === undefined) throw new Error('three nodes have a first')
+      if (plan === undefined) throw new Error('expected a node')
       return plan
     }
     const before = planned(10_911)
@@ -89,20 +89,20 @@ describe('the plan of a local cluster', () => {
     expect(now.get('maxMessageSize')).toBe('1024')
     expect(now.get('enablePropertyFilter')).toBe('false')
     expect([now.get('listenPort'), now.get('namesrvAddr')]).toEqual(['20911', '127.0.0.1:9877'])
-    // Of a new group alone; its log says it since.
+    // The mode in the file applies only to a new group; afterwards it comes from the log.
     expect(now.has('flushDiskType')).toBe(false)
   })
 
-  test.skipIf(process.platform === 'win32')("leaves a node's file to whom it was left, as for a password in it", () => {
+  test.skipIf(process.platform === 'win32')("preserves the permissions of a node's properties file", () => {
     const [plan] = planCluster({ ...request, dir: temporaryFolder() })
-    if (plan === undefined) throw new Error('three nodes have a first')
+    if (plan === undefined) throw new Error('expected a node')
     const file = writeNodeProperties(plan, '127.0.0.1:9876')
     chmodSync(file, 0o600)
     writeNodeProperties(withOwnSettings(plan), '127.0.0.1:9876')
     expect(statSync(file).mode & 0o777).toBe(0o600)
   })
 
-  test('keeps a folder that it makes out of the repository around it, and adds nothing to one that is there', () => {
+  test('adds a .gitignore only to a directory that it creates', () => {
     const project = temporaryFolder()
     const folder = join(project, '.raftmq')
     makeClusterFolder(folder)
@@ -111,20 +111,20 @@ describe('the plan of a local cluster', () => {
     expect(readdirSync(project)).toEqual(['.raftmq'])
   })
 
-  test('leaves what was changed of its name server while that ran, but for where it is', () => {
+  test("preserves runtime changes to the name server's configuration, except its port", () => {
     const dir = temporaryFolder()
     new LiveOptions({ files: nodeTextFiles, options: localNamesrvOptions(dir, 1) }).change('orderMessageEnable=true')
     expect(localNamesrvOptions(dir, 2)).toMatchObject({ orderMessageEnable: true, listenPort: 2 })
   })
 
-  test('refuses what cannot be', () => {
+  test('rejects invalid sizes and ports', () => {
     expect(() => planCluster({ ...request, nodes: 8 })).toThrow('a group has 1 to 7 nodes, not 8')
     expect(() => planCluster({ ...request, nodes: 2.5 })).toThrow('a group has 1 to 7 nodes, not 2.5')
     expect(() => planCluster({ ...request, brokers: 0 })).toThrow('a cluster has 1 to 26 groups, not 0')
     expect(() => planCluster({ ...request, ports: portsFrom(65_530) })).toThrow('port 65551 of broker-a does not exist')
   })
 
-  test('refuses a name server on a port of a node', () => {
+  test('rejects a name server port that a node uses', () => {
     const plans = planCluster(request)
     expect(() => checkNamesrvPort(plans, 9_876)).not.toThrow()
     for (const port of [10_921, 10_922]) {
@@ -134,7 +134,7 @@ describe('the plan of a local cluster', () => {
     }
   })
 
-  test('takes clients with a VIP channel where the ports leave room for them', () => {
+  test('enables the VIP channel only if its port is free', () => {
     const close = planCluster({
       ...request,
       ports: (_, node) => ({ client: 20_000 + 2 * node, peer: 20_001 + 2 * node }),
@@ -143,7 +143,7 @@ describe('the plan of a local cluster', () => {
     expect(planCluster(request).some(({ properties }) => properties.has('vipChannel'))).toBe(false)
   })
 
-  test('keeps the shape of the folder it is started in', () => {
+  test('keeps the topology of an existing directory', () => {
     const found = { nodes: 5, brokers: 2, removed: ['broker-a/n1'] }
     expect(chooseShape({}, undefined, 'd')).toEqual({ nodes: 3, brokers: 1, removed: [] })
     expect(chooseShape({}, found, 'd')).toEqual(found)
@@ -152,7 +152,7 @@ describe('the plan of a local cluster', () => {
     expect(() => chooseShape({ brokers: 3 }, found, 'd')).toThrow('d holds a cluster of --nodes 5 --brokers 2')
   })
 
-  test('counts the nodes that groups have now, without those that left', () => {
+  test('does not count removed nodes', () => {
     const found = { nodes: 5, brokers: 1, removed: ['broker-a/n4', 'broker-a/n0'] }
     expect(chooseShape({ nodes: 3 }, found, 'd')).toEqual(found)
     expect(chooseShape({ nodes: 4 }, found, 'd')).toEqual({ ...found, nodes: 6 })
@@ -167,7 +167,7 @@ describe('the plan of a local cluster', () => {
     )
   })
 
-  test('gives every group as many nodes as are asked for, whichever of them lost some', () => {
+  test('brings every group to the requested size after removals', () => {
     const found = { nodes: 3, brokers: 2, removed: ['broker-b/n1'] }
     const shape = chooseShape({ nodes: 3 }, found, 'd')
     expect(
@@ -178,15 +178,15 @@ describe('the plan of a local cluster', () => {
     expect(chooseShape({ nodes: 3 }, shape, 'd')).toEqual(shape)
   })
 
-  test('lets a group grow where it was started, but not a group of one, whose node listens for no peers', () => {
+  test('grows an existing group, unless it is a single node without a peer port', () => {
     const found = { nodes: 3, brokers: 1, removed: [] }
     expect(chooseShape({ nodes: 5 }, found, 'd')).toEqual({ ...found, nodes: 5 })
     expect(() => chooseShape({ nodes: 3 }, { ...found, nodes: 1 }, 'd')).toThrow('d holds a cluster of --nodes 1')
   })
 
-  test('plans a node that joins with a file that names the members and itself', () => {
+  test("lists the current members and itself in a joining node's file", () => {
     const [first, ...others] = planCluster(request)
-    if (first === undefined) throw new Error('a plan has nodes')
+    if (first === undefined) throw new Error('expected a node')
     const joining = planJoining([first, ...others], 'n3', { client: 1, peer: 2 })
     expect(joining.dir).toBe(first.dir.replace(/n0$/, 'n3'))
     expect(joining.properties.get('dLegerPeers')).toBe(`${first.properties.get('dLegerPeers')};n3-127.0.0.1:2`)
@@ -210,8 +210,8 @@ const status = (role: 'leader' | 'follower', isReady: boolean, mode: Mode = stri
 })
 const group = (broker: string, ...all: Status[]) => all.map((one) => ({ plan: { broker }, status: one }))
 
-describe('a local cluster', () => {
-  test('serves once every node is up and every group has a leader that takes traffic', () => {
+describe('local cluster', () => {
+  test('is ready when every node is up and every group has a ready leader', () => {
     const up = group('a', status('leader', true), status('follower', true))
     expect(isServing(up)).toBe(true)
     expect(isServing([...up, ...group('b', status('leader', false), status('follower', true))])).toBe(false)
@@ -220,7 +220,7 @@ describe('a local cluster', () => {
     expect(isServing([...up, ...group('b', status('leader', true, null))])).toBe(false)
   })
 
-  test('tells who leads once it is up, and whose disk is full or has room again at any time', () => {
+  test('reports leader changes after start-up, and disk-full changes at any time', () => {
     const follower = {
       role: 'follower',
       term: 1,
@@ -239,18 +239,18 @@ describe('a local cluster', () => {
     expect(newsOf(full, follower, true)).toEqual(['takes writes again: its disk has room'])
   })
 
-  test('names the file that says what its folder holds where that is damaged, as by a disk that was full', () => {
+  test('names cluster.json when it is corrupt', () => {
     const dir = temporaryFolder()
     expect(readShape(dir)).toBeUndefined()
     writeFileSync(join(dir, 'cluster.json'), '')
     expect(() => readShape(dir)).toThrow(`${join(dir, 'cluster.json')} is damaged`)
   })
 
-  test('restarts a node at once, and waits longer for one that dies again and again', () => {
+  test('restarts a node immediately, with backoff after repeated crashes', () => {
     expect([0, 1, 2, 3, 4, 5, 6, 7, 60].map(nextDelayMs)).toEqual([0, 0, 200, 400, 800, 1600, 3200, 5000, 5000])
   })
 
-  test('says in one line of JSON, and in words, what it is', () => {
+  test('describes itself as one line of JSON and as text', () => {
     const plans = planCluster(request)
     const nodes = plans.map((plan, at) => ({
       plan,
@@ -273,11 +273,11 @@ describe('a local cluster', () => {
     expect(words).toContain('one broker group of 3 nodes: sync flush, sync replication')
     expect(words).toContain('kill -9 101 ')
     expect(words).toContain('npx raftmq produce -n 127.0.0.1:9876 -t demo')
-    // One has left for good.
+    // One node has been removed.
     expect(describeCluster({ ...cluster, nodes: nodes.slice(1) })).toContain('one broker group of 2 nodes: ')
   })
 
-  test('says the mode that the log of each group says, and which option a log overrules', () => {
+  test("reports each group's stored mode and the options that it overrides", () => {
     const plans = planCluster({ ...request, nodes: 1, brokers: 2 })
     const cluster = (...modes: readonly Mode[]) => ({
       namesrv: '127.0.0.1:9876',

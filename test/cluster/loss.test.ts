@@ -1,4 +1,4 @@
-/** Async replication on real nodes: what a failover loses is set aside, counted and told. */
+/** Async replication on real nodes: messages lost in a failover are saved, counted and reported. */
 import { expect, test } from 'vitest'
 import { startCluster, type Cluster, type ClusterNode } from '../../src/index.ts'
 import { Producer } from '../../src/client/index.ts'
@@ -8,13 +8,13 @@ import { opened } from '../support/open.ts'
 import { until } from '../support/until.ts'
 import { figuresOf, nextLeader } from './cluster-state.ts'
 
-/** Starts `others` again without who led, and waits until one of them leads and has declared what may be lost. */
+/** Restarts `others` without the former leader and waits until the new leader has declared a possible loss. */
 async function lossOfNext(
   started: Cluster,
   others: readonly ClusterNode[],
 ): Promise<{ next: ClusterNode; losses: string }> {
   for (const node of others) await started.restart(node)
-  const next = await until('one of them leads', () => started.leader())
+  const next = await until('a new leader is elected', () => started.leader())
   const losses = await until('the loss is declared', async () => {
     const text = (await figuresOf(next)).get('raftmq.losses') ?? '[]'
     return text === '[]' ? undefined : text
@@ -22,20 +22,20 @@ async function lossOfNext(
   return { next, losses }
 }
 
-test('a former leader keeps what it acknowledged and had to cut off, and the group knows how much it is', {
+test('a former leader saves the acknowledged messages that it truncates and reports their size', {
   timeout: 90_000,
 }, async () => {
   const started = opened(await startCluster({ replication: 'async' }))
-  const leader = await until('there is a leader', () => started.leader())
+  const leader = await until('a leader is elected', () => started.leader())
   await until('the mode is set', async () => (await figuresOf(leader)).get('raftmq.mode.replication') === 'async')
   const producer = new Producer({ namesrv: started.namesrv, group: 'p' })
   await producer.start()
-  // The first ones wait for their commit, until the group knows that the leader acknowledges early.
+  // The first sends wait for their commit, until the log records that the leader acknowledges early.
   for (let sent = 0; sent < 100; sent++) await producer.send({ topic: 'demo', body: 'kept', keys: 'k0' })
 
   const others = started.nodes.filter(({ id }) => id !== leader.id)
   for (const node of others) started.kill(node)
-  // The leader is alone: it acknowledges within its bound until it notices that no majority answers.
+  // The leader keeps acknowledging within the loss bound until it detects the loss of its quorum.
   const { queueOffset } = await producer.send({ topic: 'demo', body: 'lost', keys: 'k1' })
   expect(queueOffset).toBeGreaterThanOrEqual(0)
   started.kill(leader)
@@ -58,13 +58,13 @@ test('a former leader keeps what it acknowledged and had to cut off, and the gro
   ])
 })
 
-test('an election after a leader that had nothing to acknowledge declares no loss', { timeout: 60_000 }, async () => {
+test('declares no loss if the former leader acknowledged nothing', { timeout: 60_000 }, async () => {
   const started = opened(await startCluster({ replication: 'async' }))
-  const leader = await until('there is a leader', () => started.leader())
+  const leader = await until('a leader is elected', () => started.leader())
   await until('the mode is set', async () => (await figuresOf(leader)).get('raftmq.mode.replication') === 'async')
   started.kill(leader)
   const next = await nextLeader(started, leader)
-  // What a leader declares lies before the first message that it takes.
+  // A new leader declares a loss before it accepts its first message.
   const producer = new Producer({ namesrv: started.namesrv, group: 'p' })
   await producer.start()
   await producer.send({ topic: 'demo', body: 'kept' })
@@ -72,39 +72,39 @@ test('an election after a leader that had nothing to acknowledge declares no los
   expect((await figuresOf(next)).get('raftmq.losses')).toBe('[]')
 })
 
-test('a leader that is stopped says that nothing was lost before it ends', { timeout: 60_000 }, async () => {
+test('a leader that shuts down cleanly reports zero loss', { timeout: 60_000 }, async () => {
   const started = opened(await startCluster({ replication: 'async' }))
-  const leader = await until('there is a leader', () => started.leader())
+  const leader = await until('a leader is elected', () => started.leader())
   await until('the mode is set', async () => (await figuresOf(leader)).get('raftmq.mode.replication') === 'async')
   const producer = new Producer({ namesrv: started.namesrv, group: 'p' })
   await producer.start()
-  // The first ones wait for their commit, until the group knows that the leader acknowledges early.
+  // The first sends wait for their commit, until the log records that the leader acknowledges early.
   for (let sent = 0; sent < 100; sent++) await producer.send({ topic: 'demo', body: 'kept' })
   await producer.close()
 
   await started.stop(leader)
   const next = await nextLeader(started, leader)
-  const losses = await until('what became of it is known', async () => {
+  const losses = await until('the loss report arrives', async () => {
     const rows: unknown = JSON.parse((await figuresOf(next)).get('raftmq.losses') ?? '[]')
     return Array.isArray(rows) && rows.length > 0 ? rows : undefined
   })
   expect(losses).toMatchObject([{ found: { messages: 0, bytes: 0, reports: [{ node: leader.id }] } }])
 })
 
-test('what did not wait in sync replication is declared, though its leader never comes back', {
+test('declares a possible loss of WAIT=false messages in sync replication, even if the leader never returns', {
   timeout: 90_000,
 }, async () => {
   const started = opened(await startCluster())
-  const leader = await until('there is a leader', () => started.leader())
+  const leader = await until('a leader is elected', () => started.leader())
   const producer = new Producer({ namesrv: started.namesrv, group: 'p' })
   await producer.start()
-  const hurried = { topic: 'demo', body: 'in a hurry', properties: { WAIT: 'false' } }
-  // The first are answered like others, until the group knows: that it will be told is in the log before the last of these.
+  const hurried = { topic: 'demo', body: 'no wait', properties: { WAIT: 'false' } }
+  // The first sends wait for their commit, until the log records that the leader acknowledges early.
   for (let sent = 0; sent < 100; sent++) await producer.send(hurried)
 
   const others = started.nodes.filter(({ id }) => id !== leader.id)
   for (const node of others) started.kill(node)
-  // The leader is alone, and answers what does not wait until it notices that no majority answers.
+  // The leader keeps acknowledging WAIT=false sends until it detects the loss of its quorum.
   expect((await producer.send(hurried)).queueOffset).toBeGreaterThanOrEqual(0)
   started.kill(leader)
   await producer.close()

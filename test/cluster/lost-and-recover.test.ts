@@ -1,4 +1,4 @@
-/** `raftmq lost` and `raftmq recover` as an operator uses them: commands of the built package on real processes. */
+/** Tests `raftmq lost` and `raftmq recover` from the built package against real processes. */
 import { afterEach, beforeAll, beforeEach, expect, test } from 'vitest'
 import { Producer } from '../../src/client/index.ts'
 import { PackageGroup, type PackageNode } from '../support/package-group.ts'
@@ -22,9 +22,9 @@ afterEach(async () => {
   await processes.end()
 })
 
-/** The node that leads in the mode that was asked for, once `status` shows it and `nodes` nodes. */
+/** Resolves with the leader once `status` shows `mode` and `nodes` running nodes. */
 function led(group: PackageGroup, mode: string, nodes: number): Promise<PackageNode> {
-  return until(`${nodes} nodes are led in ${mode}`, async () => {
+  return until(`${nodes} nodes are up with a leader in ${mode}`, async () => {
     const status = await group.says('status').catch(() => '')
     const leader = /^ {2}(n\d) .* leader\b/m.exec(status)?.[1]
     const up = status.match(/^ {2}n\d .* (leader|follower)\b/gm) ?? []
@@ -38,21 +38,21 @@ async function sending(group: PackageGroup): Promise<Producer> {
   return producer
 }
 
-test('what a failover in async replication cut off is listed, sent again and marked one by one', async () => {
+test('messages lost in an async failover are listed, resent and marked individually', async () => {
   const group = await PackageGroup.start(processes, { dir, flush: 'sync', replication: 'async', keepsBack: false })
   const old = await led(group, 'flush sync, replication async', 3)
   const sends = await sending(group)
   await sends.send({ topic: 'demo', body: 'kept', keys: 'k0' })
-  // The first ones wait for their commit, until the group knows that the leader acknowledges early.
+  // The first sends wait for their commit, until the log records that the leader acknowledges early.
   for (let sent = 0; sent < 100; sent++) await sends.send({ topic: 'deleted', body: 'kept' })
-  // The last ones were acknowledged before the others had them.
-  await until('all nodes have committed all', async () => {
+  // The last sends were acknowledged before they were replicated.
+  await until('all entries are committed on all nodes', async () => {
     const rows = (await group.says('status')).matchAll(/ (?:leader|follower) +(\d+) +(\d+) /g)
     return new Set([...rows].flatMap(([, last, committed]) => [last, committed])).size === 1
   })
   const others = group.nodes.filter(({ id }) => id !== old.id)
   await Promise.all(others.map((node) => node.kill()))
-  // Alone, the leader acknowledges within its bound until it notices.
+  // The leader keeps acknowledging within the loss bound until it detects the loss of its quorum.
   await Promise.all([
     sends.send({ topic: 'demo', body: 'waiting', keys: 'k1', delayMs: 10 }),
     sends.send({ topic: 'deleted', body: 'lost', keys: 'k2' }),
@@ -98,7 +98,7 @@ test('what a failover in async replication cut off is listed, sent again and mar
   expect(consumed.trim().split('\n').toSorted()).toEqual(['kept', 'lost', 'waiting'])
 }, 120_000)
 
-test('a group whose logs are in doubt and whose third node never comes back leads again when the operator says so', async () => {
+test('`recover` lets two nodes with in-doubt logs elect a leader without the third', async () => {
   const group = await PackageGroup.start(processes, { dir, flush: 'async', replication: 'sync', keepsBack: true })
   await led(group, 'flush async, replication sync', 3)
   const sends = await sending(group)
@@ -108,7 +108,7 @@ test('a group whose logs are in doubt and whose third node never comes back lead
   first?.start()
   second?.start()
   await until(
-    'both say that they are in doubt',
+    'both nodes report an in-doubt log',
     async () => ((await group.says('status').catch(() => '')).match(/log in doubt/g) ?? []).length === 2,
   )
 
@@ -133,7 +133,7 @@ test('a group whose logs are in doubt and whose third node never comes back lead
   expect(await late.exit).toBe(1)
   expect(late.errors()).toMatch(/error: n\d leads broker-a: nothing to recover/)
   await sends.send({ topic: 'demo', body: 'after' })
-  // Who comes back after all takes what the group has.
+  // A node that returns later adopts the group's log.
   gone?.start()
   await led(group, 'flush async, replication sync', 3)
 }, 120_000)

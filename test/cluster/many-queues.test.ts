@@ -1,4 +1,4 @@
-/** Sends to many queues as one request, on a real group of three nodes. */
+/** SEND_TO_MANY_QUEUES against a real three-node group. */
 import { expect, test } from 'vitest'
 import { Admin, Producer, PushConsumer } from '../../src/client/index.ts'
 import { type Cluster, startCluster } from '../../src/index.ts'
@@ -17,7 +17,7 @@ async function start(): Promise<Cluster> {
   return cluster
 }
 
-/** Bodies of all topics, read until each of `wanted` came. */
+/** Consumes all topics until every body in `wanted` has arrived. */
 async function consume(namesrv: string, wanted: readonly string[]): Promise<Set<string>> {
   const missing = new Set(wanted)
   const bodies = new Set<string>()
@@ -33,7 +33,7 @@ async function consume(namesrv: string, wanted: readonly string[]): Promise<Set<
   return bodies
 }
 
-test('a producer of many topics loses nothing that was acknowledged when the leader is killed under it', {
+test('a multi-topic producer loses no acknowledged message when the leader is killed', {
   timeout: 60_000,
 }, async () => {
   const of = await start()
@@ -57,7 +57,7 @@ test('a producer of many topics loses nothing that was acknowledged when the lea
   expect((await consume(of.namesrv, sent)).size).toBe(sent.length)
 })
 
-test('a request that reaches a follower is answered by the leader, part by part', { timeout: 60_000 }, async () => {
+test('a follower forwards the request and returns one result per part', { timeout: 60_000 }, async () => {
   const of = await start()
   const parts = ['many-0', 'many-1', 'SCHEDULE_TOPIC_XXXX'].map((topic) => ({
     queue: { queueId: 0 },

@@ -13,7 +13,7 @@ async function start(options: StartClusterOptions = {}): Promise<Cluster> {
   return cluster
 }
 
-/** Sends one message after another in a few lanes until told to stop; rejects with the first that failed. */
+/** Sends continuously from four loops until stopped. `stop` rejects with the first send error. */
 class Traffic {
   readonly sent: string[] = []
   readonly #producer: Producer
@@ -47,7 +47,7 @@ class Traffic {
   }
 }
 
-/** Reads from the start until all of `wanted` came; returns what did not. */
+/** Consumes from the start until all of `wanted` has arrived. Returns the number of missing bodies. */
 async function missing(namesrv: string, wanted: readonly string[]): Promise<number> {
   const left = new Set(wanted)
   const consumer = new PushConsumer({ namesrv, group: 'readers', from: 'first' }).subscribe('traffic')
@@ -65,8 +65,8 @@ async function rolesOf(broker = 'broker-a'): Promise<Readonly<Record<string, str
   return Object.fromEntries(members.map(({ id, role }) => [id, role]))
 }
 
-describe('the members of a group change while traffic runs, and no request fails', () => {
-  test('three become five, and three again, the leader among those that leave', { timeout: 90_000 }, async () => {
+describe('membership changes under traffic, without failed requests', () => {
+  test('grows from three nodes to five and shrinks back, removing the leader', { timeout: 90_000 }, async () => {
     const of = await start()
     const traffic = await Traffic.start(of.namesrv)
     await of.addNode()
@@ -80,10 +80,10 @@ describe('the members of a group change while traffic runs, and no request fails
     expect(Object.values(await rolesOf())).toEqual(['voter', 'voter', 'voter'])
     expect(of.nodes).toHaveLength(3)
     expect(await missing(of.namesrv, sent)).toBe(0)
-    await until('the replicas are equal', () => converged(of))
+    await until('the replicas converge', () => converged(of))
   })
 
-  test('a dead node is replaced, and its id is never used again', { timeout: 90_000 }, async () => {
+  test('replaces a dead node and never reuses its id', { timeout: 90_000 }, async () => {
     const of = await start()
     const traffic = await Traffic.start(of.namesrv)
     const dead = of.nodes.find(({ id }) => id !== of.leader()?.id) ?? leaderOf(of)
@@ -96,10 +96,10 @@ describe('the members of a group change while traffic runs, and no request fails
       admin?.changeMembers('broker-a', { change: 'add', id: dead.id, place: '127.0.0.1:9' }),
     ).rejects.toMatchObject({ code: 'RAFT_ID_USED' })
     expect(await missing(of.namesrv, sent)).toBe(0)
-    await until('the replicas are equal', () => converged(of))
+    await until('the replicas converge', () => converged(of))
   })
 
-  test('members of a group that all have other names since then still serve, also after a restart', {
+  test('keeps serving after all original members are replaced, also after a restart', {
     timeout: 120_000,
   }, async () => {
     const of = await start()
@@ -118,8 +118,8 @@ describe('the members of a group change while traffic runs, and no request fails
   })
 })
 
-describe('a rolling restart', () => {
-  test('of all nodes, one after the other, fails no request and loses nothing', { timeout: 120_000 }, async () => {
+describe('rolling restart', () => {
+  test('fails no request and loses no message', { timeout: 120_000 }, async () => {
     const of = await start()
     const traffic = await Traffic.start(of.namesrv)
     const consumer = new PushConsumer({ namesrv: of.namesrv, group: 'meanwhile', from: 'first' }).subscribe('traffic')
@@ -135,21 +135,21 @@ describe('a rolling restart', () => {
     }
     const sent = await traffic.stop()
     expect(sent.length).toBeGreaterThan(100)
-    await until('everything was delivered', () => sent.every((body) => seen.has(body)))
+    await until('all messages are delivered', () => sent.every((body) => seen.has(body)))
     await consumer.close()
     await consuming
-    await until('the replicas are equal', () => converged(of))
+    await until('the replicas converge', () => converged(of))
   })
 })
 
-describe('a change that is not begun says why', () => {
-  test('with a code', { timeout: 60_000 }, async () => {
+describe('rejected membership changes', () => {
+  test('fail with a specific error code', { timeout: 60_000 }, async () => {
     const of = await start()
     const change = admin?.changeMembers.bind(admin)
     if (change === undefined) throw new Error('no admin')
     const place = '127.0.0.1:9'
     await change('broker-a', { change: 'add', id: 'n3', place })
-    // Nobody is there to be filled.
+    // No node runs at that address, so the learner cannot catch up.
     await expect(change('broker-a', { change: 'promote', id: 'n3' }, 0)).rejects.toMatchObject({
       code: 'RAFT_NOT_CAUGHT_UP',
     })
@@ -161,16 +161,16 @@ describe('a change that is not begun says why', () => {
       message: expect.stringContaining('is the address of another member') as unknown,
     })
     const [dead, alive] = of.nodes.filter(({ id }) => id !== of.leader()?.id)
-    if (dead === undefined || alive === undefined) throw new Error('three nodes')
+    if (dead === undefined || alive === undefined) throw new Error('expected three nodes')
     of.kill(dead)
-    await until('the dead node is missed', async () => {
+    await until('the leader has lost contact with the dead node', async () => {
       const members = (await admin?.members('broker-a'))?.members ?? []
       return (members.find(({ id }) => id === dead.id)?.lastContactMs ?? 0) > 1_200
     })
     await expect(change('broker-a', { change: 'remove', id: alive.id })).rejects.toMatchObject({
       code: 'RAFT_WOULD_LOSE_QUORUM',
     })
-    // Asked twice, done once.
+    // Removal is idempotent.
     await change('broker-a', { change: 'remove', id: dead.id })
     await change('broker-a', { change: 'remove', id: dead.id })
     await change('broker-a', { change: 'remove', id: 'n3' })

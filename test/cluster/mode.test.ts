@@ -22,12 +22,12 @@ async function modes(of: Cluster): Promise<Modes> {
   )
 }
 
-describe('the mode of a running group', () => {
-  test('is the same on every node, changes on all of them, and outlives the files and a failover', {
+describe('mode of a running group', () => {
+  test('changes on all nodes, overrides the files and survives a failover', {
     timeout: 60_000,
   }, async () => {
     const started = opened(await startCluster({ flush: 'async' }))
-    await until('the nodes have the mode', async () => (await modes(started)).every(([flush]) => flush === 'async'))
+    await until('all nodes have the mode', async () => (await modes(started)).every(([flush]) => flush === 'async'))
     const admin = new Admin({ namesrv: started.namesrv })
     const producer = new Producer({ namesrv: started.namesrv, group: 'p' })
     await producer.start()
@@ -37,7 +37,7 @@ describe('the mode of a running group', () => {
       expect(await groupModes(admin, 'broker-a')).toEqual([
         { brokerName: 'broker-a', flush: 'sync', replication: 'async', isFlushing: true },
       ])
-      await until('the nodes have the mode', async () =>
+      await until('all nodes have the mode', async () =>
         (await modes(started)).every((mode) => mode.join() === 'sync,async'),
       )
       await producer.send({ topic: 'demo', body: Buffer.from('two') })
@@ -54,7 +54,7 @@ describe('the mode of a running group', () => {
     }
   })
 
-  test("code 25 with RocketMQ's key changes it too, from any node, and code 26 shows it", {
+  test('UPDATE_BROKER_CONFIG on any node changes it, and GET_BROKER_CONFIG shows it', {
     timeout: 60_000,
   }, async () => {
     const started = opened(await startCluster())
@@ -67,7 +67,7 @@ describe('the mode of a running group', () => {
         5000,
       )
       expect(answer.code).toBe(0)
-      await until('the nodes have the mode', async () =>
+      await until('all nodes have the mode', async () =>
         (await modes(started)).every((mode) => mode.join() === 'async,sync'),
       )
       const shown = await client.invoke(follower?.address ?? '', { code: RequestCode.GET_BROKER_CONFIG }, 5000)
@@ -76,14 +76,14 @@ describe('the mode of a running group', () => {
   })
 })
 
-test('settings that are changed while a group runs are those of every node, and so of the next leader', {
+test('a runtime configuration change reaches every node', {
   timeout: 60_000,
 }, async () => {
   const started = opened(await startCluster())
   const admin = new Admin({ namesrv: started.namesrv })
   try {
     const known = async (): Promise<boolean> => (await admin.brokers())[0]?.addresses.size === 3
-    await until('name servers know the group', known)
+    await until('the group is registered', known)
     await admin.updateConfig('broker-a', { maxMessageSize: '1024', flushDiskType: 'ASYNC_FLUSH' })
     const configs = await withRemoting((client) =>
       Promise.all(
@@ -99,7 +99,7 @@ test('settings that are changed while a group runs are those of every node, and 
   }
 })
 
-test('sends make topics as soon as a group that did not let them does', { timeout: 60_000 }, async () => {
+test('enabling autoCreateTopicEnable takes effect without a restart', { timeout: 60_000 }, async () => {
   const started = opened(await startCluster({ nodes: 1, properties: { autoCreateTopicEnable: 'false' } }))
   const { namesrv } = started
   using admin = new Admin({ namesrv })
@@ -109,7 +109,7 @@ test('sends make topics as soon as a group that did not let them does', { timeou
     const send = (): Promise<unknown> => producer.send({ topic: 'made-by-a-send', body: 'x' })
     await expect(send()).rejects.toThrow()
     await admin.updateConfig('broker-a', { autoCreateTopicEnable: 'true' })
-    await until('a send makes its topic', () =>
+    await until('a send creates its topic', () =>
       send().then(
         () => true,
         () => false,
@@ -120,23 +120,23 @@ test('sends make topics as soon as a group that did not let them does', { timeou
   }
 })
 
-test('who is away while settings are changed is named: it comes back with its own, and may lead', {
+test('`config set` names the nodes that were down and missed the change', {
   timeout: 60_000,
 }, async () => {
   const started = opened(await startCluster())
   using admin = new Admin({ namesrv: started.namesrv })
   const known = (count: number) => async () => (await admin.brokers())[0]?.addresses.size === count
-  await until('name servers know the group', known(3))
+  await until('the group is registered', known(3))
   const set = (...words: string[]): Promise<Outcome> =>
     runWith([config])(['config', 'set', ...words, '--broker', 'broker-a', '-n', started.namesrv])
   expect((await set('transactionCheckMax=7')).error).toBeUndefined()
   const away = started.nodes.find((node) => node !== started.leader())
-  if (away === undefined) throw new Error('three nodes have a follower')
+  if (away === undefined) throw new Error('expected a follower')
   started.kill(away)
-  await until('name servers know that it is away', known(2))
+  await until('the node is unregistered', known(2))
   const { notes, error } = await set('transactionCheckMax=8')
   expect(notes).toBe('broker-a: transactionCheckMax=8\n')
   expect(error).toContain(`not told, as no name server knows it now: ${away.id}.`)
-  // That is the group's, and in its log.
+  // The mode is replicated through the log, so no node misses it.
   expect((await set('flushDiskType=ASYNC_FLUSH')).error).toBeUndefined()
 })

@@ -1,4 +1,4 @@
-/** The machine of a member has another address, and the others go on. */
+/** One member changes its address while the others keep running. */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
@@ -15,17 +15,17 @@ import { propertiesOf } from '../../src/lib/properties.ts'
 import { opened } from '../support/open.ts'
 import { until } from '../support/until.ts'
 
-test('a member that is started at another address follows again once the others are told, and none of them starts anew', {
+test('a member rejoins at a new address after a move, without restarting the others', {
   timeout: 60_000,
 }, async () => {
   const of = opened(await startCluster())
   const admin = opened(new Admin({ namesrv: of.namesrv }))
   const { members } = await admin.members('broker-a')
   const moved = of.nodes.find(({ id }) => id !== of.leader()?.id)
-  if (moved === undefined) throw new Error('three nodes')
+  if (moved === undefined) throw new Error('expected three nodes')
   const { id, dir } = moved
   of.kill(moved)
-  await until('nobody works on its folder', () => !existsSync(join(dir, 'store', 'lock', 'holder')))
+  await until('its data directory is unlocked', () => !existsSync(join(dir, 'store', 'lock', 'holder')))
 
   const [listenPort = 0, peerPort = 0] = await unusedPorts(2, systemRandom)
   const place = `127.0.0.1:${peerPort}`
@@ -45,8 +45,8 @@ test('a member that is started at another address follows again once the others 
   const node = opened(await startBroker(readBrokerOptions(propertiesOf(properties, 'a test'), thisMachine()), parts))
   expect(node.status.leader).toBeNull()
   await admin.changeMembers('broker-a', { change: 'move', id, place })
-  await until('it follows', () => node.status.leader === of.leader()?.id)
-  await until('it has what the others have', async () => {
+  await until('it follows the leader', () => node.status.leader === of.leader()?.id)
+  await until('it has caught up', async () => {
     const row = (await admin.members('broker-a')).members.find((member) => member.id === id)
     return row?.place === place && row.isFilled && row.lagEntries === 0 && row.lastContactMs < 1_000
   })

@@ -1,4 +1,4 @@
-/** The machines of a group get other addresses, all at once. */
+/** All members of a group change their addresses at the same time. */
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { startBroker } from '../../src/server/main.ts'
@@ -16,7 +16,7 @@ import { until } from '../support/until.ts'
 
 const ids = ['n0', 'n1', 'n2']
 
-/** Three nodes, with ports that none of them had before. */
+/** Starts three nodes on previously unused ports. */
 async function startAll(dir: string): Promise<readonly RunningBroker[]> {
   const ports = await unusedPorts(2 * ids.length, systemRandom)
   const peers = ids.map((id, at) => `${id}-127.0.0.1:${ports[at]}`).join(';')
@@ -42,20 +42,22 @@ async function startAll(dir: string): Promise<readonly RunningBroker[]> {
 const leader = (nodes: readonly RunningBroker[]): RunningBroker | undefined =>
   nodes.find(({ status }) => status.role === 'leader')
 
-test('a group whose machines have other addresses finds itself by those that the files say', {
+test('a group restarted on new addresses uses the peers from its configuration files', {
   timeout: 60_000,
 }, async () => {
   const dir = temporaryFolder()
   const before = await startAll(dir)
-  await until('one leads', () => leader(before))
-  await until('all follow it', () => before.every(({ status }) => status.leader !== null))
+  await until('a leader is elected', () => leader(before))
+  await until('all nodes follow the leader', () => before.every(({ status }) => status.leader !== null))
   await Promise.all(before.map((node) => node.close()))
   const after = await startAll(dir)
-  const first = await until('one leads again', () => leader(after))
-  // By now all know what the log says of their addresses.
+  const first = await until('a leader is elected after the move', () => leader(after))
+  // By now every node has applied the old addresses from the log.
   await first.close()
   const left = after.filter((node) => node !== first)
-  await until('another one takes over', () => leader(left))
-  await until('and is followed', () => left.every(({ status }) => status.leader === leader(left)?.status.leader))
+  await until('another leader is elected', () => leader(left))
+  await until('the remaining node follows it', () =>
+    left.every(({ status }) => status.leader === leader(left)?.status.leader),
+  )
   expect(leader(left)?.status.leader).not.toBeNull()
 })

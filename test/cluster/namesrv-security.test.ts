@@ -49,7 +49,7 @@ function impostor(cluster: Cluster, header: HeaderRecord, stateVersion: number) 
   return new ProvingClient(client, secret).invoke(cluster.namesrv, request, 10_000)
 }
 
-test('without access control, anybody administers the name server', { timeout: 60_000 }, async () => {
+test('without access control, name server administration needs no credentials', { timeout: 60_000 }, async () => {
   const { run } = await start()
   for (const line of ['kv set n k v', 'config set orderMessageEnable=true'])
     expect((await run(line)).error).toBeUndefined()
@@ -75,7 +75,7 @@ test('with access control, the name server has the brokers verify administrators
   expect((await run('topic list')).out).not.toMatch(/^T$/m)
 })
 
-test('a rejected leader says so, and regains its route from a silent impostor', { timeout: 120_000 }, async () => {
+test('a rejected leader reports it and regains its route from a silent impostor', { timeout: 120_000 }, async () => {
   const { cluster, run } = await start()
   using admin = new Admin({ namesrv: cluster.namesrv })
   await admin.createTopic({ topic: 'T' })

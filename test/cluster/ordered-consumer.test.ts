@@ -5,7 +5,7 @@ import { until } from '../support/until.ts'
 import { opened } from '../support/open.ts'
 import { leaderOf } from './cluster-state.ts'
 
-/** What handlers saw of each key: steps are numbers from 0. */
+/** Checks that each key's steps (0, 1, 2, …) are handled in order and one at a time. */
 class Book {
   readonly #last = new Map<string, number>()
   readonly #running = new Set<string>()
@@ -14,8 +14,8 @@ class Book {
   async handle(message: ReceivedMessage): Promise<void> {
     const [key = '', step = ''] = message.body.toString().split(' ')
     const last = this.#last.get(key) ?? -1
-    if (this.#running.has(key)) this.faults.push(`two handlers of ${key} at once`)
-    // A step may come again; none comes before the one ahead of it.
+    if (this.#running.has(key)) this.faults.push(`concurrent handlers for ${key}`)
+    // A step may be redelivered, but must not overtake its predecessor.
     if (Number(step) > last + 1) this.faults.push(`${key}: ${step} after ${last}`)
     this.#running.add(key)
     await new Promise(setImmediate)
@@ -30,7 +30,7 @@ class Book {
 
 const keys = ['alice', 'bob', 'carol', 'dave', 'erin', 'frank']
 
-test('the order of each key holds while members come and go and the leader is killed', {
+test('preserves per-key order across rebalances and a leader kill', {
   timeout: 120_000,
 }, async () => {
   const cluster = opened(await startCluster({ nodes: 3 }))

@@ -38,7 +38,7 @@ class Intruder {
 
   async answerTo(kind: PeerFrameKind, meta: unknown, payload: readonly Uint8Array[] = []): Promise<PeerFrame> {
     this.send(kind, meta, payload)
-    return until('an answer', () => this.frames.shift())
+    return until('a response', () => this.frames.shift())
   }
 
   greet(id: string, to: string, lane: Lane, clusterId?: string): Promise<PeerFrame> {
@@ -73,7 +73,11 @@ async function expectWorking(cluster: Cluster): Promise<void> {
   await cluster.ready()
   const producer = new Producer({ namesrv: cluster.namesrv, group: 'P', ...root })
   await producer.start()
-  await producer.send({ topic: 'T', body: 'still here' }).finally(() => producer.close())
+  try {
+    await producer.send({ topic: 'T', body: 'still here' })
+  } finally {
+    await producer.close()
+  }
   expect(cluster.nodes.filter(({ status }) => status === undefined)).toEqual([])
 }
 
@@ -92,7 +96,9 @@ test.each(['authenticationEnabled', 'authorizationEnabled'])(
   },
 )
 
-test('without the secret nobody is served or buffered for, and members still join', { timeout: 90_000 }, async () => {
+test('rejects peers without the secret, bounds their buffers and still admits new members', {
+  timeout: 90_000,
+}, async () => {
   const { cluster, ports } = await start({
     authenticationEnabled: 'true',
     authorizationEnabled: 'true',
@@ -139,7 +145,8 @@ test('an admitted peer cannot crash or poison a group', { timeout: 90_000 }, asy
   const methods = ['view', 'forward', 'propose', 'clients.report', 'clients.oneway', 'clients.invoke']
   for (const [to, port] of ports) {
     const from = to === 'n0' ? 'n1' : 'n0'
-    // The cluster id is told to any member; under an id of its own the intruder is not displaced by that member.
+    // Any member can learn the cluster id. The intruder then uses an unused id, so that the real member does not
+    // displace it.
     const { meta: welcome } = await new Intruder(port).greet(from, to, 'service')
     const clusterId = String(Reflect.get(Object(welcome), 'clusterId'))
     const service = new Intruder(port)

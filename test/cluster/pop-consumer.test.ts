@@ -23,8 +23,8 @@ async function withProducer(nodes: number): Promise<{ of: Cluster; producer: Pro
 
 const bodyOf = (message: ReceivedMessage): string => message.body.toString()
 
-describe('a pop consumer', () => {
-  test('takes every message once, with others, and those it failed at again', { timeout: 60_000 }, async () => {
+describe('POP consumer', () => {
+  test('shares messages between members without duplicates and retries failures', { timeout: 60_000 }, async () => {
     const { of, producer } = await withProducer(1)
     const bodies = Array.from({ length: 60 }, (_, at) => `m${at}`)
     for (const body of bodies) await producer.send({ topic: 'T', body, tag: body === 'm7' ? 'other' : 'wanted' })
@@ -37,19 +37,19 @@ describe('a pop consumer', () => {
       await consumer.run(async (message, context) => {
         if (bodyOf(message) === 'm3' && context.deliveries === 0) {
           failures++
-          throw new Error('not now')
+          throw new Error('simulated failure')
         }
         if (bodyOf(message) === 'm4') await context.extend(120_000)
         taken.push(bodyOf(message))
       })
     }
-    await until('all but the failed one', () => taken.length >= 58)
+    await until('all messages except the failed one', () => taken.length >= 58)
     expect(failures).toBe(1)
-    await until('the failed one', () => taken.includes('m3'), 20_000)
+    await until('the failed message', () => taken.includes('m3'), 20_000)
     expect(taken.toSorted()).toEqual(bodies.filter((body) => body !== 'm7').toSorted())
   })
 
-  test('in order waits for each queue’s acknowledgements, and goes on after the leader is killed', {
+  test('preserves order in ordered mode across a leader kill', {
     timeout: 60_000,
   }, async () => {
     const { of, producer } = await withProducer(3)
@@ -63,7 +63,7 @@ describe('a pop consumer', () => {
     )
     consumer.subscribe('O')
     await consumer.run((message) => taken.push(bodyOf(message)))
-    await until('the first twenty', () => taken.length >= 20)
+    await until('the first twenty messages', () => taken.length >= 20)
     of.kill(of.leader() ?? of.nodes[0] ?? expect.unreachable())
     await send('b')
     await until('forty', () => new Set(taken).size >= 40)
@@ -72,7 +72,7 @@ describe('a pop consumer', () => {
     expect(firsts).toEqual(wanted)
   })
 
-  test('files what failed too often, or cannot be read, with the dead letters', { timeout: 60_000 }, async () => {
+  test('dead-letters messages that exhaust their retries or cannot be decoded', { timeout: 60_000 }, async () => {
     const { of, producer } = await withProducer(1)
     const numbers = new TypedTopic('N', json(numberOf))
     for (const body of ['"x"', '7', '8']) await producer.send({ topic: 'N', body })
@@ -89,7 +89,7 @@ describe('a pop consumer', () => {
       numbers.handler((value, _message, context) => {
         handled.push(value)
         context.delayLevel = 1
-        if (value === 8 && !isMended) throw new Error('not this one')
+        if (value === 8 && !isMended) throw new Error('simulated failure')
       }),
     )
     const deadLetters = new DeadLetters(opened(new AdminConnection({ namesrv: of.namesrv })), 'n')
@@ -102,10 +102,10 @@ describe('a pop consumer', () => {
     expect(handled.toSorted((a, b) => a - b)).toEqual([7, 8, 8])
     isMended = true
     expect(await deadLetters.resend((message) => producer.send(message))).toBe(2)
-    await until('the one that can be read', () => handled.length === 4)
+    await until('the decodable message', () => handled.length === 4)
   })
 
-  test('leaves everything to others while it is paused', { timeout: 60_000 }, async () => {
+  test('takes no messages while paused', { timeout: 60_000 }, async () => {
     const { of, producer } = await withProducer(1)
     const options = { namesrv: of.namesrv, group: 'z', from: 'first', pollMs: 500 } as const
     const paused = opened(new PopConsumer(options).subscribe('Z'))
@@ -119,10 +119,10 @@ describe('a pop consumer', () => {
     expect([taken.toSorted(), handled]).toEqual([['a', 'b', 'c'], []])
     paused.resume()
     await other.close()
-    await until('the one that was given back', () => handled.length === 1)
+    await until('the released message', () => handled.length === 1)
   })
 
-  test('closes at once while nothing comes, and leaves others what it had not begun', { timeout: 60_000 }, async () => {
+  test('closes promptly and releases messages that it has not started', { timeout: 60_000 }, async () => {
     const { of, producer } = await withProducer(1)
     const options = { namesrv: of.namesrv, group: 'g', from: 'first' } as const
     const idle = opened(new PopConsumer(options).subscribe('C'))
@@ -135,11 +135,11 @@ describe('a pop consumer', () => {
       if (taken.push(bodyOf(message)) === 3) break
     }
     expect(taken.toSorted()).toEqual(['a', 'b', 'c'])
-    // Far below the time that a message is invisible, and that a pop is held.
+    // Well below the invisible time and the long-polling timeout.
     expect(systemClock.monotonicMs() - startMs).toBeLessThan(10_000)
   })
 
-  test('begins with topics as they are made, and waits for none where nothing comes', { timeout: 60_000 }, async () => {
+  test('picks up new topics and is not blocked by idle ones', { timeout: 60_000 }, async () => {
     const { of, producer } = await withProducer(1)
     const topics = Array.from({ length: 6 }, (_, at) => `W${at}`)
     const consumer = opened(new PopConsumer({ namesrv: of.namesrv, group: 'w', from: 'first', concurrency: 2 }))
@@ -147,13 +147,13 @@ describe('a pop consumer', () => {
     const taken: string[] = []
     await consumer.run((message) => taken.push(bodyOf(message)))
     for (const topic of topics) await producer.send({ topic, body: topic })
-    await until('the first of each', () => taken.length === 6, 10_000)
+    await until('one message from each topic', () => taken.length === 6, 10_000)
     await producer.send({ topic: 'W5', body: 'last' })
-    await until('the last', () => taken.includes('last'), 10_000)
+    await until('the last message', () => taken.includes('last'), 10_000)
   })
 })
 
 function numberOf(value: unknown): number {
-  if (typeof value !== 'number') throw new Error('that is no number')
+  if (typeof value !== 'number') throw new Error('expected a number')
   return value
 }

@@ -14,13 +14,13 @@ import { opened } from '../support/open.ts'
 
 const INVISIBLE_MS = 6_000
 
-/** RocketMQ's kinds of retry topics: how one is named, and its flag in receipts. */
+/** RocketMQ's retry topic formats: the topic name and its flag in receipt handles. */
 const retryTopics = [
   { version: 'V1', retry: '%RETRY%poppers_Popped', flag: '1' },
   { version: 'V2', retry: '%RETRY%poppers+Popped', flag: '2' },
 ] as const
 
-/** Pops what is there; undefined while nobody leads. */
+/** Pops the available messages. Resolves with undefined while there is no leader. */
 async function pop(client: RemotingClient, of: Cluster, pollTime = 500): Promise<RemotingCommand | undefined> {
   const header = {
     consumerGroup: 'poppers',
@@ -53,8 +53,8 @@ async function acknowledge(client: RemotingClient, of: Cluster, answer: Remoting
   }
 }
 
-describe.each(retryTopics)('messages that were popped, with retry topics $version', ({ version, retry }) => {
-  test('stay acknowledged over the death of the leader, and come again in time when they are not', {
+describe.each(retryTopics)('popped messages with $version retry topics', ({ version, retry }) => {
+  test('stay acknowledged across a leader kill, and are redelivered on time otherwise', {
     timeout: 60_000,
   }, async () => {
     const of = opened(await startCluster({ nodes: 3, properties: { enableRetryTopicV2: String(version === 'V2') } }))
@@ -64,7 +64,7 @@ describe.each(retryTopics)('messages that were popped, with retry topics $versio
     for (const body of numbered) await producer.send({ topic: 'Popped', body })
     const client = opened(new RemotingClient({ clock: systemClock, log: silentLog }))
     const first = await pop(client, of)
-    if (first === undefined) throw new Error('the leader answers')
+    if (first === undefined) throw new Error('expected a response from the leader')
     const acked = bodiesOf(first)
     await acknowledge(client, of, first)
     for (const body of ['n0', 'n1', 'n2']) await producer.send({ topic: 'Popped', body })
@@ -76,7 +76,7 @@ describe.each(retryTopics)('messages that were popped, with retry topics $versio
     const again: string[] = []
     const topics = new Set<string>()
     await until(
-      'all that was lost came again',
+      'all unacknowledged messages are redelivered',
       async () => {
         const answer = await pop(client, of)
         again.push(...bodiesOf(answer))
@@ -93,7 +93,7 @@ describe.each(retryTopics)('messages that were popped, with retry topics $versio
     expect(new Set(again).size).toBe(again.length)
     expect(again.filter((body) => acked.includes(body))).toEqual([])
     await of.restart(leader)
-    await until('the replicas are equal', async () => {
+    await until('the replicas converge', async () => {
       const states = await Promise.all(of.nodes.map((node) => tablesState(client, node.address).catch(() => undefined)))
       return states.every((state) => state !== undefined && state.digest === states[0]?.digest)
     })

@@ -16,8 +16,8 @@ async function start(nodes: number): Promise<Cluster> {
   return opened(await startCluster({ nodes }))
 }
 
-describe('a request', () => {
-  test('is answered with what its handler replies, and fails when nobody does', { timeout: 30_000 }, async () => {
+describe('request-reply', () => {
+  test("returns the handler's reply and times out without one", { timeout: 30_000 }, async () => {
     const { namesrv } = await start(1)
     const replier = opened(new Producer({ namesrv, group: 'repliers' }))
     await replier.start()
@@ -37,7 +37,7 @@ describe('a request', () => {
     expect(errorCode(await silent.catch((error: unknown) => error))).toBe('CLIENT_NO_REPLY')
   })
 
-  test('reaches its sender over the node that holds the connection, wherever the reply comes in', {
+  test("routes a reply to the node that holds the requester's connection", {
     timeout: 30_000,
   }, async () => {
     const of = await start(3)
@@ -76,7 +76,7 @@ describe('a request', () => {
     expect(pushed).toEqual(['over two nodes'])
   })
 
-  test('reaches its sender also once a node leads that it never spoke to', { timeout: 30_000 }, async () => {
+  test('a new leader learns of producers connected to other nodes', { timeout: 30_000 }, async () => {
     const of = await start(3)
     const old = of.leader()
     const [first, second] = of.nodes.filter((node) => node !== old)
@@ -86,10 +86,10 @@ describe('a request', () => {
       expect((await client.invoke(first?.address ?? '', beat, 5_000)).code).toBe(0)
       const transfer = { code: RaftmqCode.TRANSFER_LEADERSHIP, header: { to: second?.id ?? '' } }
       expect((await client.invoke(old?.address ?? '', transfer, 5_000)).code).toBe(0)
-      await until('the other one leads', () => of.leader() === second)
+      await until('the transfer target is the leader', () => of.leader() === second)
       const asked = { code: RequestCode.GET_PRODUCER_CONNECTION_LIST, header: { producerGroup: 'PG' } }
       const known = await until(
-        'the new leader knows who is connected to others',
+        'the new leader lists the producer',
         async () => (await client.invoke(second?.address ?? '', asked, 5_000)).body.toString().includes('asker'),
         5_000,
       )

@@ -24,7 +24,7 @@ import { until } from '../support/until.ts'
 import { runtime, tablesState, withRemoting } from './admin-calls.ts'
 import { unpadded } from '../../sim/node/unpadded.ts'
 
-/** RocketMQ's conf/2m-2s-sync, with ports and folders of its own. */
+/** RocketMQ's conf/2m-2s-sync example, without ports and directories. */
 function sample(role: 'SYNC_MASTER' | 'ASYNC_MASTER' | 'SLAVE'): Readonly<Record<string, string>> {
   return {
     brokerClusterName: 'DefaultCluster',
@@ -42,7 +42,7 @@ interface Node {
   readonly folder: string
   properties: Readonly<Record<string, string>>
   running: RunningBroker | undefined
-  /** Of a machine that can lose its power: its unsynced writes go with its process. */
+  /** Simulates power loss: unsynced writes are dropped when the process ends. */
   disk?: FaultyDisk
 }
 
@@ -93,7 +93,7 @@ async function node(role: Parameters<typeof sample>[0], more: Readonly<Record<st
   return made
 }
 
-/** From its next start on it is reached elsewhere. */
+/** Assigns new ports, which take effect at the next start. */
 async function rehouse(of: Node): Promise<void> {
   const [port, haPort] = await unusedPorts(2, systemRandom)
   of.address = `127.0.0.1:${port}`
@@ -112,14 +112,14 @@ async function run(of: Node): Promise<void> {
     clock: systemClock,
     random: systemRandom,
     pid: process.pid,
-    clusterSecret: new ClusterSecret('a secret of this test', 'a test'),
+    clusterSecret: new ClusterSecret('a secret for this test', 'a test'),
     ...power,
   })
 }
 
 const keptBack = (): FaultyDisk => machineDisk({ clock: systemClock, keepsBack: true })
 
-/** As `kill -9`. */
+/** Stops the node abruptly, like `kill -9`. */
 async function kill(of: Node): Promise<void> {
   of.running?.kill()
   await of.running?.ended
@@ -137,17 +137,17 @@ async function send(body: string, shardingKey = body): Promise<SendResult> {
 const followers = async (): Promise<string> => {
   const members = (await admin?.members('broker-a').catch(() => undefined))?.members ?? []
   return members
-    .map(({ id, role, isFilled, lagEntries }) => `${id} ${role} ${isFilled && lagEntries === 0 ? 'whole' : 'behind'}`)
+    .map(({ id, role, isFilled, lagEntries }) => `${id} ${role} ${isFilled && lagEntries === 0 ? 'synced' : 'behind'}`)
     .join(', ')
 }
 
-/** The master has this learner, and the learner has everything. */
+/** Waits until the master lists this learner as caught up. */
 const untilFollowing = (id: string): Promise<unknown> =>
-  until(`${id} has what the master has`, async () => (await followers()) === `n0 voter whole, ${id} learner whole`)
+  until(`${id} has caught up`, async () => (await followers()) === `n0 voter synced, ${id} learner synced`)
 
-/** Having an entry is not knowing that it is committed: that comes with the next message. */
+/** A slave learns that an entry is committed only from the master's next message. */
 const untilCommitted = (master: Node, slave: Node): Promise<unknown> =>
-  until('the slave knows all there is to be committed', async () => {
+  until("the slave's commit index reaches the master's last index", async () => {
     const [from, to] = await withRemoting(async (client) => [
       (await runtime(client, master.address)).get('raftmq.lastIndex'),
       (await runtime(client, slave.address)).get('raftmq.commitIndex'),
@@ -173,7 +173,7 @@ async function bodies(group: string, count: number): Promise<string[]> {
   return [...seen].sort()
 }
 
-/** What consumers ask of this node: how far their group is in all queues, and all bodies of the topic. */
+/** Reads from one node: the sum of the group's offsets and all bodies of the topic. */
 async function readAt({ address }: Node): Promise<{ readonly consumed: number; readonly bodies: readonly string[] }> {
   return withRemoting(async (client) => {
     const read: string[] = []
@@ -195,7 +195,7 @@ async function readAt({ address }: Node): Promise<{ readonly consumed: number; r
   })
 }
 
-/** The bodies of the topic that administration finds, in each of its ways. */
+/** The bodies that the admin API finds by range, by queueOffset and by message id. */
 async function foundMessages(): Promise<readonly string[]> {
   const at = new AdminConnection({ namesrv: namesrvAddress() })
   const messages = new Messages(at)
@@ -212,25 +212,28 @@ async function foundMessages(): Promise<readonly string[]> {
   }
 }
 
-describe('a master and its slave, from RocketMQ’s files', () => {
-  test('sends say whether the slave has them, go on without it, and both logs are equal when it is back', {
+describe('master and slave configured by RocketMQ files', () => {
+  test("send results report the slave's availability, and the logs match after it returns", {
     timeout: 60_000,
   }, async () => {
     const master = await node('SYNC_MASTER')
-    await until('the master takes sends', () => master.running?.status.isReady === true)
+    await until('the master is ready', () => master.running?.status.isReady === true)
     expect((await send('alone')).status).toBe('SLAVE_NOT_AVAILABLE')
     const slave = await node('SLAVE')
     await untilFollowing('n1')
     expect((await send('with a slave')).status).toBe('SEND_OK')
 
     await kill(slave)
-    await until('it is missed', async () => (await send('missing')).status === 'SLAVE_NOT_AVAILABLE')
+    await until(
+      'the master detects the missing slave',
+      async () => (await send('missing')).status === 'SLAVE_NOT_AVAILABLE',
+    )
     for (let at = 0; at < 50; at++) expect((await send(`without ${at}`)).status).toBe('SLAVE_NOT_AVAILABLE')
 
     await run(slave)
     await untilFollowing('n1')
     expect((await send('with it again')).status).toBe('SEND_OK')
-    await until('both have applied the same', async () => {
+    await until('both nodes have the same applied state', async () => {
       const [one, other] = await withRemoting((client) =>
         Promise.all(nodes.map(({ address }) => tablesState(client, address))),
       )
@@ -242,7 +245,7 @@ describe('a master and its slave, from RocketMQ’s files', () => {
     expect(first?.includes('without 49')).toBe(true)
   })
 
-  test('a slave comes to a master that controls access by the credentials of both files', {
+  test('a slave authenticates to its master with the inner client credentials', {
     timeout: 60_000,
   }, async () => {
     const access = { authenticationEnabled: 'true', authorizationEnabled: 'true' }
@@ -253,40 +256,40 @@ describe('a master and its slave, from RocketMQ’s files', () => {
     await node('ASYNC_MASTER', inner('secret'))
     const stranger = await node('SLAVE', inner('wrong'))
     const slave = await node('SLAVE', { ...inner('secret'), brokerId: '2' })
-    await until('the slave hears its master', () => slave.running?.status.leader === 'n0')
+    await until('the slave follows its master', () => slave.running?.status.leader === 'n0')
     expect(stranger.running?.status.leader).toBeNull()
   })
 
-  test('an ASYNC_MASTER waits for nobody', { timeout: 60_000 }, async () => {
+  test('an ASYNC_MASTER does not wait for a slave', { timeout: 60_000 }, async () => {
     const master = await node('ASYNC_MASTER')
-    await until('the master takes sends', () => master.running?.status.isReady === true)
+    await until('the master is ready', () => master.running?.status.isReady === true)
     expect((await send('alone')).status).toBe('SEND_OK')
   })
 
-  test('a slave whose master is away serves what it has, also after a restart, and follows again', {
+  test('a slave serves reads while its master is down, also after a restart, and follows again later', {
     timeout: 60_000,
   }, async () => {
     const master = await node('ASYNC_MASTER')
     const slave = await node('SLAVE')
     await untilFollowing('n1')
     for (const body of ['a', 'b', 'c']) await send(body)
-    // The last message is not acknowledged: nobody asked for another one.
+    // The last message stays unacknowledged because no further message was requested.
     expect(await bodies('readers', 3)).toEqual(['a', 'b', 'c'])
     await untilFollowing('n1')
-    await until('it is registered', async () => {
+    await until('the slave is registered', async () => {
       const found = (await admin?.nodes()) ?? []
       return found.some(({ brokerId, runtime }) => brokerId === 1 && runtime?.get('raftmq.role') === 'slave')
     })
     await untilCommitted(master, slave)
     await kill(master)
-    await until('it notices', () => slave.running?.status.leader === null)
+    await until('the slave detects the missing master', () => slave.running?.status.leader === null)
     expect(await readAt(slave)).toEqual({ consumed: 2, bodies: ['a', 'b', 'c'] })
-    await until('the name server forgets the master', async () => ((await admin?.nodes()) ?? []).length === 1)
+    await until('the name server unregisters the master', async () => ((await admin?.nodes()) ?? []).length === 1)
     expect(await foundMessages()).toEqual(['a', 'b', 'c'])
     await slave.running?.close()
     await run(slave)
     expect((await withRemoting((client) => runtime(client, slave.address))).get('raftmq.nodeId')).toBe('n1')
-    await until('it is registered again', async () => ((await admin?.nodes()) ?? []).length === 1)
+    await until('the slave is registered again', async () => ((await admin?.nodes()) ?? []).length === 1)
     await until('its topics have a route', async () => (await foundMessages().catch(() => [])).length === 3)
     expect(await readAt(slave)).toEqual({ consumed: 2, bodies: ['a', 'b', 'c'] })
     await run(master)
@@ -295,7 +298,7 @@ describe('a master and its slave, from RocketMQ’s files', () => {
     expect(await bodies('all-readers', 4)).toEqual(['a', 'b', 'c', 'd'])
   })
 
-  test('a consumer goes on at a slave whose master is away, and commits when it is back', {
+  test('a consumer continues on the slave while the master is down, and commits when it returns', {
     timeout: 60_000,
   }, async () => {
     const master = await node('ASYNC_MASTER')
@@ -304,7 +307,7 @@ describe('a master and its slave, from RocketMQ’s files', () => {
     for (let at = 0; at < 20; at++) await send(`${at}`)
     const seen = new Set<string>()
     const gate = deferred<void>()
-    // Each queue has one message here, and the others must be pulled.
+    // Buffer only one message per queue, so that the rest must be pulled later.
     const few = { concurrency: 1, maxMessagesPerQueue: 1, pullBatch: 1, routeRefreshMs: 500 }
     const consumer = new PushConsumer({ namesrv: namesrvAddress(), group: 'readers', from: 'first', ...few })
     try {
@@ -312,53 +315,53 @@ describe('a master and its slave, from RocketMQ’s files', () => {
         seen.add(message.body.toString())
         if (seen.size === 2) await gate.promise
       })
-      await until('two are read', () => seen.size === 2)
+      await until('two messages are consumed', () => seen.size === 2)
       await untilFollowing('n1')
       await untilCommitted(master, slave)
       await kill(master)
-      await until('the name server forgets the master', async () => ((await admin?.nodes()) ?? []).length === 1)
+      await until('the name server unregisters the master', async () => ((await admin?.nodes()) ?? []).length === 1)
       gate.resolve()
-      await until('the others are read at the slave', () => seen.size === 20)
+      await until('the rest is consumed from the slave', () => seen.size === 20)
       expect(master.running).toBeUndefined()
       await run(master)
       await untilFollowing('n1')
-      await until('the master knows how far the group is', async () => {
+      await until("the master has the group's offsets", async () => {
         await consumer.commit().catch(() => undefined)
         return (await readAt(master)).consumed === 20
       })
       await send('after')
-      await until('what came since', () => seen.has('after'))
+      await until('the new message', () => seen.has('after'))
     } finally {
       gate.resolve()
       await consumer.close()
     }
   })
 
-  test('a consumer that starts at a slave whose master is away goes on where its group was, and new groups begin', {
+  test('while the master is down, existing groups resume and new groups start on the slave', {
     timeout: 60_000,
   }, async () => {
     const master = await node('ASYNC_MASTER')
     const slave = await node('SLAVE')
     await untilFollowing('n1')
     for (const body of ['a', 'b', 'c']) await send(body, 'one queue')
-    // The last message is not acknowledged: nobody asked for another one.
+    // The last message stays unacknowledged because no further message was requested.
     expect(await bodies('readers', 3)).toEqual(['a', 'b', 'c'])
     await untilCommitted(master, slave)
     await kill(master)
-    await until('the name server forgets the master', async () => ((await admin?.nodes()) ?? []).length === 1)
+    await until('the name server unregisters the master', async () => ((await admin?.nodes()) ?? []).length === 1)
     expect(await bodies('readers', 1)).toEqual(['c'])
     expect(await bodies('others', 3)).toEqual(['a', 'b', 'c'])
     expect(master.running).toBeUndefined()
   })
 
-  test('a slave that comes first waits for its master', { timeout: 60_000 }, async () => {
+  test('a slave that starts first waits for its master', { timeout: 60_000 }, async () => {
     const slave = await node('SLAVE')
     expect(slave.running?.status).toMatchObject({ leader: null, isReady: false })
     await node('ASYNC_MASTER')
     await untilFollowing('n1')
   })
 
-  test('a slave whose disk was wiped comes back under a new id, and its old one is gone for good', {
+  test('a wiped slave rejoins under a new id, and its old id is removed', {
     timeout: 60_000,
   }, async () => {
     await node('ASYNC_MASTER')
@@ -372,26 +375,27 @@ describe('a master and its slave, from RocketMQ’s files', () => {
     expect((await admin?.members('broker-a'))?.removed).toEqual(['n1'])
   })
 
-  test('a slave and its master find each other where they are now', { timeout: 60_000 }, async () => {
+  test('master and slave reconnect after an address change', { timeout: 60_000 }, async () => {
     const [master, slave] = [await node('ASYNC_MASTER'), await node('SLAVE')]
     await untilFollowing('n1')
     for (const moved of [slave, master]) {
       await kill(moved)
       await rehouse(moved)
       await run(moved)
-      await until('the master takes sends', () => master.running?.status.isReady === true)
+      await until('the master is ready', () => master.running?.status.isReady === true)
       await send(`after a move of ${moved.folder}`)
       await untilFollowing('n1')
     }
   })
 
-  test('slaves that come back at the addresses of each other follow again', { timeout: 60_000 }, async () => {
+  test('two slaves rejoin after swapping their addresses', { timeout: 60_000 }, async () => {
     await node('ASYNC_MASTER')
     const first = await node('SLAVE')
     await untilFollowing('n1')
     const second = await node('SLAVE', { brokerId: '2' })
-    const whole = 'n0 voter whole, n1 learner whole, n2 learner whole'
-    const untilWhole = (): Promise<unknown> => until('both are whole', async () => (await followers()) === whole)
+    const synced = 'n0 voter synced, n1 learner synced, n2 learner synced'
+    const untilWhole = (): Promise<unknown> =>
+      until('both slaves have caught up', async () => (await followers()) === synced)
     await untilWhole()
     await Promise.all([first, second].map(kill))
     const ports = [portsOf(second), portsOf(first)]
@@ -403,8 +407,8 @@ describe('a master and its slave, from RocketMQ’s files', () => {
     await untilWhole()
   })
 
-  test('a slave dials the master where its file says, whatever the name server says', { timeout: 60_000 }, async () => {
-    // Nobody is ever reached at an address of this net (RFC 5737).
+  test('haMasterAddress overrides the address from the name server', { timeout: 60_000 }, async () => {
+    // An unreachable documentation address (RFC 5737).
     const master = await node('ASYNC_MASTER', { brokerIP2: '192.0.2.1' })
     await node('SLAVE', { haMasterAddress: `127.0.0.1:${master.properties['haListenPort']}` })
     await untilFollowing('n1')
@@ -412,7 +416,7 @@ describe('a master and its slave, from RocketMQ’s files', () => {
     expect(members[0]?.place).toBe(`192.0.2.1:${master.properties['haListenPort']}`)
   })
 
-  test('a slave whose master lost its disk keeps what it has, and follows no other log', {
+  test('a slave keeps its log and does not follow a master that lost its disk', {
     timeout: 60_000,
   }, async () => {
     const [master, slave] = [await node('ASYNC_MASTER'), await node('SLAVE')]
@@ -422,7 +426,7 @@ describe('a master and its slave, from RocketMQ’s files', () => {
     await kill(master)
     await rm(master.folder, { recursive: true })
     await run(master)
-    await until('the new master takes sends', () => master.running?.status.isReady === true)
+    await until('the new master is ready', () => master.running?.status.isReady === true)
     const told = await withRemoting((client) =>
       client.invoke(
         master.address,
@@ -433,39 +437,39 @@ describe('a master and its slave, from RocketMQ’s files', () => {
     expect(told.remark).toContain('the slave holds a log of cluster the old one')
     await slave.running?.close()
     expect((await logOf(slave)).includes('kept')).toBe(true)
-    expect(await followers()).toBe('n0 voter whole')
+    expect(await followers()).toBe('n0 voter synced')
   })
 
-  test('a slave that is stopped while it looks for its master ends', { timeout: 60_000 }, async () => {
+  test('a slave stops cleanly while it is looking for its master', { timeout: 60_000 }, async () => {
     const slave = await node('SLAVE')
     await slave.running?.close()
     expect(await slave.running?.ended).toBeUndefined()
   })
 
-  test('that has what its master lost with its power begins anew, and has what the master has', async () => {
+  test('a slave resynchronizes if it has entries that its master lost in a power failure', async () => {
     const master = await node('ASYNC_MASTER')
     const slave = await node('SLAVE')
     await untilFollowing('n1')
     await send('kept')
-    // In order: all until now is on its disk.
+    // A clean shutdown makes everything so far durable.
     await master.running?.close()
     master.disk = keptBack()
     await run(master)
     await untilFollowing('n1')
     master.disk.set([{ on: 'sync', delayMs: 3_000 }])
-    // A sync that was under way takes with it what is written until it ends.
+    // An fsync in progress may also cover writes made before it completes.
     await send('perhaps lost')
     await untilCommitted(master, slave)
     for (const body of ['lost 1', 'lost 2', 'lost 3']) await send(body)
     await untilCommitted(master, slave)
-    // What is on the medium now is what a loss of power leaves.
+    // Copy the durable state: this is what a power failure would leave.
     const left = join(dir, 'left')
     await cp(master.folder, left, { recursive: true })
     await kill(master)
     master.disk = keptBack()
     master.properties = { ...master.properties, storePathRootDir: left }
     await run(master)
-    await until('the master leads', () => Promise.resolve(master.running?.status.isReady === true || undefined))
+    await until('the master is ready', () => Promise.resolve(master.running?.status.isReady === true || undefined))
     await send('after')
     await untilFollowing('n2')
     await untilCommitted(master, slave)

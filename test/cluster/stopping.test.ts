@@ -32,7 +32,7 @@ afterEach(async () => {
   running = undefined
 })
 
-/** A broker by itself, ready for traffic. */
+/** Starts a single broker and waits until it is ready. */
 async function start(clock: Clock = systemClock): Promise<RunningBroker> {
   const [port, haPort] = await unusedPorts(2, systemRandom)
   address = `127.0.0.1:${port}`
@@ -50,7 +50,7 @@ async function start(clock: Clock = systemClock): Promise<RunningBroker> {
     readBrokerOptions(propertiesOf(properties, 'a test'), { ...thisMachine(), namesrvAddr: undefined }),
     { log: silentLog, clock, random: systemRandom, pid: process.pid, fileSystem: disk },
   ))
-  await until('the broker leads itself', () => started.status.isReady)
+  await until('the broker is the leader', () => started.status.isReady)
   return started
 }
 
@@ -74,7 +74,7 @@ const isInFlight = (client: RemotingClient): Promise<unknown> =>
     return Number(figures.get('raftmq.inFlightBytes')) > 0
   })
 
-test('a broker that nobody takes over from answers what is in flight before it stops: it is stored', {
+test('a single broker completes in-flight sends before it stops', {
   timeout: 60_000,
 }, async () => {
   const broker = await start()
@@ -88,7 +88,7 @@ test('a broker that nobody takes over from answers what is in flight before it s
   })
 })
 
-test('a broker on a full disk stops when it is told to, and comes back with what it had acknowledged', {
+test('a broker with a full disk stops on request and keeps its acknowledged messages', {
   timeout: 60_000,
 }, async () => {
   const broker = await start()
@@ -108,7 +108,7 @@ test('a broker on a full disk stops when it is told to, and comes back with what
   })
 })
 
-/** Periods that nobody cancelled: each holds what it looks at in memory, a whole node. */
+/** A clock that counts uncancelled intervals. A leaked interval would keep the whole node in memory. */
 function counting(): { readonly clock: Clock; readonly running: () => number } {
   const running = new Set<object>()
   const clock: Clock = {
@@ -127,8 +127,8 @@ function counting(): { readonly clock: Clock; readonly running: () => number } {
   return { clock, running: () => running.size }
 }
 
-test.each(['is closed', 'is killed', 'fails for its disk'])(
-  'a broker that %s looks at nothing any more',
+test.each(['is closed', 'is killed', 'has a disk failure'])(
+  'a broker that %s cancels all its intervals',
   async (how) => {
     const { clock, running: periods } = counting()
     const broker = await start(clock)

@@ -10,7 +10,7 @@ const at = { flush: undefined, replication: undefined, clusterName: 'C', ports: 
 
 const node = (id: string) => ({ broker: 'broker-a', id })
 
-test('who starts a cluster that does not come to take traffic is told after ten seconds which nodes are missing', () => {
+test('reports the missing nodes if the cluster is not ready after ten seconds', () => {
   const dir = mkdtempSync(`${tmpdir()}/raftmq-test-`)
   onTestFinished(() => rmSync(dir, { recursive: true, force: true }))
   const clock = new StandingClock()
@@ -33,7 +33,7 @@ test('who starts a cluster that does not come to take traffic is told after ten 
   expect(said).toEqual(['not ready after 10 s: broker-a n0 does not run yet; the node.log of each says more'])
 })
 
-test('a node that runs is named while it sees no leader, and no longer once it takes part', () => {
+test('lists running nodes only until they are ready', () => {
   const status = { role: 'follower', term: 1, leader: null, isReady: false, mode: null, isDiskFull: false } as const
   expect(
     notServing([
@@ -44,7 +44,7 @@ test('a node that runs is named while it sees no leader, and no longer once it t
   ).toBe('broker-a n0 sees no leader, broker-a n2 is leader, and not ready')
 })
 
-test('a node that was removed from its group while the cluster starts is neither waited for nor named', () => {
+test('ignores a node that was removed from its group during start-up', () => {
   const mode = { flush: 'sync', replication: 'sync' } as const
   const status = { role: 'leader', term: 1, leader: 'n0', isReady: true, mode, isDiskFull: false } as const
   const nodes = [

@@ -17,7 +17,7 @@ import { figuresOf, leaderOf } from './cluster-state.ts'
 
 const start = async (options: StartClusterOptions = {}): Promise<Cluster> => opened(await startCluster(options))
 
-/** What arrives on the topic, from now on. */
+/** Collects all messages of the topic. */
 async function listen(
   of: Cluster,
   topic: string,
@@ -35,8 +35,8 @@ const unknown = (): TransactionState => 'unknown'
 
 const bodies = (messages: readonly ReceivedMessage[]): string[] => messages.map(({ body }) => body.toString()).sort()
 
-describe('messages that wait for their time', () => {
-  test('are delivered once, not early, by the leader that leads when they are due', { timeout: 60_000 }, async () => {
+describe('scheduled messages', () => {
+  test('are delivered once and not early, across a failover', { timeout: 60_000 }, async () => {
     const of = await start()
     const producer = new Producer({ namesrv: of.namesrv, group: 'timed' })
     await producer.start()
@@ -55,12 +55,14 @@ describe('messages that wait for their time', () => {
       await producer.send({ topic: 'waits', body, delayLevel: 2 })
     }
     const first = leaderOf(of)
-    await until('the first is due', () => listener.received.some(({ body }) => body.toString().startsWith('timer')))
+    await until('the first message is due', () =>
+      listener.received.some(({ body }) => body.toString().startsWith('timer')),
+    )
     of.kill(first)
-    await until('all have come', () => new Set(bodies(listener.received)).size === expected.length)
+    await until('all messages are delivered', () => new Set(bodies(listener.received)).size === expected.length)
     await of.restart(first)
     expect([...new Set(bodies(listener.received))]).toEqual(expected.toSorted())
-    // What a consumer sees twice it was handed twice: the broker delivered each once.
+    // The consumer may see duplicates, but the broker must have stored each message at one queueOffset only.
     const places = new Map(listener.received.map((message) => [message.body.toString(), new Set<string>()]))
     for (const message of listener.received) {
       places.get(message.body.toString())?.add(`${message.queueId}/${message.queueOffset}`)
@@ -74,7 +76,7 @@ describe('messages that wait for their time', () => {
     await producer.close()
   })
 
-  test('outlive retention, a restart, and the loss of an index, and are taken back then', {
+  test('survive retention, a restart and the loss of the timer index, and can still be recalled', {
     timeout: 90_000,
   }, async () => {
     const everyHour = Array.from({ length: 24 }, (_, hour) => hour).join(';')
@@ -120,8 +122,10 @@ describe('messages that wait for their time', () => {
   })
 })
 
-describe('a transaction', () => {
-  test('ends once, as its producer says at the send or when asked, whoever leads', { timeout: 60_000 }, async () => {
+describe('transactions', () => {
+  test("end exactly once, by the producer's decision or a check-back, across a failover", {
+    timeout: 60_000,
+  }, async () => {
     const properties = { transactionCheckInterval: '1000', transactionTimeOut: '500' }
     const of = await start({ properties })
     const asked: string[] = []
@@ -144,11 +148,11 @@ describe('a transaction', () => {
       await say(`keep ${at}`, 'unknown')
       await say(`drop ${at}`, 'unknown')
     }
-    await until('the first questions', () => asked.length > 0)
+    await until('the first check-back', () => asked.length > 0)
     of.kill(leaderOf(of))
     await say('after the failover', 'commit')
     const expected = ['after the failover', 'first', ...Array.from({ length: 10 }, (_, at) => `keep ${at}`)]
-    await until('all that was committed', () => new Set(bodies(listener.received)).size === expected.length)
+    await until('all committed messages', () => new Set(bodies(listener.received)).size === expected.length)
     expect([...new Set(bodies(listener.received))]).toEqual(expected.toSorted())
     const stored = new Set(listener.received.map(({ queueId, queueOffset }) => `${queueId}/${queueOffset}`))
     expect(stored.size).toBe(expected.length)
@@ -156,7 +160,7 @@ describe('a transaction', () => {
     await producer.close()
   })
 
-  test('that is committed is delivered at once in async replication, too: its end finds the half', {
+  test('are delivered immediately after a commit in async replication too', {
     timeout: 60_000,
   }, async () => {
     const of = await start({ replication: 'async' })
@@ -165,7 +169,7 @@ describe('a transaction', () => {
     const expected = Array.from({ length: 50 }, (_, at) => `paid ${at}`)
     for (const body of expected) await producer.send({ topic: 'paid', body }, () => 'commit')
     const listener = await listen(of, 'paid')
-    // Who has to be asked first is asked after six seconds.
+    // A check-back would take six seconds.
     await until('all are delivered', () => listener.received.length >= expected.length, 5_000)
     expect(bodies(listener.received)).toEqual(expected.toSorted())
     await listener.close()

@@ -1,4 +1,4 @@
-/** Groups that speak TLS: to clients, to name servers, and among themselves. */
+/** TLS between clients, name servers and broker nodes. */
 import { once } from 'node:events'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
@@ -18,7 +18,7 @@ import { until } from '../support/until.ts'
 
 const T = 'Secrets'
 
-/** A group whose nodes have `properties`, and a name server in `mode`. */
+/** Starts a group with `properties` and a name server in TLS `mode`. */
 async function start(mode: string, properties: Readonly<Record<string, string>>): Promise<Cluster> {
   const dir = temporaryFolder()
   mkdirSync(join(dir, 'namesrv'))
@@ -39,7 +39,7 @@ async function producerOf({ namesrv }: Cluster, tls?: ClientTls): Promise<Produc
 async function bodiesOf({ namesrv }: Cluster, count: number, tls?: ClientTls): Promise<readonly string[]> {
   const consumer = new PullConsumer({ namesrv, group: 'C', from: 'first', tls }).subscribe(T)
   const bodies: string[] = []
-  await until('everything is read', async () => {
+  await until('all messages are consumed', async () => {
     for (const message of await consumer.poll({ timeoutMs: 1_000 })) bodies.push(message.body.toString())
     return bodies.length >= count
   })
@@ -47,7 +47,7 @@ async function bodiesOf({ namesrv }: Cluster, count: number, tls?: ClientTls): P
   return bodies.sort()
 }
 
-/** Resolves when the port at `place`, here one for peers, has ended a connection that does not speak TLS. */
+/** Resolves when the peer port at `address` has closed a plaintext connection. */
 async function endsInTheClear(place: string): Promise<void> {
   const socket = connect(Number(place.split(':')[1]), '127.0.0.1')
   await once(socket, 'connect')
@@ -55,14 +55,14 @@ async function endsInTheClear(place: string): Promise<void> {
   await new Promise((resolve) => socket.once('close', resolve))
 }
 
-test('a group that enforces TLS does all by it, and a client that does not speak it gets nowhere', async () => {
+test('a group that enforces TLS uses it on all ports and rejects plaintext clients', async () => {
   const auth = { 'tls.server.need.client.auth': 'require', 'tls.server.authClient': 'true' }
   const cluster = await start('enforcing', { ...tlsProperties, ...auth, 'tls.server.mode': 'enforcing' })
   const tls = clientAs('client')
   const producer = await producerOf(cluster, tls)
   for (const body of ['1', '2']) await producer.send({ topic: T, body })
 
-  // A follower asks its leader.
+  // A follower forwards this request to its leader.
   const follower = cluster.nodes.find((node) => node !== cluster.leader())
   const world = { clock: systemClock, log: silentLog }
   const client = new RemotingClient({ ...world, sockets: socketsByTls(tls, world) })
@@ -77,7 +77,7 @@ test('a group that enforces TLS does all by it, and a client that does not speak
   const { members } = await admin.members('broker-a')
   for (const { place } of members) await endsInTheClear(place ?? '')
 
-  // Whoever started the cluster changes its members as one of its servers.
+  // The launcher changes the membership with a server's certificate.
   await cluster.addNode()
 
   const leader = cluster.leader()
@@ -93,7 +93,7 @@ test('a group that enforces TLS does all by it, and a client that does not speak
   })
 }, 60_000)
 
-test('a group goes over to TLS node by node, and takes sends at every step', async () => {
+test('a rolling restart enables TLS without interrupting sends', async () => {
   const properties: Record<string, string> = {}
   const cluster = await start('permissive', properties)
   const [clear, secure] = [await producerOf(cluster), await producerOf(cluster, clientAs())]
@@ -109,7 +109,7 @@ test('a group goes over to TLS node by node, and takes sends at every step', asy
       await cluster.stop(node)
       await cluster.restart(node)
       await cluster.ready()
-      // Clients go over between the first step and the last.
+      // Clients switch to TLS between the first step and the last.
       await (at < 2 ? clear : secure).send({ topic: T, body: String(sent++) })
     }
   }

@@ -10,7 +10,7 @@ import { until } from '../support/until.ts'
 import { leaderOf, nextLeader } from './cluster-state.ts'
 
 test.each(['broadcast', 'cluster'] as const)(
-  'a consumer of a %s gets all of a topic that is deleted and made anew while it runs',
+  'a %s consumer receives all messages of a topic that is deleted and recreated',
   { timeout: 60_000 },
   async (model) => {
     const folder = mkdtempSync(join(tmpdir(), 'raftmq-anew-'))
@@ -41,7 +41,7 @@ test.each(['broadcast', 'cluster'] as const)(
   },
 )
 
-test('a consumer gets all of a topic that is made anew though its leader died right behind the deletion', {
+test('a consumer receives all messages of a recreated topic if the leader dies right after the deletion', {
   timeout: 60_000,
 }, async () => {
   const cluster = opened(await startCluster())
@@ -71,7 +71,7 @@ test('a consumer gets all of a topic that is made anew though its leader died ri
   expect(bodies.slice(5)).toEqual([0, 1, 2, 3, 4].map((i) => `new ${i}`))
 })
 
-test('a producer goes on at once where its topic has fewer queues than it had', { timeout: 60_000 }, async () => {
+test("a producer adapts immediately when its topic's queue count shrinks", { timeout: 60_000 }, async () => {
   const cluster = opened(await startCluster({ nodes: 1 }))
   const { namesrv } = cluster
   const admin = opened(new Admin({ namesrv }))

@@ -1,4 +1,4 @@
-/** Nodes use the memory of requests and of their log again (decision 21). Here it is little, and those who hold some are slow. */
+/** Nodes reuse request and log buffers (decision 21). A small cache and a slow reader would expose premature reuse. */
 import { expect, test } from 'vitest'
 import { Admin, Producer } from '../../src/client/index.ts'
 import { startCluster } from '../../src/index.ts'
@@ -12,12 +12,12 @@ import { nodeSockets } from '../../src/net/sockets.ts'
 import { opened } from '../support/open.ts'
 
 const TOPIC = 'used'
-/** Together more than the system takes for a socket that is not read. */
+/** Enough data to overflow the socket buffers of an unread connection. */
 const TURNS = 150
 const MESSAGES = 8
 const BODY_BYTES = 12_000
 
-/** No two are alike, and each says which it is. */
+/** A unique body that encodes its number. */
 const bodyOf = (number: number): Buffer => Buffer.alloc(BODY_BYTES, `${number} `)
 const numberOf = (body: Buffer): number => Number.parseInt(body.toString('latin1', 0, 10), 10)
 
@@ -38,7 +38,7 @@ function pullFrame(queueOffset: number): Buffer {
   return encodeFrame({ ...head, opaque: queueOffset }, { header })
 }
 
-test('a consumer that reads its answers late gets every message as it was sent', { timeout: 60_000 }, async () => {
+test('a slow consumer receives every message intact', { timeout: 60_000 }, async () => {
   const cluster = opened(await startCluster({ properties: { tailCacheBytes: String(256 * 1024) } }))
   const admin = opened(new Admin({ namesrv: cluster.namesrv }))
   await admin.createTopic({ topic: TOPIC, queues: 1 })
@@ -51,7 +51,7 @@ test('a consumer that reads its answers late gets every message as it was sent',
 
   for (let first = 0; first < TURNS * MESSAGES; first += MESSAGES) {
     const bodies = Array.from({ length: MESSAGES }, (_, at) => bodyOf(first + at))
-    // Requests of their own, which come in one turn.
+    // Separate requests that arrive in the same event loop iteration.
     await Promise.all(bodies.map((body) => producer.send({ topic: TOPIC, body })))
     socket.write(pullFrame(first))
   }

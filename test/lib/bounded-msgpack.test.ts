@@ -5,7 +5,11 @@ import { unpackBounded } from '../../src/lib/bounded-msgpack.ts'
 
 test('decodes plain data like msgpackr', () => {
   const plain = fc.anything()
-  fc.assert(fc.property(plain, (value) => void expect(unpackBounded(pack(value))).toEqual(unpack(pack(value)))))
+  fc.assert(
+    fc.property(plain, (value) => {
+      expect(unpackBounded(pack(value))).toEqual(unpack(pack(value)))
+    }),
+  )
   const large = {
     text: 'é'.repeat(70_000),
     bytes: Buffer.alloc(300),

@@ -54,8 +54,19 @@ export class PeerProofs {
 
 /** A fixed list of fields: a later version may add others without invalidating proofs during a rolling upgrade. */
 const covered = [
-  ...['formatVersion', 'commandVersion', 'group', 'clusterId', 'from', 'to', 'incarnation', 'lane', 'place'],
-  ...['maxUnflushedBytes', 'nowMs', 'reason', 'isRemoved'],
+  'formatVersion',
+  'commandVersion',
+  'group',
+  'clusterId',
+  'from',
+  'to',
+  'incarnation',
+  'lane',
+  'place',
+  'maxUnflushedBytes',
+  'nowMs',
+  'reason',
+  'isRemoved',
 ]
 
 const canonical = (message: Hello | Refusal): string => JSON.stringify(message, covered)

@@ -197,7 +197,15 @@ async function lockAll({ fileSystem, path, segmentFolder }: FolderDeps): Promise
   if (segmentFolder === undefined || isWithin(path, segmentFolder)) return own
   try {
     const segments = await fileSystem.lock(segmentFolder)
-    return { release: () => segments.release().finally(() => own.release()) }
+    return {
+      async release() {
+        try {
+          await segments.release()
+        } finally {
+          await own.release()
+        }
+      },
+    }
   } catch (error) {
     await own.release()
     throw error

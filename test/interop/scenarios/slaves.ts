@@ -65,7 +65,7 @@ async function readsWithoutMaster(
   expected: readonly string[],
 ): Promise<void> {
   pair.master.signal('SIGKILL')
-  await comes('the name server forgets the master', pair, async () => {
+  await comes('the name server unregisters the master', pair, async () => {
     const answer = await ask(context.target.namesrv, 105, { topic })
     return answer.body.toString().includes(pair.master.address) ? undefined : true
   })

@@ -1,0 +1,172 @@
+/** Import rules that oxlint and knip cannot express. Type-only and dynamic imports count as dependencies. */
+import { readdirSync, readFileSync } from 'node:fs'
+import { posix } from 'node:path'
+import { parseSync } from 'oxc-parser'
+import { describe, expect, test } from 'vitest'
+
+interface Import {
+  readonly from: string
+  /** A path relative to the repository root, or a package name. */
+  readonly to: string
+}
+
+const base = ['lib', 'net', 'message']
+const engine = [...base, 'raft', 'store', 'filter']
+const application = [...engine, 'remoting', 'broker', 'gateway', 'server', 'namesrv', 'client']
+
+/** The modules that each top-level module of `src` may import. */
+const layers: Readonly<Record<string, readonly string[]>> = {
+  lib: [],
+  net: ['lib'],
+  message: ['lib'],
+  raft: ['lib'],
+  filter: ['lib', 'message'],
+  store: ['lib', 'message'],
+  remoting: base,
+  broker: engine,
+  gateway: [...engine, 'remoting', 'broker'],
+  server: [...engine, 'remoting', 'broker', 'gateway'],
+  namesrv: ['lib', 'net', 'remoting'],
+  client: [...base, 'remoting'],
+  host: application,
+  cluster: [...application, 'host'],
+  tools: [...application, 'host', 'cluster'],
+  cli: [...application, 'host', 'cluster', 'tools'],
+  'index.ts': [...application, 'host', 'cluster'],
+}
+
+/** Modules that run as, or start, real processes. Everything else receives its I/O through injected interfaces. */
+const processModules = ['src/cli/', 'src/cluster/', 'src/host/', 'src/tools/experiments/']
+
+/** Path prefixes outside `processModules` that may import an I/O module. */
+const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [
+  [
+    /^node:fs/,
+    [
+      'src/client/',
+      'src/lib/private-files.ts',
+      'src/message/zstd.ts',
+      'src/namesrv/text-files.ts',
+      'src/net/tls/',
+      'src/store/fs/',
+      'src/tools/load/history.ts',
+    ],
+  ],
+  [/^node:(net|tls|dns|dgram|http)/, ['src/net/', 'src/broker/auth/', 'src/broker/metrics/', 'src/broker/sessions/']],
+  [/^level$/, ['src/store/']],
+  [/^node:(child_process|cluster|worker_threads)/, []],
+]
+
+const root = new URL('../', import.meta.url)
+const read = (path: string): string => readFileSync(new URL(path, root), 'utf8')
+const filesIn = (directory: string): string[] =>
+  readdirSync(new URL(directory, root), { recursive: true, encoding: 'utf8' })
+    .filter((path) => path.endsWith('.ts'))
+    .map((path) => `${directory}/${path.replaceAll('\\', '/')}`)
+
+function importsOf(from: string, text = read(from)): Import[] {
+  const { staticImports, staticExports, dynamicImports } = parseSync(from, text).module
+  return [
+    ...staticImports.map(({ moduleRequest }) => moduleRequest.value),
+    ...staticExports.flatMap(({ entries }) => entries.flatMap(({ moduleRequest }) => moduleRequest?.value ?? [])),
+    ...dynamicImports.map(({ moduleRequest: { start, end } }) => text.slice(start + 1, end - 1)),
+  ].map((to) => ({ from, to: to.startsWith('.') ? posix.join(posix.dirname(from), to) : to }))
+}
+
+const moduleOf = (path: string): string => path.split('/')[1] ?? ''
+const isOurs = (path: string): boolean => /^(src|test|testkit|sim|chaos|bench|scripts)\//.test(path)
+const isFacade = (path: string): boolean => /^src\/(raft|store|client|cli)\/[^/]+$/.test(path)
+const isStoreInternal = (path: string): boolean => path.startsWith('src/store/') && path !== 'src/store/index.ts'
+const format = ({ from, to }: Import): string => `${from} imports ${to}`
+
+function breaksLayers({ from, to }: Import): boolean {
+  if (!isOurs(to)) return false
+  return !to.startsWith('src/') || ![moduleOf(from), ...(layers[moduleOf(from)] ?? [])].includes(moduleOf(to))
+}
+
+/** Cycles between directories. A file at the top of a module with submodules, such as `index.ts`, is its own node. */
+function directoryCycles(imports: readonly Import[]): string[] {
+  const nodeOf = (path: string): string => (isFacade(path) ? path : posix.dirname(path))
+  const edges = new Map<string, Map<string, Import>>()
+  for (const edge of imports) {
+    const [from, to] = [nodeOf(edge.from), nodeOf(edge.to)]
+    if (isOurs(edge.to) && from !== to) edges.set(from, (edges.get(from) ?? new Map<string, Import>()).set(to, edge))
+  }
+  const cycles: string[] = []
+  const visited = new Set<string>()
+  const visit = (node: string, trail: readonly Import[]): void => {
+    const start = trail.findIndex(({ from }) => nodeOf(from) === node)
+    if (start >= 0) cycles.push(trail.slice(start).map(format).join(', '))
+    if (visited.has(node)) return
+    visited.add(node)
+    for (const [next, edge] of edges.get(node) ?? []) visit(next, [...trail, edge])
+  }
+  for (const node of edges.keys()) visit(node, [])
+  return cycles
+}
+
+const sources = filesIn('src')
+const imports = sources.flatMap((path) => importsOf(path))
+const violations = (isViolation: (edge: Import) => boolean): string[] => imports.filter(isViolation).map(format)
+
+describe('src', () => {
+  test('imports only lower layers, and no test code', () => {
+    expect(violations(breaksLayers)).toEqual([])
+  })
+
+  test('has no import cycles between directories', () => {
+    expect(directoryCycles(imports)).toEqual([])
+  })
+
+  test('uses the store only through its entry point', () => {
+    expect(violations(({ from, to }) => isStoreInternal(to) && moduleOf(from) !== 'store')).toEqual([])
+  })
+
+  test('keeps the Raft core free of Node.js modules', () => {
+    expect(violations(({ from, to }) => moduleOf(from) === 'raft' && to.startsWith('node:'))).toEqual([])
+  })
+
+  test.each(ioAdapters)('imports %s only in I/O adapters', (pattern, adapters) => {
+    const mayImport = (path: string): boolean => [...processModules, ...adapters].some((dir) => path.startsWith(dir))
+    expect(violations(({ from, to }) => pattern.test(to) && !mayImport(from))).toEqual([])
+  })
+
+  test('keeps the client compatible with webpack, which cannot resolve createRequire or a computed import', () => {
+    const bundled = sources.filter((path) => [...base, 'remoting', 'client'].includes(moduleOf(path)))
+    const unsupported = /import \{[^}]*\bcreateRequire\b|\bimport\((?!'|\/\* webpackIgnore: true \*\/)/
+    expect(bundled.filter((path) => unsupported.test(read(path)))).toEqual([])
+  })
+
+  test('imports only types from node:http, because newer Node.js versions would also load their HTTP client', () => {
+    expect(sources.filter((path) => /^import (?!type\b).* from 'node:http'$/m.test(read(path)))).toEqual([])
+  })
+})
+
+test('only tests import the simulator', () => {
+  const others = ['chaos', 'bench'].flatMap(filesIn).flatMap((path) => importsOf(path))
+  expect(others.filter(({ to }) => to.startsWith('sim/')).map(format)).toEqual([])
+})
+
+// Test files share a module cache, so such a hook would apply only to the first file that imports it.
+test('test helpers register no hooks at import time', () => {
+  const helpers = filesIn('test').filter((path) => !/\.(test|setup)\.ts$/.test(path))
+  expect(helpers.filter((path) => /^(before|after)(Each|All)\(/m.test(read(path)))).toEqual([])
+})
+
+describe('the import checks', () => {
+  test.each([
+    "import type { A } from '../remoting/a.ts'",
+    "export * from '../gateway/a.ts'",
+    "await import('../../test/a.ts')",
+  ])('detect the layer violation %s', (text) => {
+    expect(importsOf('src/broker/b.ts', text).filter(breaksLayers)).toHaveLength(1)
+  })
+
+  test('detect a directory cycle that is not a file cycle', () => {
+    const edges = [
+      { from: 'src/x/a/1.ts', to: 'src/x/b/1.ts' },
+      { from: 'src/x/b/2.ts', to: 'src/x/a/2.ts' },
+    ]
+    expect(directoryCycles(edges)).toEqual([edges.map(format).join(', ')])
+  })
+})
