@@ -108,10 +108,10 @@ test.each([
   [['--nope'], "Unknown option '--nope'"],
   [['nope'], "Unexpected argument 'nope'"],
   [['--only', 'nope'], 'no scenario has nope in its name'],
-  [['--target', 'nope'], '--target is one of raftmq, stock, mixed, dledger, not nope'],
-  [['--lanes', '0'], '--lanes is a whole number from 1 to 1000, not 0'],
-  [['--fill', 'abc'], '--fill is a number from 0, not abc'],
-  [['serve', 'abc'], 'a port is a whole number from 1 to 65535, not abc'],
+  [['--target', 'nope'], '--target must be one of raftmq, stock, mixed, dledger, got nope'],
+  [['--lanes', '0'], '--lanes must be an integer from 1 to 1000, got 0'],
+  [['--fill', 'abc'], '--fill must be a number from 0 to 999, got abc'],
+  [['serve', 'abc'], 'a port must be an integer from 1 to 65535, got abc'],
   [['record', '--nope'], "Unknown option '--nope'"],
 ])('interop rejects %j with a one-line error', (args, line) => {
   const refused = (): unknown => readOptions(args, ['a'])

@@ -15,7 +15,7 @@ function summary(results: readonly Result[]): string {
   return `${count('passed')} passed, ${count('failed')} failed, ${count('skipped')} skipped`
 }
 
-/** What can be tested: RaftMQ; the stock servers, to prove the harness; RaftMQ's name server with a stock broker; and the reverse. */
+/** `stock` validates the harness; `mixed` is our name server with a stock broker; `dledger` is the reverse. */
 const targets: Readonly<Record<TargetName, (fillBytes: number) => Promise<Target>>> = {
   raftmq: (fillBytes) => startRaftmq({ fillBytes }),
   stock: () => startStock(),
@@ -34,7 +34,7 @@ async function run({ target: name, only, quick, lanes, repeat, fillGigabytes }: 
     return true
   }
   const pick = (scenarios: readonly Scenario[]): Scenario[] => scenarios.filter(chosen)
-  // Two clusters, so that two of those that want one for themselves run at a time.
+  // Two clusters let two exclusive scenarios run at the same time.
   const clusters = Math.min(2, lanes, Math.max(1, pick(alone).length))
   const started: Target[] = []
   const close = async (): Promise<void> => void (await Promise.all(started.map((target) => target.close())))
@@ -55,7 +55,7 @@ async function run({ target: name, only, quick, lanes, repeat, fillGigabytes }: 
       results.push(...(await runScenarios(pick(measured), [first], `${begun}-${turn}-measured`)))
     }
     const failed = results.some(({ outcome }) => outcome === 'failed')
-    if (failed) console.log(`\nWhat the servers said last:\n${started.map((target) => target.said()).join('\n')}`)
+    if (failed) console.log(`\nRecent server output:\n${started.map((target) => target.said()).join('\n')}`)
     console.log(`\n${summary(results)}`)
     return !failed
   } finally {
@@ -63,7 +63,7 @@ async function run({ target: name, only, quick, lanes, repeat, fillGigabytes }: 
   }
 }
 
-/** Keeps a stock name server and broker up until Ctrl-C. */
+/** Runs a stock name server and broker until Ctrl-C. */
 async function serve({ namesrvPort, brokerPort }: ServeOptions): Promise<boolean> {
   const stock = await startStock({
     ...(namesrvPort === undefined ? {} : { namesrvPort }),

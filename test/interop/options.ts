@@ -1,16 +1,16 @@
-/** The command line of the interop scenarios. */
+/** Command-line options of the interop suite. */
 import { parseArgs } from 'node:util'
 
 export const USAGE = `npm run test:interop -- [options]
 npm run test:interop -- serve [namesrv port] [broker port]   a stock name server and broker until Ctrl-C
-npm run test:interop -- record                               the golden frames, anew
+npm run test:interop -- record                               record the golden frames again
 
-  --target NAME   what is tested: raftmq, stock, mixed, dledger (raftmq)
-  --only TEXT     scenarios with this text in their name; others by repetition (default: all)
-  --quick         without those that only \`npm run nightly\` runs
-  --lanes N       so many scenarios side by side; those that stop nodes two at most, each in a cluster (3)
-  --repeat N      so many times in one cluster (1)
-  --fill N        gigabytes of log on every node, written first (0)`
+  --target NAME   system under test: raftmq, stock, mixed, dledger (raftmq)
+  --only TEXT     run scenarios whose name contains TEXT; repeatable (default: all)
+  --quick         skip the long scenarios
+  --lanes N       concurrent scenarios; at most two that stop nodes, in separate clusters (3)
+  --repeat N      repetitions on the same cluster (1)
+  --fill N        gigabytes to write to every node first (0)`
 
 const targetNames = ['raftmq', 'stock', 'mixed', 'dledger'] as const
 export type TargetName = (typeof targetNames)[number]
@@ -33,7 +33,7 @@ export interface ServeOptions {
 
 export type Options = RunOptions | ServeOptions | { readonly verb: 'record' } | 'help'
 
-/** Throws with one line that says what is allowed. `names` are those of the scenarios. */
+/** Throws a one-line error for invalid arguments. `names` are the scenario names. */
 export function readOptions(args: readonly string[], names: readonly string[]): Options {
   const [first, ...rest] = args
   if (args.includes('--help')) return 'help'
@@ -56,11 +56,12 @@ function runOptions(args: readonly string[], names: readonly string[]): RunOptio
     },
   })
   const target = targetNames.find((name) => name === values.target)
-  if (target === undefined) throw new Error(`--target is one of ${targetNames.join(', ')}, not ${values.target}`)
+  if (target === undefined) throw new Error(`--target must be one of ${targetNames.join(', ')}, got ${values.target}`)
   const unknown = values.only.find((text) => !names.some((name) => name.includes(text)))
   if (unknown !== undefined) throw new Error(`no scenario has ${unknown} in its name`)
   const fillGigabytes = Number(values.fill)
-  if (!(fillGigabytes >= 0 && fillGigabytes < 1_000)) throw new Error(`--fill is a number from 0, not ${values.fill}`)
+  if (!(fillGigabytes >= 0 && fillGigabytes < 1_000))
+    throw new Error(`--fill must be a number from 0 to 999, got ${values.fill}`)
   const [lanes, repeat] = [whole('--lanes', values.lanes), whole('--repeat', values.repeat)]
   return { verb: 'run', target, only: values.only, quick: values.quick, lanes, repeat, fillGigabytes }
 }
@@ -78,5 +79,5 @@ function serveOptions(args: readonly string[]): ServeOptions {
 function whole(what: string, text: string, most = 1_000): number {
   const value = Number(text)
   if (Number.isInteger(value) && value >= 1 && value <= most) return value
-  throw new Error(`${what} is a whole number from 1 to ${most}, not ${text}`)
+  throw new Error(`${what} must be an integer from 1 to ${most}, got ${text}`)
 }

@@ -125,7 +125,7 @@ test.each([
     'UNKNOWN, may or may not be stored: x',
     0,
   ],
-  ['an assignment by what is no JSON', 'at once', QUERY_ASSIGNMENT, 'the body is no JSON', 1],
+  ['assignment request with malformed JSON', 'at once', QUERY_ASSIGNMENT, 'the body is no JSON', 1],
 ])('%s is refused to a client in Go %s', (_what, _when, code, remark, answersAtOnce) => {
   const clock = new ManualClock()
   const replies: Reply[] = []

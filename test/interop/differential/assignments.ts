@@ -1,4 +1,4 @@
-/** Queues that the broker shares out, how a group asks for messages, and pops that wait. */
+/** Broker-side queue assignment, message request modes and long-polling POP requests. */
 import { ask } from '../support/ask.ts'
 import { parseJson } from '../support/json.ts'
 import { pause } from '../support/scenario.ts'
@@ -18,7 +18,7 @@ const assigned = ({ body }: SeenFrame): string =>
     : (parseJson<Assigned>(body.toString())
         .messageQueueAssignments?.map(({ mode, messageQueue }) => `${messageQueue.queueId} ${mode}`)
         .toSorted()
-        .join(', ') ?? 'nothing said')
+        .join(', ') ?? 'no assignments')
 
 interface Question {
   readonly topic?: string
@@ -44,9 +44,9 @@ const mode = (changes: Readonly<Record<string, string | number>> = {}): { readon
   body: JSON.stringify({ topic: '#topic', consumerGroup: '#shared', mode: 'POP', popShareQueueNum: 0, ...changes }),
 })
 
-/** A stock client in the group, which the broker knows by then. */
+/** Starts a stock consumer and waits until the broker lists it. */
 const joins: Step = {
-  name: 'a client joins a group whose queues are shared out',
+  name: 'start a group member',
   async run(place: Place) {
     const [group, topic] = [place.name('shared'), place.name('topic')]
     await place.driver.call('push', { id: 'sharer', group, topic, instance: 'sharer' })
@@ -55,7 +55,7 @@ const joins: Step = {
       const [id] = body.length === 0 ? [] : parseJson<{ consumerIdList: string[] }>(body.toString()).consumerIdList
       if (id !== undefined) {
         place.notes.set('member', id)
-        return 'it is there'
+        return 'registered'
       }
       await new Promise((resolve) => setTimeout(resolve, 250))
     }
@@ -64,52 +64,52 @@ const joins: Step = {
 }
 
 const leaves: Step = {
-  name: 'the client leaves',
+  name: 'stop the group member',
   async run({ driver }) {
     await driver.call('close', { id: 'sharer' })
-    return 'it is gone'
+    return 'stopped'
   },
 }
 
 const sharings: readonly Step[] = [
-  asking('a group whose queues are shared out is created', { code: 200, body: '{"groupName":"#shared"}' }),
+  asking('create a group for broker-side assignment', { code: 200, body: '{"groupName":"#shared"}' }),
   joins,
   ...variants(sharing, {
-    'all queues for the only member': {},
-    'the queues by circle': question({ strategyName: 'AVG_BY_CIRCLE' }),
-    'the queues by a strategy that is none': question({ strategyName: 'BY_MOON' }),
-    'the queues of one that is no member': question({ clientId: 'stranger' }),
-    'the queues of a group without members': question({ consumerGroup: '#nobody' }),
-    'the queues of an unknown topic': question({ topic: '#nowhere' }),
-    'the queues of a retry topic that is not there': question({ topic: '%RETRY%#nobody' }),
-    'the queues for broadcast': question({ messageModel: 'BROADCASTING' }),
-    'the queues for broadcast of an unknown topic': question({ messageModel: 'BROADCASTING', topic: '#nowhere' }),
-    'an assignment for nobody': { body: '{}' },
-    'an assignment by what is no JSON': { body: '{' },
+    'assignment for the only member': {},
+    'assignment with AVG_BY_CIRCLE': question({ strategyName: 'AVG_BY_CIRCLE' }),
+    'assignment with an unknown strategy': question({ strategyName: 'BY_MOON' }),
+    'assignment for a non-member': question({ clientId: 'stranger' }),
+    'assignment for an empty group': question({ consumerGroup: '#nobody' }),
+    'assignment of an unknown topic': question({ topic: '#nowhere' }),
+    'assignment of a nonexistent retry topic': question({ topic: '%RETRY%#nobody' }),
+    'broadcast assignment': question({ messageModel: 'BROADCASTING' }),
+    'broadcast assignment of an unknown topic': question({ messageModel: 'BROADCASTING', topic: '#nowhere' }),
+    'assignment request without fields': { body: '{}' },
+    'assignment request with malformed JSON': { body: '{' },
   }),
   ...variants(
     { code: 401 },
     {
-      'a group is to pop': mode(),
-      'a group is to pop an unknown topic': mode({ topic: '#nowhere' }),
-      'an unknown group is to pop': mode({ consumerGroup: '#outsiders' }),
-      'a group is to pop its retry topic': mode({ topic: '%RETRY%#shared' }),
-      'a group is to do what is none': mode({ topic: '#empty', mode: 'PRAY' }),
-      'a mode without a body': {},
+      'set POP mode': mode(),
+      'set POP mode for an unknown topic': mode({ topic: '#nowhere' }),
+      'set POP mode for an unknown group': mode({ consumerGroup: '#outsiders' }),
+      'set POP mode for a retry topic': mode({ topic: '%RETRY%#shared' }),
+      'set an invalid request mode': mode({ topic: '#empty', mode: 'PRAY' }),
+      'set a request mode without a body': {},
     },
   ),
   ...variants(sharing, {
-    'the queues of a group that pops': {},
-    'the queues of one that is no member and pops': question({ clientId: 'stranger' }),
+    'assignment in POP mode': {},
+    'assignment for a non-member in POP mode': question({ clientId: 'stranger' }),
   }),
-  ...variants({ code: 401 }, { 'a group is to pop and to share three queues': mode({ popShareQueueNum: 3 }) }),
-  ...variants(sharing, { 'the queues of a group that pops and shares': {} }),
-  ...variants({ code: 401 }, { 'a group is to pull': mode({ mode: 'PULL' }) }),
-  ...variants(sharing, { 'the queues of a group that pulls again': {} }),
+  ...variants({ code: 401 }, { 'set POP mode with three shared queues': mode({ popShareQueueNum: 3 }) }),
+  ...variants(sharing, { 'assignment in POP mode with shared queues': {} }),
+  ...variants({ code: 401 }, { 'set PULL mode': mode({ mode: 'PULL' }) }),
+  ...variants(sharing, { 'assignment after returning to PULL mode': {} }),
   leaves,
 ]
 
-/** How many pops wait, once one does; or after 2 s, when it would not wait any more. */
+/** Polls POLLING_INFO until a POP request is held, or until its 2 s poll time has passed. */
 async function onceOneWaits(address: string, about: Readonly<Record<string, string>>): Promise<SeenFrame> {
   for (const endMs = performance.now() + 2_000; ; await pause(50)) {
     const answer = await ask(address, 200_055, about)
@@ -121,14 +121,14 @@ const pollings: readonly Step[] = [
   ...variants(
     { code: 200_055, fields: { consumerGroup: '#poppers', topic: '#empty', queueId: 0 }, show: ['pollingNum'] },
     {
-      'how many pops wait where none does': {},
-      'how many pops wait in an unknown topic': { fields: { topic: '#nowhere' }, show: [] },
-      'how many pops wait in a queue that is none': { fields: { queueId: 9 }, show: [] },
-      'how many pops of an unknown group wait': { fields: { consumerGroup: '#outsiders' } },
+      'polling info without held requests': {},
+      'polling info for an unknown topic': { fields: { topic: '#nowhere' }, show: [] },
+      'polling info for a nonexistent queue': { fields: { queueId: 9 }, show: [] },
+      'polling info for an unknown group': { fields: { consumerGroup: '#outsiders' } },
     },
   ),
   {
-    name: 'how many pops wait where one does',
+    name: 'polling info with one held request',
     async run(place) {
       const { address } = place
       const about = { consumerGroup: place.name('poppers'), topic: place.name('empty'), queueId: '0' }

@@ -1,4 +1,4 @@
-/** Attributes of topics and groups, and what messages a topic takes that has a type. */
+/** Topic and group attributes, and message type checks. */
 import { ask } from '../support/ask.ts'
 import { sendFields } from './sends.ts'
 import { asking, type Asking, type Place, type Step, variants } from './steps.ts'
@@ -19,25 +19,25 @@ const making: Asking = {
 const having = (attributes: string, topic = '#attributed'): Partial<Asking> => ({ fields: { topic, attributes } })
 
 const changes: readonly Step[] = variants(making, {
-  'a new topic that is to lose an attribute': having('-message.type'),
-  'a new topic that takes normal messages': having('+message.type=NORMAL'),
-  'its type of messages is changed': having('+message.type=FIFO'),
-  'its type of messages is changed to one that is none': having('+message.type=ANY'),
-  'an attribute without a sign': having('message.type=NORMAL'),
+  'remove an attribute from a new topic': having('-message.type'),
+  'create a NORMAL topic': having('+message.type=NORMAL'),
+  'change message.type': having('+message.type=FIFO'),
+  'change message.type to an invalid value': having('+message.type=ANY'),
+  'an attribute without a + or - prefix': having('message.type=NORMAL'),
   'an attribute without a value': having('+message.type'),
-  'an attribute that is said twice': having('+message.type=NORMAL,+message.type=FIFO'),
-  'its kind of queue is changed': having('+queue.type=SimpleCQ'),
-  'an attribute is taken away that it has not': having('-cleanup.policy'),
-  'its type of messages is taken away': having('-message.type'),
-  'a topic that keeps its messages for a time of its own': having('+reserve.time=5', '#reserved'),
-  'a topic that is compacted': having('+cleanup.policy=COMPACTION', '#compacted'),
-  'a topic of batches': having('+queue.type=BatchCQ', '#batched'),
+  'a duplicate attribute': having('+message.type=NORMAL,+message.type=FIFO'),
+  'change queue.type': having('+queue.type=SimpleCQ'),
+  'remove an attribute that is not set': having('-cleanup.policy'),
+  'remove message.type': having('-message.type'),
+  'a topic with reserve.time': having('+reserve.time=5', '#reserved'),
+  'a compacted topic': having('+cleanup.policy=COMPACTION', '#compacted'),
+  'a BatchCQ topic': having('+queue.type=BatchCQ', '#batched'),
 })
 
 const groups: readonly Step[] = variants(
   { code: 200 },
   {
-    'a group with an attribute that is none': { body: '{"groupName":"#attributed","attributes":{"+no.such":"1"}}' },
+    'a group with an unknown attribute': { body: '{"groupName":"#attributed","attributes":{"+no.such":"1"}}' },
     'a group with an attribute of priority topics': {
       body: '{"groupName":"#attributed","attributes":{"+priority.factor":"1"}}',
     },
@@ -45,7 +45,7 @@ const groups: readonly Step[] = variants(
 )
 
 const types = ['NORMAL', 'FIFO', 'DELAY', 'TRANSACTION', 'MIXED'] as const
-/** What makes a message one of its type. */
+/** The properties that identify each message type. */
 const marks = [
   '',
   '__SHARDINGKEY\u0001k\u0002',
@@ -54,7 +54,7 @@ const marks = [
   '',
 ]
 
-/** What each topic answers to a message of each type. */
+/** Collects the response code of each topic type for each message type. */
 const typed: Step = {
   name: 'messages of every type to topics of every type',
   async run(place: Place) {
@@ -78,7 +78,7 @@ function texts(fields: Readonly<Record<string, string | number | boolean>>): Rec
   return Object.fromEntries(Object.entries(fields).map(([name, value]) => [name, String(value)]))
 }
 
-const shown: Step = asking('a topic is shown with what is left of its attributes', {
+const shown: Step = asking('the remaining attributes of a topic', {
   code: 351,
   fields: { topic: '#attributed' },
   tell: ({ body }) => /"attributes":\{[^}]*\}/.exec(body.toString())?.[0] ?? 'none',

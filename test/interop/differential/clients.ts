@@ -1,4 +1,4 @@
-/** What an application sees through the stock Java client, and through RaftMQ's own. */
+/** Behaviour seen by applications through the stock Java client and RaftMQ's client. */
 import { execFile } from 'node:child_process'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
@@ -14,7 +14,7 @@ async function until(holds: () => boolean, withinMs: number): Promise<void> {
   }
 }
 
-/** What of a message an application may lean on. */
+/** The message fields that applications may rely on. */
 function seen({ body, tags, keys, reconsumeTimes, queueOffset, properties, flag }: Received): string {
   const names = Object.keys(properties).filter((name) => name !== 'CONSUME_START_TIME')
   // Redeliveries of several messages come in any order.
@@ -36,7 +36,7 @@ function step(name: string, run: (place: Place) => Promise<string>, waits = fals
 
 const topicOf = (place: Place): string => place.name('client')
 
-/** Every message of a push consumer's first seconds, in the order of their queues. */
+/** Runs a push consumer until `count` messages have arrived and lists them sorted. */
 function consumed(name: string, given: Readonly<Record<string, string | number>>, count: number): Step {
   const run = async (place: Place): Promise<string> => {
     const id = name.replaceAll(' ', '-')
@@ -76,8 +76,8 @@ export const clients: readonly Step[] = [
     })
     return `${one.status} ids=${one.msgId.split(',').length}/${one.offsetMsgId.split(',').length}`
   }),
-  // The first of its level on both sides.
-  step('a send of level 2', sending({ body: 'level', delayLevel: 2, count: 1, shards: 1 })),
+  // This must be the first level 2 message on both brokers.
+  step('a send with delay level 2', sending({ body: 'level', delayLevel: 2, count: 1, shards: 1 })),
   step('a client’s send to a topic with an illegal name', ({ driver }) =>
     driver.send('p', { topic: 'a b', body: 'x' }).then(() => 'sent'),
   ),
@@ -120,7 +120,7 @@ export const clients: readonly Step[] = [
     const found = await place.driver.call<Received[]>('query', { id: 'p', topic: topicOf(place), key: 'k-1' })
     return found.map(({ body }) => body).join()
   }),
-  step('a client’s query by a key that none has', async (place) => {
+  step('a client’s query by an unknown key', async (place) => {
     const found = await place.driver.call<Received[]>('query', { id: 'p', topic: topicOf(place), key: 'none' })
     return String(found.length)
   }),

@@ -1,9 +1,9 @@
-/** Messages that are given back, popped and locked. */
+/** Send-back, POP and queue lock requests. */
 import { pullFields } from './pulls.ts'
 import { told, recordsIn } from './records.ts'
 import { asking, type Asking, type Place, type Step, variants } from './steps.ts'
 
-/** Until `holds` says something, at most 20 s; what it said. */
+/** Polls `probe` for up to 20 s and returns its first defined result. */
 function waiting(name: string, look: (place: Place) => Promise<string | undefined>): Step {
   return {
     name,
@@ -19,7 +19,7 @@ function waiting(name: string, look: (place: Place) => Promise<string | undefine
   }
 }
 
-/** Messages in queue 0 of the topic, once there are so many. */
+/** Lists queue 0 of the topic once it holds `count` messages. */
 function arrived(name: string, topic: string, count: number): Step {
   return waiting(name, async (place) => {
     let text: string | undefined
@@ -48,7 +48,7 @@ const back: Asking = {
 }
 
 const backs: readonly Step[] = [
-  asking('a message to give back is found', {
+  asking('pull a message to send back', {
     code: 11,
     fields: { ...pullFields, topic: '#topic', maxMsgNums: 1 },
     tell: ({ body }, { notes }) => {
@@ -57,17 +57,17 @@ const backs: readonly Step[] = [
     },
   }),
   ...variants(back, {
-    'a message is given back': {},
-    'a message is given back to the dead letters': { fields: { delayLevel: -1 } },
-    'a message is given back too often': { fields: { maxReconsumeTimes: 0 } },
-    'a message is given back by a group that is not retried': { fields: { group: '#unretried' } },
-    'a message that is none is given back': { fields: { offset: '99999999999' } },
-    'a message below zero is given back': { fields: { offset: -1 } },
-    'a message is given back by a group with an illegal name': { fields: { group: 'a b' } },
+    'send back a message': {},
+    'send back to the dead letter queue': { fields: { delayLevel: -1 } },
+    'send back beyond maxReconsumeTimes': { fields: { maxReconsumeTimes: 0 } },
+    'send back for a group without retry queues': { fields: { group: '#unretried' } },
+    'send back an offset beyond the log': { fields: { offset: '99999999999' } },
+    'send back a negative offset': { fields: { offset: -1 } },
+    'send back for an illegal group name': { fields: { group: 'a b' } },
   }),
-  arrived('what was given back comes again', '%RETRY%#group', 1),
-  arrived('what was given back to the dead letters is there', '%DLQ%#group', 2),
-  arrived('delayed messages come, and those that were not', '#delayed', 5),
+  arrived('the retry topic after a send-back', '%RETRY%#group', 1),
+  arrived('the dead letter queue after a send-back', '%DLQ%#group', 2),
+  arrived('delayed and undelayed messages arrive', '#delayed', 5),
 ]
 
 const popping: Asking = {
@@ -79,7 +79,7 @@ const popping: Asking = {
     maxMsgNums: 2,
     invisibleTime: 60_000,
     pollTime: 0,
-    // A stock broker refuses a pop that it comes to half a second late (PopMessageRequestHeader.isTimeoutTooMuch).
+    // A stock broker rejects a POP that it handles more than 500 ms late (PopMessageRequestHeader.isTimeoutTooMuch).
     bornTime: '$soon',
     initMode: 0,
     expType: 'TAG',
@@ -97,14 +97,14 @@ const acking: Asking = {
   fields: { consumerGroup: '#poppers', topic: '#topic', queueId: 0, offset: 0, extraInfo: '$receipt 0' },
 }
 
-/** Of what `$pop` remembers. */
+/** A BATCH_ACK_MESSAGE body for the first POP. */
 function batchAck(changes: Readonly<Record<string, string | number>> = {}): string {
   const ack = { c: '#poppers', t: '#topic', r: '0', so: 0, q: 0, rq: 0, pt: 1, it: 60_000, b: 'AQ==', ...changes }
   return JSON.stringify({ brokerName: 'broker-a', acks: [ack] })
 }
 
-/** Popped for a second, and not acknowledged. */
-const revived = waiting('what was popped and not acknowledged comes again', async (place) => {
+/** Pops a message with one second of invisible time and does not acknowledge it. */
+const revived = waiting('an unacknowledged message is redelivered', async (place) => {
   let text: string | undefined
   const fields = { ...popping.fields, consumerGroup: '#forgetful', topic: '#revived', invisibleTime: 1_000 }
   const step = asking('', {
@@ -128,10 +128,10 @@ const revived = waiting('what was popped and not acknowledged comes again', asyn
 })
 
 const pops: readonly Step[] = [
-  asking('a group of poppers is created', { code: 200, body: '{"groupName":"#poppers"}' }),
+  asking('create a POP group', { code: 200, body: '{"groupName":"#poppers"}' }),
   ...variants(popping, { 'a pop of two': {} }),
   {
-    name: 'the receipt of the pop',
+    name: 'the receipt handle of the pop',
     run({ notes }) {
       notes.set('receipt', notes.get('pop') ?? '')
       return Promise.resolve(`${notes.get('receipt')?.split(' ').length} parts`)
@@ -141,10 +141,10 @@ const pops: readonly Step[] = [
     'an acknowledgement': {},
     'the same acknowledgement again': {},
     'an acknowledgement in an unknown topic': { fields: { topic: '#nowhere' } },
-    'an acknowledgement in a queue that is none': { fields: { queueId: 9 } },
-    'an acknowledgement of an offset behind the end': { fields: { offset: 99 } },
-    'an acknowledgement by a receipt that is none': { fields: { extraInfo: 'nonsense' } },
-    'an acknowledgement by a receipt of too few parts': { fields: { extraInfo: '0 1' } },
+    'an acknowledgement in a nonexistent queue': { fields: { queueId: 9 } },
+    'an acknowledgement of an offset beyond the end': { fields: { offset: 99 } },
+    'an acknowledgement with a malformed receipt handle': { fields: { extraInfo: 'nonsense' } },
+    'an acknowledgement with a truncated receipt handle': { fields: { extraInfo: '0 1' } },
     'an acknowledgement by an unknown group': { fields: { consumerGroup: '#strangers' } },
   }),
   ...variants(
@@ -161,23 +161,23 @@ const pops: readonly Step[] = [
       show: ['invisibleTime'],
     },
     {
-      'a longer time out of sight': {},
-      'a longer time out of sight in a queue that is none': { fields: { queueId: 9 }, show: [] },
-      'a longer time out of sight by a receipt that is none': { fields: { extraInfo: 'nonsense' }, show: [] },
+      'change the invisible time': {},
+      'change the invisible time in a nonexistent queue': { fields: { queueId: 9 }, show: [] },
+      'change the invisible time with a malformed receipt handle': { fields: { extraInfo: 'nonsense' }, show: [] },
     },
   ),
   ...variants(popping, {
     'a pop of the rest': { show: ['restNum'] },
     'a pop of an empty queue': { fields: { topic: '#empty' }, show: ['restNum'] },
     'a pop of an unknown topic': { fields: { topic: '#nowhere' }, show: [] },
-    'a pop of a queue that is none': { fields: { queueId: 9 }, show: [] },
+    'a pop of a nonexistent queue': { fields: { queueId: 9 }, show: [] },
     'a pop of too many': { fields: { maxMsgNums: 33 }, show: [] },
     'a pop by bad SQL': { fields: { expType: 'SQL92', exp: 'a >' }, show: [] },
     'a pop by a group with an illegal name': { fields: { consumerGroup: 'a b' }, show: [] },
-    'a pop of none': { fields: { consumerGroup: '#peekers', maxMsgNums: 0 }, show: [] },
+    'a pop of zero messages': { fields: { consumerGroup: '#peekers', maxMsgNums: 0 }, show: [] },
     'a pop of a negative number': { fields: { consumerGroup: '#peekers', maxMsgNums: -1 }, show: [] },
-    'a pop that was asked for long ago': { fields: { consumerGroup: '#belated', bornTime: 1_000 }, show: [] },
-    'a pop that does not say when it was asked for': {
+    'a pop with an old bornTime': { fields: { consumerGroup: '#belated', bornTime: 1_000 }, show: [] },
+    'a pop without bornTime': {
       fields: { consumerGroup: '#timeless', bornTime: 0, maxMsgNums: 1 },
       show: ['restNum'],
     },
@@ -189,14 +189,14 @@ const pops: readonly Step[] = [
       fields: { consumerGroup: '#taggers', exp: 'B' },
       show: ['restNum', 'startOffsetInfo', 'msgOffsetInfo'],
     },
-    'a pop by a tag that none has': { fields: { consumerGroup: '#tagless', exp: 'C' }, show: ['restNum'] },
+    'a pop by an unmatched tag': { fields: { consumerGroup: '#tagless', exp: 'C' }, show: ['restNum'] },
     'a pop by SQL': { fields: { consumerGroup: '#filterers', expType: 'SQL92', exp: "TAGS = 'B'" } },
     'a pop by an unknown kind of filter': { fields: { expType: 'XPATH', exp: 'a' }, show: [] },
     'a pop without a filter': {
       fields: { consumerGroup: '#plain', maxMsgNums: 1, exp: '', expType: '' },
       show: ['restNum'],
     },
-    'a pop of a topic that can only be written': { fields: { topic: '#writable' }, show: [] },
+    'a pop of a write-only topic': { fields: { topic: '#writable' }, show: [] },
   }),
   ...variants(
     {
@@ -204,29 +204,29 @@ const pops: readonly Step[] = [
       fields: { ...acking.fields, extraInfo: '$receipt 1', invisibleTime: 1_000 },
     },
     {
-      'a longer time out of sight of the offset behind the last': { fields: { offset: 3 } },
-      'a longer time out of sight of an offset below zero': { fields: { offset: -1 } },
-      'a longer time out of sight in an unknown topic': { fields: { topic: '#nowhere' } },
+      'change the invisible time at the end offset': { fields: { offset: 3 } },
+      'change the invisible time at a negative offset': { fields: { offset: -1 } },
+      'change the invisible time in an unknown topic': { fields: { topic: '#nowhere' } },
     },
   ),
   ...variants(acking, {
-    'an acknowledgement of the offset behind the last': { fields: { offset: 3 } },
-    'an acknowledgement of an offset below zero': { fields: { offset: -1 } },
+    'an acknowledgement of the end offset': { fields: { offset: 3 } },
+    'an acknowledgement of a negative offset': { fields: { offset: -1 } },
   }),
   ...variants(
     { code: 200_151 },
     {
       'a batch of acknowledgements': { body: batchAck() },
       'a batch of acknowledgements in an unknown topic': { body: batchAck({ t: '#nowhere' }) },
-      'a batch of acknowledgements in a queue that is none': { body: batchAck({ q: 9 }) },
-      'a batch of acknowledgements of far behind the end': { body: batchAck({ so: 99 }) },
+      'a batch of acknowledgements in a nonexistent queue': { body: batchAck({ q: 9 }) },
+      'a batch of acknowledgements far beyond the end': { body: batchAck({ so: 99 }) },
       'a batch of acknowledgements without bits': { body: batchAck({ b: '' }) },
-      'a batch of acknowledgements of a kind that is none': { body: batchAck({ r: '7' }) },
+      'a batch of acknowledgements with an invalid retry flag': { body: batchAck({ r: '7' }) },
     },
   ),
   revived,
-  asking('a batch of no acknowledgements', { code: 200_151, body: '{"brokerName":"broker-a","acks":[]}' }),
-  asking('a batch of acknowledgements that is no JSON', { code: 200_151, body: '{' }),
+  asking('an empty batch of acknowledgements', { code: 200_151, body: '{"brokerName":"broker-a","acks":[]}' }),
+  asking('a batch of acknowledgements with malformed JSON', { code: 200_151, body: '{' }),
   asking('a batch of acknowledgements without a body', { code: 200_151 }),
   ...variants(
     {
@@ -235,15 +235,15 @@ const pops: readonly Step[] = [
       show: ['hasMsg'],
     },
     {
-      'a notification where something is': {},
-      'a notification where nothing is': { fields: { topic: '#empty' } },
-      'a notification by a tag that none has': { fields: { expType: 'TAG', exp: 'C' } },
-      'a notification by a tag that one has': { fields: { expType: 'TAG', exp: 'B' } },
+      'a notification for a non-empty queue': {},
+      'a notification for an empty queue': { fields: { topic: '#empty' } },
+      'a notification by an unmatched tag': { fields: { expType: 'TAG', exp: 'C' } },
+      'a notification by a matching tag': { fields: { expType: 'TAG', exp: 'B' } },
       'a notification by SQL': { fields: { expType: 'SQL92', exp: "TAGS = 'C'" } },
       'a notification by bad SQL': { fields: { expType: 'SQL92', exp: 'a >' }, show: [] },
       'a notification of any queue': { fields: { queueId: -1 } },
       'a notification of an unknown topic': { fields: { topic: '#nowhere' }, show: [] },
-      'a notification of a queue that is none': { fields: { queueId: 9 }, show: [] },
+      'a notification of a nonexistent queue': { fields: { queueId: 9 }, show: [] },
     },
   ),
 ]
@@ -258,23 +258,23 @@ const queues = (clientId: string): string =>
 const locks: readonly Step[] = variants(
   { code: 41, tell: ({ body }) => `held=${body.toString().split('queueId').length - 1}` },
   {
-    'two queues are locked': { body: queues('one') },
-    'another client wants them': { body: queues('two') },
-    'the first locks them again': { body: queues('one') },
-    'the first gives them back': { code: 42, body: queues('one') },
-    'the other gets them': { body: queues('two') },
+    'lock two queues': { body: queues('one') },
+    'lock them as another client': { body: queues('two') },
+    'renew the locks': { body: queues('one') },
+    'unlock them': { code: 42, body: queues('one') },
+    'lock them as the other client again': { body: queues('two') },
   },
 )
 
 const administration: readonly Step[] = [
-  asking('the members of a group that nobody is in', { code: 38, fields: { consumerGroup: '#nobody' } }),
+  asking('the members of an empty group', { code: 38, fields: { consumerGroup: '#nobody' } }),
   asking('the configuration of an unknown topic', { code: 351, fields: { topic: '#nowhere' } }),
   asking('the configuration of an unknown group', { code: 352, fields: { group: '#strangers' } }),
   asking('an unknown topic is deleted', { code: 215, fields: { topic: '#nowhere' } }),
   asking('a topic without a name is deleted', { code: 215 }),
   asking('an unknown group is deleted', { code: 207, fields: { groupName: '#strangers' } }),
-  asking('a heartbeat that is none', { code: 34, body: '{' }),
-  asking('a request that nobody knows', { code: 9_999 }),
+  asking('a malformed heartbeat', { code: 34, body: '{' }),
+  asking('an unknown request code', { code: 9_999 }),
 ]
 
 const peeks: Asking = {
@@ -291,15 +291,15 @@ const others: readonly Step[] = [
   ...variants(peeks, {
     'a peek at two': {},
     'a peek at two again': {},
-    'a peek at none': { fields: { maxMsgNums: 0 } },
+    'a peek at zero messages': { fields: { maxMsgNums: 0 } },
     'a peek at a queue without messages': { fields: { topic: '#empty' } },
-    'a peek at a topic that can only be written': { fields: { topic: '#writable' }, show: [] },
+    'a peek at a write-only topic': { fields: { topic: '#writable' }, show: [] },
     'a peek by a group with an illegal name': { fields: { consumerGroup: 'a b' }, show: [] },
     'a peek of a group that popped': { fields: { consumerGroup: '#timeless' } },
   }),
-  asking('a peek at a queue that is none', { code: 200_052, fields: { ...peeking, queueId: 9 } }),
+  asking('a peek at a nonexistent queue', { code: 200_052, fields: { ...peeking, queueId: 9 } }),
   asking('an assignment without a body', { code: 400 }),
-  asking('an end of a transaction that never was', {
+  asking('end an unknown transaction', {
     code: 37,
     fields: {
       producerGroup: 'differential',
@@ -312,7 +312,7 @@ const others: readonly Step[] = [
       transactionId: 'none',
     },
   }),
-  asking('a recall by what is no handle', {
+  asking('a recall with a malformed handle', {
     code: 370,
     fields: { producerGroup: 'differential', topic: '#topic', recallHandle: 'none' },
   }),
@@ -324,11 +324,11 @@ const others: readonly Step[] = [
     code: 222,
     fields: { group: '#group', topic: '#nowhere', timestamp: -1, isForce: true },
   }),
-  asking('offsets of a queue that is none are reset', {
+  asking('offsets of a nonexistent queue are reset', {
     code: 222,
     fields: { group: '#group', topic: '#topic', timestamp: 0, isForce: true, queueId: 9, offset: 0 },
   }),
-  asking('a client leaves that never came', {
+  asking('unregister an unknown client', {
     code: 35,
     fields: { clientID: 'nobody', producerGroup: '#nobody', consumerGroup: '#nobody' },
   }),

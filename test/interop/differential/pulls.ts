@@ -1,10 +1,10 @@
-/** The fields of a pull (11) of all that a queue has; its topic is said by whoever pulls. */
+/** PULL_MESSAGE fields that read a whole queue. The caller adds the topic. */
 export const pullFields = {
   consumerGroup: '#group',
   queueId: 0,
   queueOffset: 0,
   maxMsgNums: 32,
-  // A subscription comes with it; nothing is waited for.
+  // The request carries a subscription and does not long-poll.
   sysFlag: 4,
   commitOffset: 0,
   suspendTimeoutMillis: 0,

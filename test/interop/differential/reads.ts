@@ -1,4 +1,4 @@
-/** Pulls, offsets and queries of what `sends.ts` stored. */
+/** Pull, offset and query requests for the messages that `sends.ts` stored. */
 import type { SeenFrame } from '../tools/frames.ts'
 import { pullFields } from './pulls.ts'
 import { recordsIn, told } from './records.ts'
@@ -18,27 +18,27 @@ const sql = (subscription: string): Partial<Asking> => ({ fields: { expressionTy
 const pulls: readonly Step[] = variants(pulling, {
   'a pull from the start': {},
   'a pull of one message': { fields: { maxMsgNums: 1 } },
-  'a pull of no message': { fields: { maxMsgNums: 0 } },
+  'a pull of zero messages': { fields: { maxMsgNums: 0 } },
   'a pull of a negative number of messages': { fields: { maxMsgNums: -1 } },
   'a pull from the second message': { fields: { queueOffset: 1 } },
   'a pull from the end': { fields: { queueOffset: 3 } },
-  'a pull from one behind the end': { fields: { queueOffset: 4 } },
-  'a pull from far behind the end': { fields: { queueOffset: 4_000 } },
-  'a pull from the greatest offset': { fields: { queueOffset: '9223372036854775807' } },
-  'a pull from below zero': { fields: { queueOffset: -3 } },
+  'a pull from one beyond the end': { fields: { queueOffset: 4 } },
+  'a pull from far beyond the end': { fields: { queueOffset: 4_000 } },
+  'a pull from the maximum offset': { fields: { queueOffset: '9223372036854775807' } },
+  'a pull from a negative offset': { fields: { queueOffset: -3 } },
   'a pull of a queue without messages': { fields: { topic: '#empty' } },
-  'a pull of a queue that is none': { fields: { queueId: 9 } },
+  'a pull of a nonexistent queue': { fields: { queueId: 9 } },
   'a pull of a negative queue': { fields: { queueId: -1 } },
   'a pull of an unknown topic': { fields: { topic: '#nowhere' } },
-  'a pull of a topic that can only be written': { fields: { topic: '#writable' } },
+  'a pull of a write-only topic': { fields: { topic: '#writable' } },
   'a pull by a group with an illegal name': { fields: { consumerGroup: 'a b' } },
   'a pull by tag': { fields: { subscription: 'B' } },
   'a pull by two tags': { fields: { subscription: 'B || A' } },
-  'a pull by a tag that none has': { fields: { subscription: 'C' } },
-  'a pull by separators alone': { fields: { subscription: '||' } },
-  'a pull without a subscription, by a group that nobody is in': { fields: { sysFlag: 0, consumerGroup: '#nobody' } },
+  'a pull by an unmatched tag': { fields: { subscription: 'C' } },
+  'a pull by a tag expression with only separators': { fields: { subscription: '||' } },
+  'a pull without a subscription, by an empty group': { fields: { sysFlag: 0, consumerGroup: '#nobody' } },
   'a pull by SQL': sql("TAGS = 'B'"),
-  'a pull by SQL that none fulfils': sql('amount > 5'),
+  'a pull by SQL without matches': sql('amount > 5'),
   'a pull by bad SQL': sql('amount >'),
   'a pull by an unknown kind of filter': { fields: { expressionType: 'XPATH', subscription: 'a' } },
   'a pull of the other queue': { fields: { queueId: 1 } },
@@ -52,11 +52,11 @@ const pulls: readonly Step[] = variants(pulling, {
         .join('; '),
   },
   'a pull of the messages of batches by their tag': { fields: { topic: '#batch', subscription: 'B' } },
-  'a pull of a batch that does not say that it is one': {
+  'a pull of a batch sent without the batch flag': {
     fields: { topic: '#unsaid' },
     tell: ({ body }) => `${recordsIn(body).length} message`,
   },
-  'a pull of what was compressed': {
+  'a pull of compressed messages': {
     fields: { topic: '#squeezed' },
     tell: ({ body }) =>
       recordsIn(body)
@@ -73,7 +73,7 @@ const bars: readonly Step[] = [
     { code: 30, fields: queue, ...offset },
     {
       'the end of a queue': {},
-      'the end of a queue that is none': { fields: { queueId: 9 } },
+      'the end of a nonexistent queue': { fields: { queueId: 9 } },
       'the end of a queue of an unknown topic': { fields: { topic: '#nowhere' } },
     },
   ),
@@ -81,19 +81,19 @@ const bars: readonly Step[] = [
     { code: 31, fields: queue, ...offset },
     {
       'the start of a queue': {},
-      'the start of a queue that is none': { fields: { queueId: 9 } },
+      'the start of a nonexistent queue': { fields: { queueId: 9 } },
       'the start of a queue of an unknown topic': { fields: { topic: '#nowhere' } },
     },
   ),
   ...variants(
     { code: 29, fields: { ...queue, timestamp: 0 }, ...offset },
     {
-      'the offset of the first of all times': {},
-      'the offset of a time to come': { fields: { timestamp: 4_000_000_000_000 } },
-      'the offset of a time to come, from above': { fields: { timestamp: 4_000_000_000_000, boundaryType: 'UPPER' } },
-      'the offset of the first of all times, from above': { fields: { boundaryType: 'upper' } },
+      'the offset at time zero': {},
+      'the offset at a future time': { fields: { timestamp: 4_000_000_000_000 } },
+      'the upper-bound offset at a future time': { fields: { timestamp: 4_000_000_000_000, boundaryType: 'UPPER' } },
+      'the upper-bound offset at time zero': { fields: { boundaryType: 'upper' } },
       'the offset of a negative time': { fields: { timestamp: -1 } },
-      'the offset of a time in a queue that is none': { fields: { queueId: 9, timestamp: 1 } },
+      'the offset of a time in a nonexistent queue': { fields: { queueId: 9, timestamp: 1 } },
       'the offset of a time in an unknown topic': { fields: { topic: '#nowhere', timestamp: 1 } },
     },
   ),
@@ -103,7 +103,7 @@ const bars: readonly Step[] = [
       'the store time of the first message': {
         tell: ({ extFields }) => String(Number(extFields?.['timestamp']) > 1_700_000_000_000),
       },
-      'the store time in a queue that is none': { fields: { queueId: 9 }, show: ['timestamp'] },
+      'the store time in a nonexistent queue': { fields: { queueId: 9 }, show: ['timestamp'] },
       'the store time in an unknown topic': { fields: { topic: '#nowhere' }, show: ['timestamp'] },
       'the store time in a queue without messages': { fields: { topic: '#empty' }, show: ['timestamp'] },
     },
@@ -122,26 +122,26 @@ const committed: Asking = {
 
 const consumers: readonly Step[] = [
   ...variants(committed, {
-    'the offset of a group that committed none': {},
-    'the offset of such a group, not as zero': { fields: { setZeroIfNotFound: false } },
+    'the offset of a group without commits': {},
+    'the offset of a group without commits, with setZeroIfNotFound=false': { fields: { setZeroIfNotFound: false } },
     'the offset of an unknown group': { fields: { consumerGroup: '#nobody' } },
-    'the offset in a queue that is none': { fields: { queueId: 9 } },
+    'the offset in a nonexistent queue': { fields: { queueId: 9 } },
     'the offset in an unknown topic': { fields: { topic: '#nowhere' } },
   }),
   ...variants(committing, {
     'a commit': {},
     'a commit by an unknown group': { fields: { consumerGroup: '#strangers' } },
     'a commit in an unknown topic': { fields: { topic: '#nowhere' } },
-    'a commit in a queue that is none': { fields: { queueId: 9 } },
-    'a commit behind the end': { fields: { commitOffset: 1_000, queueId: 1 } },
-    'a commit of what is no number': { fields: { commitOffset: 'x' } },
-    'a commit in what is no queue': { fields: { queueId: 'x' } },
-    'a commit of nothing': { leave: ['commitOffset'] },
-    'a commit in no queue': { leave: ['queueId'] },
+    'a commit in a nonexistent queue': { fields: { queueId: 9 } },
+    'a commit beyond the end': { fields: { commitOffset: 1_000, queueId: 1 } },
+    'a commit of a non-numeric offset': { fields: { commitOffset: 'x' } },
+    'a commit with a non-numeric queueId': { fields: { queueId: 'x' } },
+    'a commit without an offset': { leave: ['commitOffset'] },
+    'a commit without a queueId': { leave: ['queueId'] },
   }),
   ...variants(committed, {
     'the offset that was committed': {},
-    'the offset that was committed behind the end': { fields: { queueId: 1 } },
+    'the offset that was committed beyond the end': { fields: { queueId: 1 } },
   }),
 ]
 
@@ -153,19 +153,19 @@ const cloning: Asking = {
 const clones: readonly Step[] = [
   ...variants(cloning, {
     'offsets are cloned': {},
-    'offsets are cloned of a group that may be online': { fields: { offline: false, destGroup: '#clones-online' } },
-    'offsets of a group that committed none are cloned': {
+    'offsets are cloned with offline=false': { fields: { offline: false, destGroup: '#clones-online' } },
+    'offsets of a group without commits are cloned': {
       fields: { srcGroup: '#nobody', destGroup: '#clones-of-none' },
     },
     'offsets in an unknown topic are cloned': { fields: { topic: '#nowhere' } },
     'offsets in all topics are cloned': { fields: { topic: '', destGroup: '#clones-of-all' } },
     'offsets are cloned to a group with an illegal name': { fields: { destGroup: 'a b' } },
-    'offsets are cloned from nobody': { fields: { srcGroup: '' } },
+    'offsets are cloned from an empty group name': { fields: { srcGroup: '' } },
   }),
   ...variants(committed, {
     'an offset that was cloned': { fields: { consumerGroup: '#clones' } },
-    'an offset that was cloned of a group that may be online': { fields: { consumerGroup: '#clones-online' } },
-    'an offset that was cloned from a group that committed none': {
+    'an offset cloned with offline=false': { fields: { consumerGroup: '#clones-online' } },
+    'an offset cloned from a group without commits': {
       fields: { consumerGroup: '#clones-of-none', setZeroIfNotFound: false },
     },
     'an offset that was cloned in all topics': {
@@ -181,40 +181,40 @@ const moved = ({ body }: SeenFrame): string =>
     .join(' ')
 
 const moves: readonly Step[] = [
-  asking('a group that is to be moved is created', { code: 200, body: '{"groupName":"#movers"}' }),
-  ...variants(committing, { 'it commits': { fields: { consumerGroup: '#movers', commitOffset: 1 } } }),
+  asking('create a group for offset resets', { code: 200, body: '{"groupName":"#movers"}' }),
+  ...variants(committing, { 'commit before the resets': { fields: { consumerGroup: '#movers', commitOffset: 1 } } }),
   ...variants(
     { code: 222, fields: { group: '#movers', topic: '#topic', timestamp: -1, isForce: true }, tell: moved },
     {
-      'it skips what waits': {},
-      'it goes back to the first of all times': { fields: { timestamp: 0 } },
-      'it goes to a time to come': { fields: { timestamp: 4_000_000_000_000 } },
-      'it goes back, but is not forced to': { fields: { timestamp: 0, isForce: false } },
-      'it goes to an offset': { fields: { queueId: 0, offset: 2 } },
-      'it goes to the end of one queue': { fields: { queueId: 0, offset: -1 } },
-      'it goes behind the end': { fields: { queueId: 0, offset: 99 } },
-      'it goes to the offset behind the end': { fields: { queueId: 0, offset: 4 } },
-      'it goes before the beginning': { fields: { queueId: 0, offset: -2 } },
-      'an unknown group skips what waits': { fields: { group: '#nobody-moves' } },
+      'reset to the end': {},
+      'reset to time zero': { fields: { timestamp: 0 } },
+      'reset to a future time': { fields: { timestamp: 4_000_000_000_000 } },
+      'reset to time zero without force': { fields: { timestamp: 0, isForce: false } },
+      'reset to an offset': { fields: { queueId: 0, offset: 2 } },
+      'reset one queue to its end': { fields: { queueId: 0, offset: -1 } },
+      'reset far beyond the end': { fields: { queueId: 0, offset: 99 } },
+      'reset to one past the end': { fields: { queueId: 0, offset: 4 } },
+      'reset to a negative offset': { fields: { queueId: 0, offset: -2 } },
+      'reset an unknown group': { fields: { group: '#nobody-moves' } },
     },
   ),
-  ...variants(committed, { 'where it is in the end': { fields: { consumerGroup: '#movers' } } }),
+  ...variants(committed, { 'the offset after all resets': { fields: { consumerGroup: '#movers' } } }),
 ]
 
 const litePulls: readonly Step[] = variants(
   { ...pulling, code: 361 },
   {
     'a lite pull from the start': {},
-    'a lite pull as a lite consumer asks': { fields: { sysFlag: 12, expressionType: '' } },
+    'a lite pull with the flags of a lite consumer': { fields: { sysFlag: 12, expressionType: '' } },
     'a lite pull of one message': { fields: { maxMsgNums: 1 } },
     'a lite pull from the end': { fields: { queueOffset: 3 } },
-    'a lite pull from far behind the end': { fields: { queueOffset: 4_000 } },
-    'a lite pull from below zero': { fields: { queueOffset: -3 } },
-    'a lite pull of a queue that is none': { fields: { queueId: 9 } },
+    'a lite pull from far beyond the end': { fields: { queueOffset: 4_000 } },
+    'a lite pull from a negative offset': { fields: { queueOffset: -3 } },
+    'a lite pull of a nonexistent queue': { fields: { queueId: 9 } },
     'a lite pull of an unknown topic': { fields: { topic: '#nowhere' } },
     'a lite pull by an unknown group': { fields: { consumerGroup: '#lite-strangers' } },
     'a lite pull by tag': { fields: { subscription: 'B' } },
-    'a lite pull without a subscription, by a group that nobody is in': {
+    'a lite pull without a subscription, by an empty group': {
       fields: { sysFlag: 0, consumerGroup: '#nobody' },
     },
   },
@@ -231,36 +231,36 @@ const queries: readonly Step[] = [
     'a query by key': {},
     'a query by the second of two keys': { fields: { key: 'k2' } },
     'a query by unique key': { fields: { key: 'U1', _UNIQUE_KEY_QUERY: true } },
-    'a query for one of three': { fields: { maxNum: 1 } },
-    'a query by a key that none has': { fields: { key: 'nobody' } },
-    'a query in another time': { fields: { endTimestamp: 1 } },
+    'a query limited to one of three matches': { fields: { maxNum: 1 } },
+    'a query by an unknown key': { fields: { key: 'nobody' } },
+    'a query outside the time range': { fields: { endTimestamp: 1 } },
     'a query in an unknown topic': { fields: { topic: '#nowhere' } },
-    'a query for none': { fields: { maxNum: 0 } },
+    'a query for zero messages': { fields: { maxNum: 0 } },
     'a query for a negative number': { fields: { maxNum: -1 } },
     'a query for a thousand': { fields: { maxNum: 1_000 } },
-    'a query from an end to a beginning': { fields: { beginTimestamp: 4_000_000_000_000, endTimestamp: 0 } },
-    'a query for ever': { fields: { endTimestamp: '9223372036854775807' } },
-    'a query by key, said to be one': { fields: { indexType: 'K' } },
-    'a query by unique key, said to be one': { fields: { key: 'U2', indexType: 'U' } },
+    'a query with a reversed time range': { fields: { beginTimestamp: 4_000_000_000_000, endTimestamp: 0 } },
+    'a query with the maximum end time': { fields: { endTimestamp: '9223372036854775807' } },
+    'a query by key with indexType K': { fields: { indexType: 'K' } },
+    'a query by unique key with indexType U': { fields: { key: 'U2', indexType: 'U' } },
     'a query by tag': { fields: { key: 'A', indexType: 'T' } },
-    'a query by tag for one': { fields: { key: 'A', indexType: 'T', maxNum: 1 } },
-    'a query by a tag that none has': { fields: { key: 'k1', indexType: 'T' } },
-    'a query by tag for a key': { fields: { key: 'A' } },
-    'a query by a kind that is none': { fields: { indexType: 'X' } },
+    'a query by tag limited to one match': { fields: { key: 'A', indexType: 'T', maxNum: 1 } },
+    'a query by an unmatched tag': { fields: { key: 'k1', indexType: 'T' } },
+    'a query for a tag in the key index': { fields: { key: 'A' } },
+    'a query with an invalid indexType': { fields: { indexType: 'X' } },
     'a query by both of two keys': { fields: { key: 'k1 k2' } },
-    'a query by no key': { fields: { key: '' } },
+    'a query by an empty key': { fields: { key: '' } },
     'a query for a message of a batch': { fields: { topic: '#batch', key: 'b2' } },
     'a query by the key of messages of a batch': { fields: { topic: '#batch', key: 'kb' } },
     'a query by the tag of messages of a batch': { fields: { topic: '#batch', key: 'B', indexType: 'T' } },
-    'a query for a half': { fields: { topic: 'RMQ_SYS_TRANS_HALF_TOPIC', key: 'pending' } },
-    'a query for a message that waited': { fields: { topic: 'SCHEDULE_TOPIC_XXXX', key: 'D1' } },
-    'a query for a message that waits': { fields: { topic: 'rmq_sys_wheel_timer', key: 'M1' } },
+    'a query for a half message': { fields: { topic: 'RMQ_SYS_TRANS_HALF_TOPIC', key: 'pending' } },
+    'a query for a delay-level message': { fields: { topic: 'SCHEDULE_TOPIC_XXXX', key: 'D1' } },
+    'a query for a timer message': { fields: { topic: 'rmq_sys_wheel_timer', key: 'M1' } },
   }),
   ...variants(
     { code: 33 },
     {
-      'a view behind the end of the log': { fields: { offset: '99999999999' } },
-      'a view below zero': { fields: { offset: -1 } },
+      'a view beyond the end of the log': { fields: { offset: '99999999999' } },
+      'a view at a negative offset': { fields: { offset: -1 } },
     },
   ),
 ]

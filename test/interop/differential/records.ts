@@ -1,4 +1,4 @@
-/** What a pull's or a pop's body says, read by the format's own rules. */
+/** A record from a pull or POP response, decoded independently of the code under test. */
 
 export interface SeenRecord {
   readonly queueId: number
@@ -17,14 +17,14 @@ export function recordsIn(bytes: Buffer): SeenRecord[] {
   return records
 }
 
-/** `body@queueOffset`, in the order they came. */
+/** Formats the records as `body@queueOffset`, in response order. */
 export function told(bytes: Buffer): string {
   return `messages=[${recordsIn(bytes)
     .map(({ body, queueOffset }) => `${body}@${queueOffset}`)
     .join(' ')}]`
 }
 
-/** Hosts are of IPv4: both sides are on this machine. */
+/** Assumes IPv4 hosts: both sides run on loopback. */
 function recordAt(bytes: Buffer, at: number): SeenRecord {
   const isV2 = bytes.readUInt32BE(at + 4) === 0xdaa320ab
   const bodyEnd = at + 88 + bytes.readInt32BE(at + 84)

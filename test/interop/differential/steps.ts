@@ -1,26 +1,26 @@
-/** A script that runs against two brokers in the same words; what it prints is compared line by line. */
+/** Building blocks of a script that runs against two brokers. The outputs are compared step by step. */
 import { ask } from '../support/ask.ts'
 import type { Driver } from '../support/driver.ts'
 import type { SeenFrame } from '../tools/frames.ts'
 
 export interface Place {
-  /** Of the leader. */
+  /** `host:port` of the leader. */
   readonly address: string
   /** `host:port` of the name server. */
   readonly namesrv: string
   readonly driver: Driver
-  /** A topic or group that no other run uses; the same on both sides. */
+  /** A topic or group name that is unique to this run and equal on both brokers. */
   name(stem: string): string
-  /** What steps remember for those behind them. */
+  /** Values that steps save for later steps. */
   readonly notes: Map<string, string>
 }
 
 export interface Step {
-  /** Unique: differences are known by it. */
+  /** Unique; used as the key in `differences.ts`. */
   readonly name: string
-  /** It mostly waits, and changes nothing that its neighbours look at. */
+  /** The step mostly waits and does not affect adjacent steps, so it may run concurrently with them. */
   readonly waits?: boolean
-  /** What came of it, in words that do not change from run to run. */
+  /** Resolves with a deterministic description of the result. */
   run(place: Place): Promise<string>
 }
 
@@ -28,18 +28,18 @@ type Values = Readonly<Record<string, string | number | boolean>>
 
 export interface Asking {
   readonly code: number
-  /** `#stem` becomes the name of that stem; `$note` what a step before remembered, `$soon` the time in a minute. */
+  /** Placeholders: `#stem` is a unique name, `$note` a saved value, `$soon` the time one minute from now. */
   readonly fields?: Values
-  /** Fields that are left out. */
+  /** Fields to omit. */
   readonly leave?: readonly string[]
   readonly body?: string | Buffer
-  /** Fields of the answer that must be the same. */
+  /** Response fields to compare. */
   readonly show?: readonly string[]
-  /** More of what came of it. */
+  /** Describes further parts of the response. */
   readonly tell?: (answer: SeenFrame, place: Place) => string
 }
 
-/** One request, written by hand. */
+/** A step that sends one raw request. */
 export function asking(name: string, { code, fields = {}, leave = [], body = '', show = [], tell }: Asking): Step {
   return {
     name,
@@ -54,7 +54,7 @@ export function asking(name: string, { code, fields = {}, leave = [], body = '',
   }
 }
 
-/** The same request with one thing changed in each. */
+/** One step per named variation of a base request. */
 export function variants(base: Asking, changes: Readonly<Record<string, Partial<Asking>>>): Step[] {
   return Object.entries(changes).map(([name, change]) =>
     asking(name, { ...base, ...change, fields: { ...base.fields, ...change.fields } }),
@@ -68,7 +68,7 @@ function resolved(text: string, place: Place): string {
     .replaceAll(/\$([a-z-]+)/g, (_all, note: string) => place.notes.get(note) ?? `no note ${note}`)
 }
 
-/** Runs all steps in their order, neighbours that wait together; a line for each. */
+/** Runs the steps in order, with adjacent waiting steps in parallel. Returns one line per step. */
 export async function runSteps(steps: readonly Step[], place: Place): Promise<string[]> {
   const lines: Promise<string>[] = []
   for (const step of steps) {

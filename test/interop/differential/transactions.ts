@@ -1,4 +1,4 @@
-/** Halves, and every way in which somebody may end them. */
+/** Half messages and valid and invalid END_TRANSACTION requests. */
 import type { SeenFrame } from '../tools/frames.ts'
 import { pullFields } from './pulls.ts'
 import { recordsIn } from './records.ts'
@@ -8,12 +8,12 @@ import { asking, type Asking, type Place, type Step, variants } from './steps.ts
 const properties = (id: string): string =>
   `UNIQ_KEY\u0001${id}\u0002TRAN_MSG\u0001true\u0002PGROUP\u0001differential\u0002`
 
-/** Older than the log is kept, halves are given up by the first check, which on a slow machine comes before their ends. */
+/** A half message older than the retention time would be discarded by the first check, which may run before its end. */
 const bornTimestamp = Date.now()
 
-/** Remembers where the half lies, as a producer learns it: `$NAME-log` and `$NAME-queue`. */
+/** Sends a half message and saves its offset and queueOffset as `$NAME-log` and `$NAME-queue`. */
 function half(name: string): Step {
-  return asking(`a half ${name}`, {
+  return asking(`half message ${name}`, {
     code: 10,
     fields: { ...sendFields, topic: '#transacted', sysFlag: 4, bornTimestamp, properties: properties(name) },
     body: name,
@@ -45,7 +45,7 @@ function ending(name: string, commitOrRollback: number): Asking {
   }
 }
 
-/** Before any end, so that their places in the queue of halves are the same on both sides. */
+/** These run before any END_TRANSACTION, so that the half queue offsets are equal on both brokers. */
 export const halves: readonly Step[] = [
   asking('a topic for transactions is created', {
     code: 17,
@@ -65,23 +65,23 @@ export const halves: readonly Step[] = [
 
 export const ends: readonly Step[] = [
   ...variants(ending('guarded', COMMIT), {
-    'an end by another group': { fields: { producerGroup: 'strangers' } },
-    'an end by the place of another half': { fields: { tranStateTableOffset: '$committed-queue' } },
-    'an end by an offset behind the log': { fields: { commitLogOffset: '$guarded-log0' } },
-    'an end by the offset of another message': { fields: { commitLogOffset: 0 } },
-    'an end by an offset below zero': { fields: { commitLogOffset: -1 } },
-    'an end without an offset': { fields: { commitLogOffset: '' } },
-    'an end by a message id that is another’s': { fields: { msgId: 'another', transactionId: 'another' } },
+    'end a transaction as another group': { fields: { producerGroup: 'strangers' } },
+    'end a transaction with another queueOffset': { fields: { tranStateTableOffset: '$committed-queue' } },
+    'end a transaction with an offset beyond the log': { fields: { commitLogOffset: '$guarded-log0' } },
+    'end a transaction with the offset of another message': { fields: { commitLogOffset: 0 } },
+    'end a transaction with a negative offset': { fields: { commitLogOffset: -1 } },
+    'end a transaction without an offset': { fields: { commitLogOffset: '' } },
+    'end a transaction with another message id': { fields: { msgId: 'another', transactionId: 'another' } },
   }),
-  ...variants(ending('committed', COMMIT), { 'a commit of a half': {}, 'the same commit again': {} }),
+  ...variants(ending('committed', COMMIT), { 'commit a half message': {}, 'the same commit again': {} }),
   ...variants(ending('committed', ROLLBACK), { 'a rollback after the commit': {} }),
-  ...variants(ending('revoked', ROLLBACK), { 'a rollback of a half': {}, 'the same rollback again': {} }),
+  ...variants(ending('revoked', ROLLBACK), { 'roll back a half message': {}, 'the same rollback again': {} }),
   ...variants(ending('revoked', COMMIT), { 'a commit after the rollback': {} }),
   ...variants(ending('pending', 0), {
-    'an end that ends nothing': {},
-    'an end of a state that is none': { fields: { commitOrRollback: 5 } },
+    'end a transaction with state UNKNOWN': {},
+    'end a transaction with an invalid state': { fields: { commitOrRollback: 5 } },
   }),
-  asking('what the transactions left', {
+  asking('the messages after all transactions', {
     code: 11,
     fields: { ...pullFields, topic: '#transacted' },
     tell: ({ body }) =>

@@ -1,5 +1,4 @@
-// An ordered consumer of RaftMQ's own client: a JSON line for each message that its handler is given, until it is stopped.
-// Arguments: name server, topic, group.
+// Runs an ordered RaftMQ consumer and prints one JSON line per message. Arguments: name server, topic, group.
 import { PushConsumer } from '../../../dist/client/index.js'
 
 const [namesrv, topic, group] = process.argv.slice(2)

@@ -1,5 +1,5 @@
-// RaftMQ's own client against any name server: one line for each thing that an application sees. Arguments: name server,
-// a topic of one queue, a prefix for groups.
+// Runs the RaftMQ client and prints one line per observation. Arguments: name server, a single-queue topic, a group
+// prefix.
 import { setTimeout as pause } from 'node:timers/promises'
 import { Producer, PushConsumer, sql, tag, TransactionProducer } from '../../../dist/client/index.js'
 
@@ -24,7 +24,7 @@ async function until(holds) {
   while (!holds() && Date.now() < endMs) await pause(100)
 }
 
-/** What comes until it is `count` messages, a line for each. */
+/** Consumes `count` messages and returns one line for each. */
 async function consumed(name, filter, count) {
   const lines = []
   const consumer = consumerOf(name).subscribe(topic, filter)
@@ -43,8 +43,7 @@ for (const at of [0, 1, 2]) {
 }
 console.log(`property: ${told(await producer.send({ topic, body: 'p', properties: { colour: 'green' } }))}`)
 
-// Levels, timers and commits reach the queue each in its own time, and their places in it are compared: one is there before the
-// next is sent.
+// The queueOffsets are compared, so wait for each delayed message to arrive before sending the next.
 const arrived = new Set()
 const watcher = consumerOf('watcher').subscribe(topic, tag('late'))
 await watcher.run(({ body }) => void arrived.add(String(body)))

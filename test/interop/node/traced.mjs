@@ -1,5 +1,5 @@
-// RaftMQ's own client with a message trace: what a stock mqadmin is to find. Arguments: name server, a topic of one queue,
-// a prefix for groups. Prints the ids of its messages as JSON.
+// Produces message traces for mqadmin to find and prints the message ids as JSON. Arguments: name server, a
+// single-queue topic, a group prefix.
 import { Producer, PushConsumer, TransactionProducer } from '../../../dist/client/index.js'
 
 const [namesrv, topic, prefix] = process.argv.slice(2)

@@ -21,7 +21,7 @@ const settings = [
   'initAuthenticationUser={"username":"root","password":"root-secret"}',
 ]
 
-/** Runs mqadmin as the super user; each command must do what it says. */
+/** Runs mqadmin commands as the super user and asserts that they succeed. */
 async function administer({ namesrv }: Target, ...commands: readonly string[]): Promise<string> {
   const printed = await mqadminAs(
     root,
@@ -32,7 +32,7 @@ async function administer({ namesrv }: Target, ...commands: readonly string[]): 
   return printed.join('\n')
 }
 
-/** What a stock producer hears: the status of its send, or the code and the remark of its refusal. */
+/** Sends with a stock producer. Returns the send status, or the response code and remark of the error. */
 async function send(driver: Driver, namesrv: string, who: Signer, topic: string): Promise<string> {
   const id = `p-${who.secretKey}-${topic}`
   await driver.call('producer', { id, group: id, instance: id, namesrv, retries: 0, ...who })
@@ -73,13 +73,13 @@ async function usersAndRights(context: Context, serializer: 'JSON' | 'ROCKETMQ')
     await target.killLeader()
     const before = performance.now()
     while ((await send(driver, namesrv, app, 'orders')) !== 'SEND_OK') {
-      assert.ok(performance.now() - before < 45_000, 'the next leader takes what the last one took')
+      assert.ok(performance.now() - before < 45_000, 'the new leader accepts the same credentials')
       await pause(500)
     }
     assert.match(await send(driver, namesrv, { ...app, secretKey: 'wrong' }, 'orders'), /^16 .*check signature failed/s)
     await driver.call('push', { id: 'c', group: 'readers', topic: 'orders', namesrv, ...app })
     await until(
-      'what was sent by a user with the right',
+      'the authorized messages',
       () => driver.received('c').length >= 2,
       () => driver.received('c').length,
     )
@@ -107,7 +107,7 @@ async function usersAndRights(context: Context, serializer: 'JSON' | 'ROCKETMQ')
   }
 }
 
-/** Requests that stock clients make by themselves, each in its own way: they are part of producing and of consuming. */
+/** Covers the requests that stock clients issue implicitly while producing and consuming. */
 async function whatRightsAreFor(context: Context): Promise<void> {
   const checks = ['transactionTimeOut=1000', 'transactionCheckInterval=1000']
   const target = await startRaftmq({ settings: [...settings, ...checks] })
@@ -132,7 +132,7 @@ async function whatRightsAreFor(context: Context): Promise<void> {
     const orders = { topic: 'orders', namesrv, ...app }
     await driver.call('push', { id: 'c', group: 'app-ordered', ...orders, ...orderly })
     await until(
-      'the message of a transaction that ended when its producer was asked, twice',
+      'two deliveries of the transaction that was committed by check-back',
       () => driver.received('c').length >= 2,
       () => [driver.received('p'), driver.received('c')],
       60_000,
@@ -145,19 +145,19 @@ async function whatRightsAreFor(context: Context): Promise<void> {
     }
     assert.equal(dead, 1, 'dead letters')
 
-    // Long before it is asked: one that finds no queue at first looks again after twenty seconds.
+    // Start early: a consumer that finds no queue retries only after twenty seconds.
     await driver.call('push', { id: 'r', group: 'app-replying', ...orders, replyBy: 'p' })
     await driver.call('push', { id: 'w', group: 'app-popping', ...orders, serverRebalance: 1, failBelow: 1 })
     const times = (): readonly number[] => driver.received('w').map(({ reconsumeTimes }) => reconsumeTimes)
-    await until('what failed once and was popped again', () => times().length >= 2, times, 60_000)
+    await until('the POP redelivery', () => times().length >= 2, times, 60_000)
     const asking = { id: 'p', topic: 'orders', body: 'question', withinMs: 20_000 }
     assert.deepEqual(await driver.call('request', asking), { body: 'question!' })
-    await until('the question, twice', () => times().length >= 4, times)
+    await until('two deliveries of the request', () => times().length >= 4, times)
     await pause(11_000)
     assert.deepEqual(
       times().toSorted((a, b) => a - b),
       [0, 0, 1, 1],
-      'nothing that is acknowledged comes again',
+      'acknowledged messages are not redelivered',
     )
   } catch (error) {
     throw new Error(`${error instanceof Error ? error.message : String(error)}\n${target.said()}`, { cause: error })
@@ -221,7 +221,7 @@ async function byPlainAcl(context: Context): Promise<void> {
   }
 }
 
-/** The proxy knows users and rights from the brokers, and asks them as a user of its own. */
+/** The proxy reads users and ACLs from the brokers with its own credentials. */
 async function byProxy(): Promise<void> {
   const inner = 'innerClientAuthenticationCredentials={"accessKey":"proxy","secretKey":"proxy-secret"}'
   const target = await startRaftmq({ settings: [...settings, inner, 'exposeUserPasswords=true'] })
@@ -256,7 +256,7 @@ async function byProxy(): Promise<void> {
     assert.match(stdout, /^settled forgotten$/m)
     assert.notEqual((await run('app', 'wrong')).code, 0)
   } catch (error) {
-    const said = `${target.said()}\nThe proxy said:\n${proxy?.said().slice(-4_000) ?? ''}`
+    const said = `${target.said()}\nProxy output:\n${proxy?.said().slice(-4_000) ?? ''}`
     throw new Error(`${error instanceof Error ? error.message : String(error)}\n${said}`, { cause: error })
   } finally {
     await proxy?.close()
@@ -265,7 +265,7 @@ async function byProxy(): Promise<void> {
 }
 
 const own: Pick<Scenario, 'skip' | 'timeoutMs'> = {
-  skip: (target) => (target.name === 'raftmq' ? undefined : 'it starts RaftMQ'),
+  skip: (target) => (target.name === 'raftmq' ? undefined : 'only applies to RaftMQ'),
   timeoutMs: 240_000,
 }
 
@@ -297,24 +297,24 @@ export const access: readonly Scenario[] = [
   { ...own, name: 'access: ACL 1.0 is enforced from plain_acl.yml, and reloaded', run: byPlainAcl },
   {
     ...own,
-    name: 'access: stock clients do what mqadmin gave their user a right to, whoever leads',
+    name: 'access: stock clients get the permissions set by mqadmin, also after a failover',
     run: (context) => usersAndRights(context, 'JSON'),
   },
   {
     ...own,
-    name: 'access: who may produce and consume may do all that its client does by itself',
+    name: 'access: Pub and Sub permissions cover the implicit requests of stock clients',
     run: whatRightsAreFor,
   },
   {
     ...own,
-    name: 'access: clients that speak gRPC are let in by RocketMQ’s proxy with the users and rights of the brokers',
+    name: 'access: RocketMQ’s proxy authorizes gRPC clients with the brokers’ users and ACLs',
     timeoutMs: 400_000,
     isLong: true,
     run: byProxy,
   },
   {
     ...own,
-    name: 'access: clients with the binary header sign as those with JSON',
+    name: 'access: signatures work with the binary header',
     isLong: true,
     run: (context) => usersAndRights(context, 'ROCKETMQ'),
   },

@@ -1,4 +1,4 @@
-/** Commands of mqadmin that go on until they are stopped. */
+/** mqadmin commands that run until they are stopped. */
 import assert from 'node:assert/strict'
 import { ask } from '../support/ask.ts'
 import { linesOf, startJava, stop } from '../support/java.ts'
@@ -6,7 +6,7 @@ import { classPath } from '../support/maven.ts'
 import { leaderAddress } from '../support/raftmq.ts'
 import { type Scenario, until } from '../support/scenario.ts'
 
-/** Runs the command until `holds`; all lines it printed by then. */
+/** Runs the command until `condition` is true and returns its output lines. */
 async function runUntil(
   words: readonly string[],
   what: string,
@@ -27,7 +27,7 @@ async function runUntil(
       },
       () => lines,
     )
-    assert.equal(child.exitCode, null, 'it goes on')
+    assert.equal(child.exitCode, null, 'the command is still running')
   } finally {
     await stop(child)
   }
@@ -37,7 +37,7 @@ async function runUntil(
 
 export const adminEndless: readonly Scenario[] = [
   {
-    name: 'mqadmin clusterRT sends to every broker group again and again, and none of it fails',
+    name: 'mqadmin clusterRT sends repeatedly without failures',
     async run({ target }) {
       const words = ['clusterRT', '-n', target.namesrv, '-a', '5', '-i', '1']
       const row = new RegExp(`^${target.cluster} +${target.brokers[0]} +[\\d.]+ +5 +0 *$`)
@@ -47,7 +47,7 @@ export const adminEndless: readonly Scenario[] = [
     },
   },
   {
-    name: 'mqadmin startMonitoring consumes what brokers say of moved offsets, and goes on',
+    name: 'mqadmin startMonitoring starts its consumer and keeps running',
     async run({ target }) {
       const leader = await leaderAddress(target.namesrv)
       const isConsuming = async (): Promise<boolean> =>

@@ -3,7 +3,10 @@ import { mqadminAll } from '../support/admin.ts'
 import { leaderAddress } from '../support/raftmq.ts'
 import type { Scenario } from '../support/scenario.ts'
 
-/** What a group here has nothing for, and what the tool says of that, which keeps some reasons to itself; LEADER stands for its address, CLUSTER and BROKER for names. */
+/**
+ * Unsupported commands and the output expected from mqadmin, which hides some remarks. LEADER, CLUSTER and BROKER are
+ * placeholders.
+ */
 const refused: readonly { readonly command: string; readonly says: RegExp }[] = [
   { command: 'addBroker -c LEADER -b /none', says: /no broker containers/ },
   { command: 'removeBroker -c LEADER -b CLUSTER:BROKER:1', says: /no broker containers/ },
@@ -35,8 +38,8 @@ const refused: readonly { readonly command: string; readonly says: RegExp }[] = 
 
 export const adminRefusals: readonly Scenario[] = [
   {
-    name: 'mqadmin is told why of every command that is not supported',
-    skip: (target) => (target.name === 'raftmq' ? undefined : 'stock brokers have most of it'),
+    name: 'unsupported mqadmin commands fail with an explanation',
+    skip: (target) => (target.name === 'raftmq' ? undefined : 'stock brokers support most of these commands'),
     async run(context) {
       const { namesrv, cluster, brokers } = context.target
       const words = { LEADER: await leaderAddress(namesrv), CLUSTER: cluster, BROKER: brokers[0] ?? '' }
@@ -51,7 +54,11 @@ export const adminRefusals: readonly Scenario[] = [
       const silent = refused.flatMap(({ command, says }, at) =>
         says.test(printed[at] ?? '') ? [] : [`${command}\n${(printed[at] ?? '').slice(0, 600)}`],
       )
-      assert.equal(silent.length, 0, `${silent.length} of ${refused.length} are not told:\n${silent.join('\n\n')}`)
+      assert.equal(
+        silent.length,
+        0,
+        `${silent.length} of ${refused.length} commands print no explanation:\n${silent.join('\n\n')}`,
+      )
       context.note(`${refused.length} commands`)
     },
   },

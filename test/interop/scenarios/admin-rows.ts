@@ -1,9 +1,9 @@
 /**
- * What is asked of mqadmin against both brokers. Not here: what never ends (`admin-endless.ts`); what is not supported
- * (`admin-refusals.ts`); dumpCompactionLog and exportMetadataInRocksDB, which read files of their own machine.
+ * mqadmin commands whose output is compared between both brokers. Excluded: long-running commands, unsupported
+ * commands, and dumpCompactionLog and exportMetadataInRocksDB, which read local files.
  */
 
-/** Where a command is run: words of the table's commands stand for these. */
+/** Values for the placeholders in the commands. */
 export interface Place {
   readonly leader: string
   readonly cluster: string
@@ -14,30 +14,30 @@ export interface Place {
   readonly made: string
   readonly producers: string
   readonly messageId: string
-  /** The id of the same message by its place in the log. */
+  /** The offset message id of the same message. */
   readonly storedId: string
-  /** A folder with the files that commands read. */
+  /** The directory with the commands' input files. */
   readonly folder: string
 }
 
 export interface Row {
   readonly command: string
-  /** What differs from run to run in a line, beside what does in all of them: only where it stands is compared. */
+  /** Additional run-dependent text to mask before comparing. */
   readonly masks?: RegExp
-  /** Lines in any order, of which there may be more than stock prints. */
+  /** Ignore line order and allow extra lines. */
   readonly mayAdd?: boolean
-  /** Lines that only stock prints: of what a group here has not. */
+  /** Lines about features that RaftMQ does not have. */
   readonly lacks?: RegExp
-  /** Of `key: value` only the keys are compared. */
+  /** Compare only the keys of `key: value` lines. */
   readonly keysOnly?: boolean
-  /** Why it does not print the same; it must print something, and no stack trace unless stock does too. */
+  /** Why the output differs. It must still be non-empty, with no stack trace unless the stock broker causes one too. */
   readonly differs?: string
 }
 
-/** What is compared, in this order: commands that change something are looked at by those behind them. */
+/** Order matters: later commands observe the changes of earlier ones. */
 export const table: readonly Row[] = [
-  // First, while only the scenario's clients have been there. Commands further down start producers and consumers of their own,
-  // and whether a broker still lists one of those depends on whether it lived to send a heartbeat.
+  // Run first: later commands start their own clients, which are listed only if they lived long enough to send a
+  // heartbeat.
   { command: 'producer -b LEADER', mayAdd: true },
   { command: 'updateTopic -c CLUSTER -t MADE -r 3 -w 3' },
   { command: 'updateTopicPerm -c CLUSTER -t MADE -p 4' },
@@ -45,7 +45,7 @@ export const table: readonly Row[] = [
   { command: 'updateSubGroupList -c CLUSTER -f FOLDER/groups.json' },
   { command: 'topicList', mayAdd: true, lacks: /_ROCKSDB_/ },
   { command: 'topicList -c', mayAdd: true, lacks: /_ROCKSDB_/ },
-  // A stock broker's timers are a second behind now and then.
+  // A stock broker's timer wheel sometimes lags by a second.
   { command: 'clusterList', mayAdd: true, masks: /\b[01](?=-\d+\()/g },
   { command: 'clusterList -m', mayAdd: true, masks: /\d+ \d+$/g },
   { command: 'topicRoute -t TOPIC -l' },
@@ -60,7 +60,7 @@ export const table: readonly Row[] = [
   { command: 'getConsumerConfig -g MADE' },
   { command: 'setConsumeMode -c CLUSTER -t TOPIC -g MADE -m POP -q 8' },
   { command: 'deleteSubGroup -c CLUSTER -g MADE -r true' },
-  // Of one topic: that of retries gets its line some 40 s after the consumer's start, with its first offset.
+  // Limit to one topic: the retry topic appears only with its first offset, about 40 s after the consumer starts.
   { command: 'consumerProgress -g GROUP -t TOPIC' },
   { command: 'consumerStatus -g GROUP' },
   { command: 'cleanExpiredCQ -b LEADER' },
@@ -98,8 +98,7 @@ export const table: readonly Row[] = [
   { command: 'deleteKvConfig -s tests -k one' },
   { command: 'wipeWritePerm -b BROKER', masks: /\d+$/g },
   { command: 'addWritePerm -b BROKER', masks: /\d+$/g },
-  // The last two are of the last minute, while there is no full hour: what that holds depends on how long all this took.
-  // So does whether `-a` would take the topic for active, and print it.
+  // The last two columns cover the last minute and depend on timing, as does the topic's inclusion with `-a`.
   { command: 'statsAll -t TOPIC', masks: /\d+(?= DECIMAL)|\d+ \d+$/g },
   { command: 'queryMsgTraceById -i MESSAGE' },
 ]

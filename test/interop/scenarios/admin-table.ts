@@ -15,10 +15,10 @@ import { closeAll, startAll, type Target } from '../support/target.ts'
 export const adminTable: readonly Scenario[] = [
   {
     name: 'mqadmin prints the same lines as against a stock broker',
-    skip: (target) => (target.name === 'raftmq' ? undefined : 'it is what is compared with'),
+    skip: (target) => (target.name === 'raftmq' ? undefined : 'the stock broker is the reference'),
     timeoutMs: 240_000,
     async run(context) {
-      // Both are new and ours alone: it wipes a broker's write permission, and lists who is connected.
+      // Use dedicated clusters: the commands wipe write permissions and list connected clients.
       const targets = await startAll([startRaftmq, startStock])
       try {
         const names = ['topic', 'group', 'idle', 'made', 'p'].map((stem) => context.name(`table-${stem}`))
@@ -44,11 +44,11 @@ export const adminTable: readonly Scenario[] = [
     },
   },
   {
-    name: 'mqadmin lists no command that docs/compatibility.md does not name',
+    name: 'docs/compatibility.md lists every mqadmin command',
     skip: (target) => (target.name === 'raftmq' ? undefined : 'the page is about RaftMQ'),
     async run(context) {
       const commands = await mqadminCommands()
-      assert.ok(commands.length > 80, `only ${commands.length} commands are read`)
+      assert.ok(commands.length > 80, `only ${commands.length} commands were found`)
       const page = readFileSync(join(checkout, 'docs/compatibility.md'), 'utf8')
       const rows = page.split('\n').filter((line) => line.startsWith('| '))
       const named = new Set(rows.flatMap((row) => (row.split('|')[1] ?? '').split(',').map((name) => name.trim())))
@@ -61,7 +61,7 @@ export const adminTable: readonly Scenario[] = [
   },
 ]
 
-/** The same topic, group, messages and clients, and then all commands. */
+/** Creates the same topic, groups, messages and clients on `target`, then runs all commands. */
 async function printedBy(target: Target, names: readonly string[]): Promise<string[]> {
   const [topic = '', group = '', idle = '', made = '', producers = ''] = names
   const driver = await Driver.start({ release: 'client-5.5', namesrv: target.namesrv })
@@ -84,7 +84,7 @@ async function printedBy(target: Target, names: readonly string[]): Promise<stri
     )
     const leader = await leaderAddress(target.namesrv)
     await areCommitted(leader, topic, group)
-    // Traces are sent by a client of their own, with heartbeats of its own (AsyncTraceDispatcher).
+    // Traces are sent by a separate client with its own heartbeats (AsyncTraceDispatcher).
     for (const name of [producers, `_INNER_TRACE_PRODUCER-${producers}-PRODUCE-1`]) await isConnected(leader, name)
     const [broker = ''] = target.brokers
     const [messageId, storedId] = [sent[1]?.msgId ?? '', sent[1]?.offsetMsgId ?? '']
@@ -122,7 +122,7 @@ function wordsOf(command: string, place: Place): string[] {
   return command.split(' ').map((word) => word.replace(/[A-Z]{4,}/, (name) => words[name] ?? name))
 }
 
-/** Lines without what differs from run to run, each once, in order. */
+/** Masks run-dependent text and removes duplicate lines. */
 function linesOf(printed: string, masks: RegExp | undefined): string[] {
   const lines = printed
     .replaceAll(/\d+\.\d+\.\d+\.\d+@[\d#]+/g, 'CLIENT')

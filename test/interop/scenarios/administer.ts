@@ -8,7 +8,7 @@ import { leaderAddress } from '../support/raftmq.ts'
 import { type Scenario, until } from '../support/scenario.ts'
 import { mqadmin } from '../support/stock.ts'
 
-/** The cells of an mqadmin table, a row an array; comment and header lines begin with `#`. */
+/** Splits an mqadmin table into rows of cells. Header and comment lines start with `#`. */
 function rows(printed: string): string[][] {
   return printed
     .split('\n')
@@ -18,7 +18,7 @@ function rows(printed: string): string[][] {
 
 type Look = readonly [command: string, printsAtLeast: string]
 
-/** All in one process, one after the other. */
+/** Runs the commands sequentially in one process and checks their output. */
 async function prints(namesrv: string, looks: readonly Look[], release?: Release): Promise<void> {
   const words = looks.map(([command]) => command.split(' '))
   const printed = await mqadminAll(namesrv, words, release)
@@ -47,7 +47,7 @@ export const administer: readonly Scenario[] = [
     },
   },
   {
-    name: 'mqadmin updateTopic makes a topic that topicRoute, topicList and topicStatus show',
+    name: 'mqadmin updateTopic creates a topic that topicRoute, topicList and topicStatus show',
     async run(context) {
       const { target } = context
       const topic = context.name('administered')
@@ -57,7 +57,7 @@ export const administer: readonly Scenario[] = [
       await driver.call('producer', { id: 'p', group: context.name('p-administered') })
       await driver.send('p', { topic, body: 'counted', count: 60 })
       const route = await mqadmin(target.namesrv, 'topicRoute', '-t', topic)
-      // mqadmin prints the route as fastjson's JSON: numbers as keys stand without quotes.
+      // fastjson prints numeric keys without quotes.
       const text = route.slice(route.indexOf('{'), route.lastIndexOf('}') + 1)
       const parsed = parseJson<{
         queueDatas: { brokerName: string; readQueueNums: number; writeQueueNums: number; perm: number }[]
@@ -136,7 +136,7 @@ export const administer: readonly Scenario[] = [
     },
   },
   {
-    name: 'mqadmin sees connections, configuration and runtime, makes and deletes groups and topics, finds messages',
+    name: 'mqadmin shows connections, configuration and runtime info, manages groups and topics, and finds messages',
     timeoutMs: 120_000,
     async run(context) {
       const { target } = context
@@ -174,7 +174,7 @@ export const administer: readonly Scenario[] = [
     },
   },
   {
-    name: 'mqadmin 4.9.8: topics, groups, messages, offsets and statistics are made, shown and deleted',
+    name: 'mqadmin 4.9.8 manages topics, groups and offsets, and shows messages and statistics',
     timeoutMs: 120_000,
     async run(context) {
       const { target } = context

@@ -7,7 +7,7 @@ const bodiesOf = (received: readonly Received[]): string[] => received.map(({ bo
 const numbered = (stem: string, count: number): string[] =>
   Array.from({ length: count }, (_, i) => `${stem}-${i}`).sort()
 
-/** Waits until a group has so many dead letters. */
+/** Waits until the group has `count` dead letters. */
 async function areDead(driver: Driver, group: string, broker: string, count: number): Promise<void> {
   const end = { id: 'p', topic: `%DLQ%${group}`, broker, queueId: 0, of: 'max' }
   let found = 0
@@ -20,7 +20,7 @@ async function areDead(driver: Driver, group: string, broker: string, count: num
 
 export const consume: readonly Scenario[] = [
   {
-    name: 'two push consumers of a group share the queues and take every message once',
+    name: 'two push consumers share the queues and receive every message once',
     async run(context) {
       const topic = context.name('cluster')
       const group = context.name('c-cluster')
@@ -31,11 +31,11 @@ export const consume: readonly Scenario[] = [
       await one.call('push', { id: 'c', group, topic })
       await two.call('push', { id: 'c', group, topic })
       await until(
-        'the first',
+        'the first message',
         () => one.received('c').length + two.received('c').length > 0,
         () => 0,
       )
-      // The notice (40) makes both rebalance at once instead of after 20 s.
+      // NOTIFY_CONSUMER_IDS_CHANGED makes both rebalance immediately instead of after 20 s.
       await pause(3_000)
       await one.send('p', { topic, body: 'shared', count: 100 })
       const all = (): Received[] => [...one.received('c'), ...two.received('c')]
@@ -45,7 +45,7 @@ export const consume: readonly Scenario[] = [
         () => all().length,
       )
       await pause(500)
-      // The first may come again: its queue can change hands before the offset is committed.
+      // The first message may be redelivered: its queue can be reassigned before the offset is committed.
       const shared = all().filter(({ body }) => body !== 'first')
       assert.deepEqual(bodiesOf(shared), numbered('shared', 100))
       for (const driver of [one, two]) {
@@ -60,7 +60,7 @@ export const consume: readonly Scenario[] = [
     },
   },
   {
-    name: 'broadcast consumers take every message each',
+    name: 'each broadcast consumer receives every message',
     async run(context) {
       const topic = context.name('broadcast')
       const group = context.name('c-broadcast')
@@ -82,7 +82,7 @@ export const consume: readonly Scenario[] = [
     },
   },
   {
-    name: 'a failing listener is given the message again with reconsumeTimes, then it goes to the dead letters',
+    name: 'a failed message is redelivered with reconsumeTimes, then dead-lettered',
     async run(context) {
       const topic = context.name('failing')
       const group = context.name('c-failing')
@@ -107,7 +107,7 @@ export const consume: readonly Scenario[] = [
     },
   },
   {
-    name: 'an orderly consumer sees each shard in the order it was sent',
+    name: 'an orderly consumer receives each shard in send order',
     async run(context) {
       const topic = context.name('orderly')
       const driver = await context.driver({ release })
@@ -133,13 +133,13 @@ export const consume: readonly Scenario[] = [
     },
   },
   {
-    name: 'a message that an orderly consumer cannot take holds up its queue, then it goes to the dead letters',
+    name: 'a failing message blocks its ordered queue until it is dead-lettered',
     async run(context) {
       const topic = context.name('stuck')
       const group = context.name('c-stuck')
       const driver = await context.driver({ release })
       await driver.call('producer', { id: 'p', group: context.name('p-stuck') })
-      // With one shard all are in one queue.
+      // One shard puts all messages in the same queue.
       const sent = await driver.send('p', { topic, body: 'step', count: 3, shards: 1 })
       await driver.call('push', { id: 'c', group, topic, orderly: 1, failBelow: 99, maxReconsumeTimes: 2 })
       await until(
@@ -156,7 +156,7 @@ export const consume: readonly Scenario[] = [
     },
   },
   {
-    name: 'a subscription by tags takes only those',
+    name: 'a tag subscription receives only matching messages',
     async run(context) {
       const topic = context.name('tags')
       const driver = await context.driver({ release })
@@ -174,7 +174,7 @@ export const consume: readonly Scenario[] = [
     },
   },
   {
-    name: 'a lite pull consumer polls, commits and goes on where it stopped',
+    name: 'a lite pull consumer polls, commits and resumes',
     async run(context) {
       const topic = context.name('lite')
       const group = context.name('c-lite')
@@ -202,7 +202,7 @@ export const consume: readonly Scenario[] = [
     },
   },
   {
-    name: 'a restarted consumer goes on at its committed offsets',
+    name: 'a restarted consumer resumes at its committed offsets',
     async run(context) {
       const topic = context.name('resume')
       const group = context.name('c-resume')
@@ -230,7 +230,7 @@ export const consume: readonly Scenario[] = [
     },
   },
   {
-    name: 'a message sent while a consumer waits is delivered at once',
+    name: 'a long-polling consumer receives a new message immediately',
     async run(context) {
       const topic = context.name('long-poll')
       const driver = await context.driver({ release })
@@ -238,7 +238,7 @@ export const consume: readonly Scenario[] = [
       await driver.send('p', { topic, body: 'first', count: 4 })
       await driver.call('push', { id: 'c', group: context.name('c-long-poll'), topic })
       await until(
-        'the first',
+        'the first message',
         () => driver.received('c').length >= 4,
         () => driver.received('c').length,
       )

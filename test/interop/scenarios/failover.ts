@@ -9,7 +9,7 @@ const bars = { sendMs: 5_000, deliveryMs: 8_000 }
 
 interface Trouble {
   readonly release: Release
-  /** Each thread keeps to one queue, and the consumer takes the queues in order. */
+  /** Each thread sends to one queue, and the consumer is orderly. */
   readonly ordered?: boolean
   readonly seconds: number
   readonly happen: (target: Target) => Promise<void>
@@ -23,7 +23,7 @@ interface Outcome {
   readonly deliveryGapMs: number
 }
 
-/** Steady sends and a push consumer with the client's default settings, and what became of them through trouble. */
+/** Runs a steady producer and a push consumer with default settings, injects a fault and returns the results. */
 async function loaded(context: Context, { release, ordered = false, seconds, happen }: Trouble): Promise<Outcome> {
   const topic = context.name('failover')
   const producing = await context.driver({ release })
@@ -33,7 +33,7 @@ async function loaded(context: Context, { release, ordered = false, seconds, hap
   const listener = ordered ? { orderly: 1 } : {}
   await consuming.call('push', { id: 'c', group: context.name('c-failover'), topic, ...listener })
   await until(
-    'the first',
+    'the first message',
     () => consuming.received('c').length > 0,
     () => 0,
   )
@@ -61,12 +61,12 @@ async function loaded(context: Context, { release, ordered = false, seconds, hap
   const sendGapMs = since(acks.map(({ t }) => t))
   const deliveryGapMs = since(received.map(({ t }) => t))
   const again = received.length - new Set(received.map(({ body }) => body)).size
-  context.note(`${acks.length} acknowledged, ${nacks.length} failed, ${again} delivered again`)
+  context.note(`${acks.length} acknowledged, ${nacks.length} failed, ${again} redelivered`)
   context.note(`longest gap ${sendGapMs} ms in sends, ${deliveryGapMs} ms in deliveries`)
   for (const text of new Set(nacks.map(({ error }) => `${error?.class} ${error?.code}`)))
     context.note(`failed: ${text}`)
   const last = acks.at(-1)?.t ?? 0
-  assert.ok(last > troubled + (seconds - 1) * 1_000, 'sends go on to the end')
+  assert.ok(last > troubled + (seconds - 1) * 1_000, 'sends succeed until the end of the run')
   return { acks, nacks, received, sendGapMs, deliveryGapMs }
 }
 
@@ -103,7 +103,7 @@ export const failover: readonly Scenario[] = [
     'client-5.5',
     'kill -9 of the leader under a stock producer and push consumer: nothing acknowledged is missing',
   ),
-  // Its pull that was under way at the kill is given up after 30 s, whichever broker dies.
+  // The 4.9 client waits 30 s for a pull that was in flight during the kill, with any broker.
   {
     ...killed('client-4.9', 'kill -9 of the leader under a 4.9 client: nothing acknowledged is missing', 40_000),
     isLong: true,
@@ -122,7 +122,7 @@ export const failover: readonly Scenario[] = [
       const seen = new Set<string | null>()
       for (const message of received) {
         const [shard, number] = message.body?.split('-') ?? []
-        // What is delivered again after a rebalance is old news; what is new must follow what went before.
+        // Skip redeliveries after a rebalance. First deliveries must be in order.
         if (shard === undefined || number === undefined || seen.has(message.body)) continue
         seen.add(message.body)
         const before = last.get(shard)
@@ -136,7 +136,7 @@ export const failover: readonly Scenario[] = [
   },
   {
     name: 'leadership moves eight times under a stock producer and push consumer: no send fails',
-    skip: (target) => (target.moveLeader === undefined ? 'this target does not move leadership' : undefined),
+    skip: (target) => (target.moveLeader === undefined ? 'this target cannot transfer leadership' : undefined),
     timeoutMs: 180_000,
     async run(context) {
       const { nacks } = await loaded(context, { release: 'client-5.5', seconds: 5, happen: moveLeaderEightTimes })
@@ -146,7 +146,7 @@ export const failover: readonly Scenario[] = [
   {
     name: 'all nodes are restarted in turn under a stock producer and push consumer with default retries: no send fails',
     isLong: true,
-    skip: (target) => (target.restartAll === undefined ? 'this target is not restarted' : undefined),
+    skip: (target) => (target.restartAll === undefined ? 'this target has no rolling restart' : undefined),
     timeoutMs: 240_000,
     async run(context) {
       const { nacks } = await loaded(context, {
@@ -158,9 +158,9 @@ export const failover: readonly Scenario[] = [
     },
   },
   {
-    name: 'topics and consumer offsets acknowledged before a kill are there after it',
+    name: 'topics and consumer offsets survive a leader kill',
     skip: ({ name }) =>
-      name === 'stock' ? 'a stock broker writes consumer offsets every five seconds only' : undefined,
+      name === 'stock' ? 'a stock broker persists consumer offsets only every five seconds' : undefined,
     timeoutMs: 120_000,
     async run(context) {
       const { target } = context
@@ -177,7 +177,7 @@ export const failover: readonly Scenario[] = [
         () => before.received('c').length,
       )
       await pause(500)
-      // A consumer that closes commits its offsets, one-way.
+      // A consumer commits its offsets with one-way requests when it closes.
       await before.call('close', { id: 'c' })
       await pause(500)
       await target.killLeader()

@@ -1,4 +1,4 @@
-/** What applications do less often, by the stock client. */
+/** Less common features of the stock client. */
 import assert from 'node:assert/strict'
 import { areCommitted } from '../support/committed.ts'
 import type { Driver, Received } from '../support/driver.ts'
@@ -14,7 +14,7 @@ const stems = (received: readonly Received[]): Set<string> =>
 
 async function producing(context: Context, stem: string, given: Readonly<Record<string, string>> = {}) {
   const driver = await context.driver({ release })
-  // The time of a first send includes that of loading classes, and up to ten JVMs do that at once.
+  // The first send includes class loading, and up to ten JVMs may start at the same time.
   await driver.call('producer', { id: 'p', group: context.name(`p-${stem}`), timeoutMs: 20_000, ...given })
   return { driver, topic: context.name(stem), group: context.name(`c-${stem}`) }
 }
@@ -43,14 +43,14 @@ export const features: readonly Scenario[] = [
           const given = { id: 'c', group, topic, strategy, broker }
           await driver.call('push', { ...given, queues: '0,1' })
           await other.call('push', { ...given, queues: '2,3' })
-          // The notice (40) makes both rebalance at once instead of after 20 s.
+          // NOTIFY_CONSUMER_IDS_CHANGED makes both rebalance immediately instead of after 20 s.
           await pause(4_000)
           await driver.send('p', { topic, body: 'shared', count: 40 })
           const all = (): Received[] => [...driver.received('c'), ...other.received('c')]
           const shared = (): string[] => bodiesOf(all().filter(({ body }) => body !== 'first'))
           await until('40 messages', () => shared().length >= 40, shared, 60_000)
           assert.equal(new Set(shared()).size, 40)
-          assert.equal(shared().length, 40, 'nobody takes a queue that another has')
+          assert.equal(shared().length, 40, 'no queue has two owners')
         }),
       )
     },
@@ -82,7 +82,7 @@ export const features: readonly Scenario[] = [
     },
   },
   {
-    name: 'bodies that producers compress with zlib, lz4 and zstd arrive as they were',
+    name: 'bodies compressed with zlib, lz4 and zstd arrive intact',
     async run(context) {
       const { driver, topic, group } = await producing(context, 'compressed')
       await driver.send('p', { topic, body: 'first' })
@@ -100,10 +100,10 @@ export const features: readonly Scenario[] = [
     },
   },
   {
-    name: 'keys and tags whose hashes collide are told apart',
+    name: 'keys and tags with colliding hashes are distinguished',
     async run(context) {
       const { driver, topic, group } = await producing(context, 'collide')
-      // "Aa" and "BB" have one hash code in Java.
+      // "Aa" and "BB" have the same hash code in Java.
       for (const name of ['Aa', 'BB']) await driver.send('p', { topic, body: name, tags: name, keys: name })
       await driver.call('push', { id: 'c', group, topic, tags: 'Aa' })
       assert.deepEqual(bodiesOf(await came(driver, 'c', 1)), ['Aa'])
@@ -121,7 +121,7 @@ export const features: readonly Scenario[] = [
     },
   },
   {
-    name: 'a group whose offsets are reset while it consumes begins again where it was told',
+    name: 'an offset reset takes effect on a running consumer',
     timeoutMs: 120_000,
     async run(context) {
       const { driver, topic, group } = await producing(context, 'reset')
@@ -136,7 +136,7 @@ export const features: readonly Scenario[] = [
     },
   },
   {
-    name: 'a reset of offsets outlives the consumer that was told of it a moment ago',
+    name: 'an offset reset survives the crash of the consumer that was notified',
     timeoutMs: 120_000,
     async run(context) {
       const { driver, topic, group } = await producing(context, 'doomed')
@@ -146,13 +146,13 @@ export const features: readonly Scenario[] = [
       await came(doomed, 'c', 10)
       await areCommitted(await leaderAddress(context.target.namesrv), topic, group)
       await mqadmin(context.target.namesrv, 'resetOffsetByTime', '-g', group, '-t', topic, '-s', '0')
-      // A stock client commits every five seconds, also while it finds out.
+      // A stock client commits every five seconds, also while it processes the reset.
       await pause(6_000)
       doomed.kill()
       await driver.call('push', { id: 'c', group, topic })
       const again = (): Received[] => [...doomed.received('c').slice(10), ...driver.received('c')]
       await until(
-        'every message comes again to one of them',
+        'every message is redelivered to one of the consumers',
         () => new Set(bodiesOf(again())).size === 10,
         () => bodiesOf(again()),
         60_000,
@@ -160,7 +160,7 @@ export const features: readonly Scenario[] = [
     },
   },
   {
-    name: 'a namespace keeps its topics and groups apart from those of the same names outside',
+    name: 'a namespace isolates topics and groups of the same name',
     async run(context) {
       const { driver, topic, group } = await producing(context, 'spaced')
       const namespace = context.name('NS')
@@ -181,7 +181,7 @@ export const features: readonly Scenario[] = [
     },
   },
   {
-    name: 'the traces of a send and of its consumption are found by the message’s id',
+    name: 'send and consume traces are found by message id',
     timeoutMs: 120_000,
     async run(context) {
       const { driver, topic, group } = await producing(context, 'traced', { trace: '1' })

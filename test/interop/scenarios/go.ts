@@ -7,7 +7,7 @@ import type { Scenario } from '../support/scenario.ts'
 const COUNT = 30
 const missing = await whyNoGo()
 
-/** What test/interop/go prints. */
+/** The output of test/interop/go. */
 interface Report {
   readonly sync: readonly { status: number; msgId: string; offsetMsgId: string; queueId: number; queueOffset: number }[]
   readonly async: number

@@ -1,4 +1,4 @@
-/** All scenarios, by what they can run beside. */
+/** All scenarios, grouped by the isolation that they need. */
 import { access } from './access.ts'
 import { adminEndless } from './admin-endless.ts'
 import { adminRefusals } from './admin-refusals.ts'
@@ -29,7 +29,7 @@ import { tls } from './tls.ts'
 import { traces } from './traces.ts'
 import type { Scenario } from '../support/scenario.ts'
 
-/** Beside each other, in one cluster. */
+/** These run concurrently in one cluster. */
 export const together: readonly Scenario[] = [
   ...smokes,
   ...consume,
@@ -55,7 +55,7 @@ export const together: readonly Scenario[] = [
   ...tls,
 ]
 
-/** They stop nodes or move leadership, which disturbs others: one at a time in a cluster. */
+/** These stop nodes or transfer leadership, so each needs a cluster to itself. */
 export const alone: readonly Scenario[] = [
   ...popFailover,
   ...orderedPopFailover,
@@ -67,7 +67,7 @@ export const alone: readonly Scenario[] = [
   ...requestsOverTwoNodes,
 ]
 
-/** They measure how long clients stand still under load: with no other scenario beside them. */
+/** These measure client stalls under load, so no other scenario may run at the same time. */
 export const measured: readonly Scenario[] = failover
 
 export const all: readonly Scenario[] = [...together, ...alone, ...measured]

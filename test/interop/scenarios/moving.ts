@@ -1,4 +1,4 @@
-/** Who moves from RocketMQ: a stock broker's own files. */
+/** Migration from the metadata files of a stock broker. */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { rmSync, writeFileSync } from 'node:fs'
@@ -23,21 +23,21 @@ interface Imported {
   readonly detail: string
 }
 
-/** Of `consumerOffset.json`: by `topic@group`, then by queue. */
+/** `consumerOffset.json`: offsets by `topic@group`, then by queueId. */
 interface OffsetsFile {
   readonly offsetTable?: Readonly<Record<string, Readonly<Record<string, number>>>>
 }
 
 /**
- * Copies the broker's files into `folder`; the offsets that they have of `topic@group`. None where a file is not there, or not
- * whole: to write one, the broker first moves the old one away (RocketMQ ConfigManager.persist).
+ * Copies the broker's files into `directory` and returns the offsets of `topic@group`. Returns an empty list if a file
+ * is missing or incomplete: the broker renames the old file before writing a new one (RocketMQ ConfigManager.persist).
  */
 function copyFiles(stock: StockTarget, folder: string, topicAtGroup: string): number[] {
   try {
     return files.flatMap((file) => {
       const text = stock.configuration(file).toString()
       writeFileSync(join(folder, file), text)
-      // fastjson writes names that are numbers without quotes.
+      // fastjson writes numeric keys without quotes.
       const { offsetTable } = parseJson<OffsetsFile>(text.replaceAll(/(?<=[{,]\s*)\d+(?=:)/g, '"$&"'))
       return Object.values(offsetTable?.[topicAtGroup] ?? {})
     })
@@ -48,8 +48,8 @@ function copyFiles(stock: StockTarget, folder: string, topicAtGroup: string): nu
 
 export const moving: readonly Scenario[] = [
   {
-    name: 'raftmq import takes over topics, groups and offsets from the files of a stock broker',
-    skip: (target) => (target.name === 'raftmq' ? undefined : 'it is RaftMQ that takes them over'),
+    name: 'raftmq import reads topics, groups and offsets from the files of a stock broker',
+    skip: (target) => (target.name === 'raftmq' ? undefined : 'only applies to RaftMQ'),
     timeoutMs: 120_000,
     async run(context) {
       const { target } = context
@@ -78,7 +78,7 @@ export const moving: readonly Scenario[] = [
           () => driver.received('c').length,
         )
         await areCommitted(await leaderAddress(stock.namesrv), names.copied, names.group, 3)
-        // It writes them every half second, but not in its first ten.
+        // The broker persists the files every 500 ms, starting ten seconds after start-up.
         await until(
           'the files of the stock broker',
           () => copyFiles(stock, folder, `${names.copied}@${names.group}`).join() === '3,3,3,3',
@@ -89,7 +89,7 @@ export const moving: readonly Scenario[] = [
         await stock.close()
       }
       try {
-        // The messages were copied by whoever moves: only then has the group a place among them.
+        // Offsets can be imported only after the operator has copied the messages.
         const here = await context.driver({ release: 'client-5.5' })
         await here.call('producer', { id: 'p', group: context.name('p-moved') })
         await mqadminAll(target.namesrv, [

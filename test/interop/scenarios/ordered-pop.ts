@@ -1,6 +1,6 @@
 /**
- * Pops in order by the stock client. Its consumers never ask for them; its public `MQClientAPIExt` does, by which
- * RocketMQ's proxy serves FIFO groups.
+ * Ordered POP through the stock client. Only `MQClientAPIExt`, which RocketMQ's proxy uses for FIFO groups, issues
+ * these requests.
  */
 import assert from 'node:assert/strict'
 import { ask } from '../support/ask.ts'
@@ -10,7 +10,7 @@ import { type Context, type Scenario, pause } from '../support/scenario.ts'
 
 const NONE = 'POLLING_NOT_FOUND'
 
-/** Messages m-0, m-1, … in the one queue of a topic. */
+/** Sends m-0, m-1, … to a single-queue topic and starts a client for it. */
 async function popperOf(context: Context, stem: string, count: number): Promise<OrderedPopper> {
   const { namesrv } = context.target
   const [topic, group] = [context.name(stem), context.name(`c-${stem}`)]
@@ -27,7 +27,7 @@ async function popperOf(context: Context, stem: string, count: number): Promise<
 
 export const orderedPop: readonly Scenario[] = [
   {
-    name: 'a stock client’s ordered pop gives nothing more until all that it gave is acknowledged',
+    name: 'an ordered POP returns nothing until the previous messages are acknowledged',
     async run(context) {
       const popper = await popperOf(context, 'ordered-pop', 6)
       try {
@@ -55,7 +55,7 @@ export const orderedPop: readonly Scenario[] = [
 
 export const orderedPopFailover: readonly Scenario[] = [
   {
-    name: 'a stock client’s ordered pop waits for its acknowledgements over kills of the leader, and goes on behind them',
+    name: 'ordered POP keeps its state across leader kills',
     skip: (target) => (target.nodes < 3 ? 'there is no other node' : undefined),
     timeoutMs: 120_000,
     async run(context) {

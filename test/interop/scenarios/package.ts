@@ -1,9 +1,9 @@
-/** The package as others have it: its modules, its types, its command, and OpenTelemetry installed beside it. */
+/** Tests the installed package: modules, types, CLI and OpenTelemetry integration. */
 import assert from 'node:assert/strict'
 import { type Compiler, InstalledPackage } from '../support/installed-package.ts'
 import type { Scenario } from '../support/scenario.ts'
 
-/** What an application imports, and the types it gets. */
+/** Application code that must type-check against the published declarations. */
 const typed = `
 import { Producer, PullConsumer, PushConsumer, TypedTopic, json, sql, type ReceivedMessage, type SendResult } from 'raftmq/client'
 import { startCluster, type Cluster } from 'raftmq'
@@ -16,9 +16,9 @@ void push.run((message: ReceivedMessage) => message.body.toString())
 void new PullConsumer({ namesrv: 'a:1', group: 'g' }).poll({ timeoutMs: 1 })
 export const cluster: Promise<Cluster> = startCluster({ nodes: 1 })
 
-// @ts-expect-error -- a producer needs to know where the name server is
+// @ts-expect-error -- namesrv is required
 new Producer({ group: 'g' })
-// @ts-expect-error -- there is no such way of sharing
+// @ts-expect-error -- invalid message model
 new PushConsumer({ namesrv: 'a:1', group: 'g', model: 'sometimes' })
 `
 
@@ -30,7 +30,7 @@ const compilers: readonly Compiler[] = [
 ]
 
 const T = 'ExampleTracedOrders'
-/** The spans of the example, in the order they end. */
+/** The spans of the example, ordered by end time. */
 const spans = [
   `send ${T} (producer) in order`,
   'order (internal)',
@@ -43,7 +43,7 @@ const spans = [
 
 export const packed: readonly Scenario[] = [
   {
-    name: 'the package, installed in a folder of its own: one trace from sender to handlers, its modules, command and types',
+    name: 'the installed package provides its modules, CLI and types, and traces a message end to end',
     timeoutMs: 180_000,
     async run(context) {
       const installed = await InstalledPackage.beside('opentelemetry')

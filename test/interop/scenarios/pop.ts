@@ -6,7 +6,7 @@ import { type Context, pause, type Scenario, until } from '../support/scenario.t
 
 const release = 'client-5.5'
 
-/** A push consumer that lets the broker assign, of a group that is set to POP. */
+/** Sets the group to POP mode and starts a push consumer with broker-side assignment. */
 async function popping(
   context: Context,
   driver: Driver,
@@ -25,7 +25,7 @@ const bodiesOf = (received: readonly Received[]): string[] => received.map(({ bo
 
 export const pop: readonly Scenario[] = [
   {
-    name: 'pop consumers of a group take every message once, whatever their number',
+    name: 'POP consumers of a group receive every message once',
     async run(context) {
       const topic = context.name('pop')
       const group = context.name('c-pop')
@@ -46,12 +46,12 @@ export const pop: readonly Scenario[] = [
       )
       await pause(11_000)
       assert.equal(new Set(bodiesOf(all())).size, 70)
-      assert.equal(all().length, 70, 'nothing comes twice once it is acknowledged')
+      assert.equal(all().length, 70, 'acknowledged messages are not redelivered')
       assert.ok(all().every(({ properties }) => properties['POP_CK'] !== undefined))
     },
   },
   {
-    name: 'a popped message whose listener fails comes again, counted',
+    name: 'a failed POP message is redelivered with reconsumeTimes',
     async run(context) {
       const topic = context.name('pop-again')
       const driver = await context.driver({ release })
@@ -67,14 +67,14 @@ export const pop: readonly Scenario[] = [
       const [first, second] = driver.received('c')
       assert.deepEqual([first?.reconsumeTimes, second?.reconsumeTimes], [0, 1])
       assert.deepEqual([second?.topic, second?.body], [topic, 'again'])
-      context.note(`came again after ${(((second?.t ?? 0) - (first?.t ?? 0)) / 1_000).toFixed(1)} s`)
+      context.note(`redelivered after ${(((second?.t ?? 0) - (first?.t ?? 0)) / 1_000).toFixed(1)} s`)
     },
   },
 ]
 
 export const popFailover: readonly Scenario[] = [
   {
-    name: 'pop consumers go on after the leader is killed: nothing is lost, and what was acknowledged stays away',
+    name: 'POP consumers survive a leader kill without loss or redelivery of acknowledged messages',
     skip: (target) => (target.nodes < 3 ? 'there is no other node' : undefined),
     timeoutMs: 180_000,
     async run(context) {
@@ -90,7 +90,7 @@ export const popFailover: readonly Scenario[] = [
       )
       await pause(1_000)
       await context.target.killLeader()
-      // The stock producer gives up within milliseconds while nobody leads.
+      // The stock producer fails within milliseconds while there is no leader.
       for (let at = 0; at < 50; ) {
         const sent = await driver.send('p', { topic, body: `after-${at}` }).catch(() => undefined)
         if (sent === undefined) await pause(200)
@@ -106,8 +106,8 @@ export const popFailover: readonly Scenario[] = [
       await pause(12_000)
       const twice = driver.received('c').length - seen().size
       const before = driver.received('c').filter(({ body }) => body?.startsWith('before') === true)
-      assert.equal(before.length, 50, 'what was acknowledged does not come again')
-      context.note(`${twice} of 100 came twice`)
+      assert.equal(before.length, 50, 'acknowledged messages are not redelivered')
+      context.note(`${twice} of 100 were delivered twice`)
     },
   },
 ]

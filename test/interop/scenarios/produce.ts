@@ -4,7 +4,7 @@ import { type Scenario, until } from '../support/scenario.ts'
 
 const release = 'client-5.5'
 
-/** Every queue's offsets are 0, 1, 2, … in the order they were acknowledged. */
+/** Asserts that each queue's offsets are 0, 1, 2, … in acknowledgement order. */
 function assertDense(sent: readonly Sent[]): void {
   const next = new Map<number, number>()
   for (const { queueId, queueOffset } of sent) {
@@ -15,7 +15,7 @@ function assertDense(sent: readonly Sent[]): void {
 
 export const produce: readonly Scenario[] = [
   {
-    name: 'a first send creates its topic, with as many queues as the producer asks for',
+    name: 'the first send creates its topic with the producer’s default queue count',
     async run(context) {
       const driver = await context.driver({ release })
       const topic = context.name('created-by-send')
@@ -65,7 +65,7 @@ export const produce: readonly Scenario[] = [
     },
   },
   {
-    name: 'a batch is stored as messages of their own',
+    name: 'a batch is stored as individual messages',
     async run(context) {
       const driver = await context.driver({ release })
       const topic = context.name('batch')
@@ -118,7 +118,7 @@ export const produce: readonly Scenario[] = [
     },
   },
   {
-    name: 'a body of 1 MiB goes through, compressed and as it is',
+    name: 'a 1 MiB body arrives intact, compressed and uncompressed',
     async run(context) {
       const driver = await context.driver({ release })
       const topic = context.name('mebibyte')
@@ -140,7 +140,7 @@ export const produce: readonly Scenario[] = [
     },
   },
   {
-    name: 'a body over 4 MiB is refused with code 13, and nothing is stored',
+    name: 'a body over 4 MiB is rejected with MESSAGE_ILLEGAL and not stored',
     async run(context) {
       const driver = await context.driver({ release })
       const topic = context.name('too-large')
@@ -194,7 +194,7 @@ export const produce: readonly Scenario[] = [
     },
   },
   {
-    name: 'queue offsets are answered: least, next, by time, earliest store time',
+    name: 'returns the minimum offset, maximum offset, offset by time and earliest store time',
     async run(context) {
       const driver = await context.driver({ release })
       const topic = context.name('offsets')
@@ -210,7 +210,7 @@ export const produce: readonly Scenario[] = [
     },
   },
   {
-    name: 'a producer whose VIP channel is on, as the dashboard’s is, sends and asks two ports below',
+    name: 'a producer with the VIP channel enabled works through listenPort - 2',
     async run(context) {
       const driver = await context.driver({ release })
       const topic = context.name('vip')

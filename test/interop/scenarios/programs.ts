@@ -75,7 +75,7 @@ export const programs: readonly Scenario[] = [
         context.note(complete.trim())
         const taken = (): number => Math.max(0, ...reports.map((line) => Number(/TPS: (\d+)/.exec(line)?.[1] ?? 0)))
         await until(
-          'a report of messages taken',
+          'a report with a non-zero consume rate',
           () => taken() > 0,
           () => reports,
           30_000,
@@ -95,7 +95,7 @@ export const programs: readonly Scenario[] = [
     name: 'ali-ons, an independent JavaScript client: produce, consume, retry',
     async run(context) {
       const count = 30
-      // It asks for the route of its own topic only, and gives up where there is none.
+      // ali-ons does not fall back to TBW102, so the topic must exist first.
       const driver = await context.driver({ release: 'client-5.5' })
       await driver.call('producer', { id: 'p', group: context.name('p-ons') })
       await driver.send('p', { topic: context.name('ons'), body: 'ons-0', tags: 'even', keys: 'key-0' })
@@ -106,7 +106,7 @@ export const programs: readonly Scenario[] = [
         context.name('ons-group'),
         String(count),
       )
-      // What node/ali-ons.cjs prints.
+      // The output of node/ali-ons.cjs.
       const { sent, received, redelivered } = parseJson<{
         sent: { sendStatus: string; msgId: string }[]
         received: { body: string; tags: string; keys: string }[]

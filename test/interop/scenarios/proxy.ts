@@ -1,4 +1,4 @@
-/** Clients of the 5.x generation, which speak gRPC: RocketMQ's own proxy stands between, as it comes. */
+/** RocketMQ 5 gRPC clients through the unmodified RocketMQ proxy. */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { ask } from '../support/ask.ts'
@@ -19,7 +19,7 @@ async function withProxy(context: Context, use: (proxy: Proxy) => Promise<void>)
   try {
     await use(proxy)
   } catch (error) {
-    throw new Error(`${String(error)}\nThe proxy said:\n${proxy.said().slice(-4_000)}`, { cause: error })
+    throw new Error(`${String(error)}\nProxy output:\n${proxy.said().slice(-4_000)}`, { cause: error })
   } finally {
     await proxy.close()
   }
@@ -27,7 +27,7 @@ async function withProxy(context: Context, use: (proxy: Proxy) => Promise<void>)
 
 const numbered = (stem: string): string[] => Array.from({ length: COUNT }, (_, at) => `${stem}-${at}`)
 
-/** What java/GrpcClient.java said, by the first word of each line. */
+/** Groups the output lines of java/GrpcClient.java by their first word. */
 function saidOf(stdout: string): (word: string) => string[] {
   const lines = stdout.trim().split('\n')
   return (word) => lines.filter((line) => line.startsWith(`${word} `)).map((line) => line.slice(word.length + 1))
@@ -35,7 +35,7 @@ function saidOf(stdout: string): (word: string) => string[] {
 
 export const proxy: readonly Scenario[] = [
   {
-    name: 'the Java client of gRPC, by the proxy: push, simple, ordered, delayed, recalled, transactions with check-back',
+    name: 'Java gRPC client through the proxy: push, simple, ordered, delayed, recalled, transactions with check-back',
     timeoutMs: 300_000,
     async run(context) {
       const stem = context.name('grpc')
@@ -80,7 +80,7 @@ export const proxy: readonly Scenario[] = [
     },
   },
   {
-    name: 'RocketMQ’s Node client, which speaks gRPC, by the proxy: produce, push with a retry, simple with a tag',
+    name: 'Node.js gRPC client through the proxy: produce, push with a retry, simple with a tag',
     timeoutMs: 240_000,
     async run(context) {
       const topic = context.name('grpc-node')
@@ -88,7 +88,7 @@ export const proxy: readonly Scenario[] = [
       await withProxy(context, async ({ endpoint }) => {
         const group = context.name('grpc-node-group')
         const printed = await runNpmClient('rocketmq-client-nodejs', endpoint, topic, group, String(COUNT))
-        // What node/grpc.mjs prints.
+        // The output of node/grpc.mjs.
         const { sent, pushed, redelivered, simple } = parseJson<{
           sent: string[]
           pushed: { body: string; tag: string; key: string }[]

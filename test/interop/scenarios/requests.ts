@@ -6,7 +6,7 @@ const release = 'client-5.5'
 
 export const requests: readonly Scenario[] = [
   {
-    name: 'a request of one client is answered by another',
+    name: 'request-reply between two stock clients',
     async run(context) {
       const topic = context.name('request')
       await makeTopic(context, topic)

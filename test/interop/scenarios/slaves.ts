@@ -9,19 +9,19 @@ const release = 'client-5.5'
 const ROOMS_BROKER = 'room@broker-c'
 
 /**
- * A stock consumer that starts while its client's first heartbeat is under way is in none until the next, 30 seconds later,
- * and shares queues out 20 seconds after it found itself unknown.
+ * A stock consumer that starts during its client's first heartbeat is registered only by the next one, 30 s later, and
+ * rebalances up to 20 s after that.
  */
 const CONSUMER_STARTS_MS = 90_000
 
-/** Tries until it holds: the pair comes, goes and is noticed in its own time. */
+/** Polls `probe` until it returns a value. */
 async function comes<T>(what: string, pair: Pair, look: () => Promise<T | undefined>, withinMs = 30_000): Promise<T> {
   for (let tries = 0; tries < withinMs / 200; tries++) {
     const found = await look().catch(() => undefined)
     if (found !== undefined) return found
     await pause(200)
   }
-  throw new Error(`it never came: ${what}\n${pair.said()}`)
+  throw new Error(`timed out waiting until ${what}\n${pair.said()}`)
 }
 
 interface Kind {
@@ -42,7 +42,7 @@ async function withPair(
   }
 }
 
-/** The master's own topic is there once it takes requests. */
+/** Starts the master and waits for the route of the topic that is named after it. */
 async function leads({ target }: Context, pair: Pair, broker: string): Promise<void> {
   pair.master.start()
   await comes('the master is registered', pair, async () => {
@@ -57,7 +57,7 @@ async function makeTopic({ target }: Context, { master }: Pair, topic: string): 
   await mqadmin(target.namesrv, 'updateTopic', '-b', master.address, '-t', topic, '-r', '4', '-w', '4')
 }
 
-/** The master dies, and a consumer that begins then gets what was sent. */
+/** Kills the master and checks that a new consumer receives `expected` from the slave. */
 async function readsWithoutMaster(
   context: Context,
   pair: Pair,
@@ -80,7 +80,7 @@ async function readsWithoutMaster(
 
 export const slaves: readonly Scenario[] = [
   {
-    name: 'RocketMQ’s 2m-2s-sync: a stock producer is told whether the slave has its message, and consumers read on without the master',
+    name: 'RocketMQ’s 2m-2s-sync: send results report the slave’s state, and consumers continue without the master',
     timeoutMs: 180_000,
     run: (context) =>
       withPair(context, { masterRole: 'SYNC_MASTER' }, async (pair) => {
@@ -94,7 +94,7 @@ export const slaves: readonly Scenario[] = [
         const send = async (body: string, count = 10): Promise<readonly string[]> =>
           statuses(await driver.send('p', { topic, body, count }))
         const answers = (status: string, body: string): Promise<true> =>
-          comes(`a send that is answered ${status}`, pair, async () =>
+          comes(`a send returns ${status}`, pair, async () =>
             (await send(body, 1)).join() === status ? true : undefined,
           )
 
@@ -128,7 +128,7 @@ export const slaves: readonly Scenario[] = [
       }),
   },
   {
-    name: 'RocketMQ’s 2m-2s-async: a stock producer does not wait for the slave, and consumers read on without the master',
+    name: 'RocketMQ’s 2m-2s-async: sends do not wait for the slave, and consumers continue without the master',
     timeoutMs: 180_000,
     run: (context) =>
       withPair(context, { masterRole: 'ASYNC_MASTER' }, async (pair) => {
@@ -144,13 +144,13 @@ export const slaves: readonly Scenario[] = [
           return answer.body.toString().includes(pair.slave.address) ? true : undefined
         })
         assert.deepEqual(statuses(await driver.send('p', { topic, body: 'both', count: 50 })), ['SEND_OK'])
-        // Nobody waited for the slave: it is a moment behind.
+        // Replication is asynchronous, so let the slave catch up.
         await pause(1_000)
         await readsWithoutMaster(context, pair, topic, ['alone-0', 'alone-9', 'both-0', 'both-49'])
       }),
   },
   {
-    name: 'RocketMQ’s 2m-noslave: consumers take the queues of brokers whose names begin with their room',
+    name: 'RocketMQ’s 2m-noslave: AllocateMessageQueueByMachineRoom selects brokers by name prefix',
     run: (context) =>
       withPair(context, { masterRole: 'ASYNC_MASTER', broker: ROOMS_BROKER }, async (pair) => {
         const topic = context.name('rooms')
@@ -158,12 +158,12 @@ export const slaves: readonly Scenario[] = [
         await makeTopic(context, pair, topic)
         const [near, far] = [await context.driver({ release }), await context.driver({ release })]
         await near.call('producer', { id: 'p', group: context.name('p-rooms') })
-        // A group each: this strategy counts all members when it shares out, and leaves those of other rooms without a queue.
+        // Use separate groups: this strategy counts members of other machine rooms but assigns them no queue.
         const given = { id: 'c', topic, strategy: 'ByMachineRoom' }
         await near.call('push', { ...given, group: context.name('c-near'), room: 'room' })
         await far.call('push', { ...given, group: context.name('c-far'), room: 'elsewhere' })
         assert.deepEqual(statuses(await near.send('p', { topic, body: 'near', count: 20 })), ['SEND_OK'])
-        await comes('the consumer of the room has all', pair, async () =>
+        await comes('the local consumer has all messages', pair, async () =>
           near.received('c').length === 20 ? true : undefined,
         )
         assert.equal(far.received('c').length, 0)

@@ -32,7 +32,7 @@ function smoke(release: Release, serializer: 'JSON' | 'ROCKETMQ'): Scenario {
         60_000,
       )
       const again = driver.received('c').filter(({ reconsumeTimes }) => reconsumeTimes === 1)
-      assert.equal(new Set(again.map(({ body }) => body)).size, 20, 'each failed once and came again')
+      assert.equal(new Set(again.map(({ body }) => body)).size, 20, 'each message was redelivered once')
     },
   }
 }

@@ -6,7 +6,7 @@ const release = 'client-5.5'
 
 export const sql: readonly Scenario[] = [
   {
-    name: 'a subscription by SQL92 takes what the properties fulfil, and a bad one is refused at the start',
+    name: 'an SQL92 subscription receives only matching messages, and an invalid one fails at start-up',
     async run(context) {
       const topic = context.name('sql')
       const driver = await context.driver({ release })
@@ -29,7 +29,7 @@ export const sql: readonly Scenario[] = [
       assert.deepEqual(bodies().sort(), ['AT250', 'CH150', 'FR350'])
       const bad = { id: 'bad', group: context.name('c-bad'), topic, sql: 'amount > AND' }
       const refused = await driver.call('push', bad).catch((error: unknown) => error)
-      assert.ok(refused instanceof ClientError, 'a bad expression is refused')
+      assert.ok(refused instanceof ClientError, 'an invalid expression is rejected')
       context.note(refused.message.split('\n')[0] ?? '')
     },
   },

@@ -1,4 +1,4 @@
-/** Messages of transactions, and messages that wait for a time of their own, by the stock client. */
+/** Transactional and timer messages through the stock client. */
 import assert from 'node:assert/strict'
 import { rmSync } from 'node:fs'
 import type { Driver, Received, Sent } from '../support/driver.ts'
@@ -8,14 +8,14 @@ import { temporaryFolder } from '../support/places.ts'
 import { type Context, pause, type Scenario, until } from '../support/scenario.ts'
 
 const release = 'client-5.5'
-/** Checked every 30 s, from 6 s after its birth on. */
+/** Checks run every 30 s, for half messages that are at least 6 s old. */
 const CHECKED_WITHIN_MS = 75_000
 
 interface World {
   readonly driver: Driver
   readonly topic: string
   received(): readonly Received[]
-  /** Bodies of the halves that the producer was asked about. */
+  /** Bodies of the half messages that the broker checked back on. */
   asked(): readonly string[]
 }
 
@@ -26,7 +26,7 @@ async function begin(context: Context, stem: string): Promise<World> {
   await driver.send('p', { topic, body: 'first' })
   await driver.call('push', { id: 'c', group: context.name(`c-${stem}`), topic })
   await until(
-    'the first',
+    'the first message',
     () => driver.received('c').length > 0,
     () => 0,
   )
@@ -52,7 +52,7 @@ const bodies = (received: readonly Received[]): string[] => received.map(({ body
 
 export const timed: readonly Scenario[] = [
   {
-    name: 'transactions are committed, rolled back, and asked about until their producer knows',
+    name: 'transactions are committed, rolled back and resolved by check-back',
     timeoutMs: 180_000,
     async run(context) {
       const world = await begin(context, 'transaction')
@@ -68,7 +68,7 @@ export const timed: readonly Scenario[] = [
         5_000,
       )
       await until(
-        'both to be asked about and one to come',
+        'two check-backs and one more delivery',
         () => world.received().length >= 2 && world.asked().length >= 2,
         () => [world.asked(), world.received()],
         CHECKED_WITHIN_MS,
@@ -82,7 +82,7 @@ export const timed: readonly Scenario[] = [
     },
   },
   {
-    name: 'messages come at their time, by setDelayTimeMs, setDelayTimeSec and setDeliverTimeMs',
+    name: 'timer messages arrive on time with setDelayTimeMs, setDelayTimeSec and setDeliverTimeMs',
     timeoutMs: 60_000,
     async run(context) {
       const world = await begin(context, 'timer')
@@ -97,7 +97,7 @@ export const timed: readonly Scenario[] = [
         sentAt.set(body, afterMs === 0 ? value : Date.now() + afterMs)
         const [sent] = await driver.send('p', { topic, body, [set]: value })
         assert.equal(sent?.status, 'SEND_OK')
-        assert.ok((sent?.recallHandle ?? '') !== '', 'a waiting message has a handle')
+        assert.ok((sent?.recallHandle ?? '') !== '', 'a timer message has a recall handle')
       }
       await until(
         'all three',
@@ -105,7 +105,7 @@ export const timed: readonly Scenario[] = [
         () => world.received(),
         20_000,
       )
-      // RocketMQ rounds to a second, ours does not; neither is early.
+      // RocketMQ rounds to a second and RaftMQ does not. Neither may deliver early.
       for (const message of world.received()) {
         const late = message.t - (sentAt.get(message.body ?? '') ?? 0)
         context.note(`${message.body}: ${late} ms late`)
@@ -115,14 +115,14 @@ export const timed: readonly Scenario[] = [
     },
   },
   {
-    name: 'a message that waits is taken back by its handle',
+    name: 'a timer message is recalled by its handle',
     timeoutMs: 60_000,
-    skip: ({ name }) => (name === 'stock' ? 'recallMessageEnable is off there' : undefined),
+    skip: ({ name }) => (name === 'stock' ? 'recallMessageEnable is off in the stock broker' : undefined),
     async run(context) {
       const world = await begin(context, 'recall')
       const { driver, topic } = world
-      const [taken] = await driver.send('p', { topic, body: 'taken back', setDelayTimeMs: 5_000 })
-      await driver.send('p', { topic, body: 'left alone', setDelayTimeMs: 5_000 })
+      const [taken] = await driver.send('p', { topic, body: 'recalled', setDelayTimeMs: 5_000 })
+      await driver.send('p', { topic, body: 'not recalled', setDelayTimeMs: 5_000 })
       const handle = taken?.recallHandle ?? ''
       assert.equal(await driver.call('recall', { id: 'p', topic, handle }), taken?.msgId)
       await until(
@@ -132,12 +132,12 @@ export const timed: readonly Scenario[] = [
         15_000,
       )
       await pause(2_000)
-      assert.deepEqual(bodies(world.received()), ['left alone'])
+      assert.deepEqual(bodies(world.received()), ['not recalled'])
       await assert.rejects(driver.call('recall', { id: 'p', topic, handle }), /InvocationTarget/)
     },
   },
   {
-    name: 'benchmark TransactionProducer with every transaction unknown: checks are counted, none missing or doubled',
+    name: 'benchmark TransactionProducer with unknown outcomes sees no unexpected or duplicate checks',
     timeoutMs: 150_000,
     async run(context) {
       const home = temporaryFolder('transactions')
@@ -181,9 +181,9 @@ export const timed: readonly Scenario[] = [
 
 export const timedFailover: readonly Scenario[] = [
   {
-    name: 'kill -9 of the leader: transactions are committed once, timers come once and in time',
+    name: 'kill -9 of the leader: transactions and timer messages are stored exactly once',
     timeoutMs: 240_000,
-    skip: ({ nodes }) => (nodes < 3 ? 'there is nobody to take over' : undefined),
+    skip: ({ nodes }) => (nodes < 3 ? 'needs at least three nodes' : undefined),
     async run(context) {
       const world = await begin(context, 'timed-failover')
       const { driver, topic } = world
@@ -205,7 +205,7 @@ export const timedFailover: readonly Scenario[] = [
       )
       await pause(5_000)
       assert.deepEqual([...distinct()].sort(), expected.toSorted())
-      // A consumer may be handed a message again; the broker stored each at one place.
+      // A consumer may see duplicates, but the broker must have stored each message only once.
       const places = new Map<string, Set<string>>()
       for (const { body, queueId, queueOffset } of world.received()) {
         const seen = places.get(body ?? '') ?? new Set()

@@ -9,7 +9,7 @@ import { certificatePath, startTlsServers, trusting, verifying } from '../suppor
 
 const run = promisify(execFile)
 
-/** `raftmq`, by the authority in its environment. */
+/** Runs the `raftmq` CLI with the test CA in its environment. */
 async function raftmq(...words: readonly string[]): Promise<string> {
   const env = { ...process.env, RAFTMQ_TLS_CA: certificatePath('authority.pem') }
   return (await run(process.execPath, [raftmqProgram(), ...words], { env, timeout: 20_000 })).stdout
@@ -17,7 +17,7 @@ async function raftmq(...words: readonly string[]): Promise<string> {
 
 export const tls: readonly Scenario[] = [
   {
-    name: 'TLS: stock clients with tls.enable=true, mqadmin and raftmq, with servers that speak nothing else, a slave among them',
+    name: 'TLS: stock clients, mqadmin and raftmq work with a TLS-only name server, master and slave',
     timeoutMs: 240_000,
     async run(context) {
       const servers = await startTlsServers()
@@ -34,11 +34,11 @@ export const tls: readonly Scenario[] = [
       try {
         pair.master.start()
         pair.slave.start()
-        // Both are registered, and the slave has what its master has.
+        // Wait until both nodes are registered.
         for (let tries = 0; ; tries++) {
           const status = await raftmq('status', '-n', namesrv).catch(String)
           if ([pair.master, pair.slave].every(({ address }) => status.includes(address))) break
-          if (tries > 100) throw new Error(`the pair never came:\n${status}\n${pair.said()}`)
+          if (tries > 100) throw new Error(`the master and slave did not register:\n${status}\n${pair.said()}`)
           await pause(200)
         }
         const topic = context.name('tls')
@@ -53,7 +53,7 @@ export const tls: readonly Scenario[] = [
         ] as const) {
           const producer = await driver(release, properties)
           await producer.call('producer', { id: 'p', group: context.name('p-tls') })
-          // SEND_OK of a SYNC_MASTER: its slave has the message, too.
+          // SEND_OK from a SYNC_MASTER means that the slave has the message too.
           const sent = await producer.send('p', { topic, body: release, count: 50 })
           assert.deepEqual([...new Set(sent.map(({ status }) => status))], ['SEND_OK'], pair.said())
         }
@@ -63,7 +63,7 @@ export const tls: readonly Scenario[] = [
         const clear = await Driver.start({ release: 'client-5.5', namesrv })
         drivers.push(clear)
         await clear.call('producer', { id: 'p', group: context.name('p-clear') })
-        await assert.rejects(clear.send('p', { topic, body: 'in the clear' }))
+        await assert.rejects(clear.send('p', { topic, body: 'plaintext' }))
       } finally {
         await Promise.all(drivers.map((one) => one.close()))
         await servers.close()

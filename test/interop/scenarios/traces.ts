@@ -11,7 +11,7 @@ const run = promisify(execFile)
 
 export const traces: readonly Scenario[] = [
   {
-    name: 'mqadmin queryMsgTraceById shows what our client tells of a message: sent, handled, ended',
+    name: 'mqadmin queryMsgTraceById shows the traces written by our client',
     async run(context) {
       const { namesrv, cluster } = context.target
       const [topic, prefix] = [context.name('traced'), context.name('trace')]

@@ -4,13 +4,13 @@ import { linesOf, startJava, stop } from './java.ts'
 import { classPath, driverClassPath, type Release } from './maven.ts'
 import { cacheFolder } from './places.ts'
 
-/** A user whose requests are signed. */
+/** Credentials for signing requests. */
 export interface Signer {
   readonly accessKey: string
   readonly secretKey: string
 }
 
-/** Runs stock mqadmin commands one after the other in one process; what each printed. */
+/** Runs stock mqadmin commands sequentially in one process and returns the output of each. */
 export async function mqadminAll(
   namesrv: string,
   commands: readonly (readonly string[])[],
@@ -19,7 +19,7 @@ export async function mqadminAll(
   return runAll(namesrv, commands, { release, home: cacheFolder('admin-home') })
 }
 
-/** The same as `user`, whom stock mqadmin is told of by conf/tools.yml. */
+/** Like `mqadminAll`, with credentials passed through conf/tools.yml. */
 export async function mqadminAs(
   { accessKey, secretKey }: Signer,
   namesrv: string,
@@ -37,13 +37,15 @@ async function runAll(
   { release, home }: { readonly release: Release; readonly home: string },
 ): Promise<string[]> {
   mkdirSync(join(home, 'conf'), { recursive: true })
-  // 4.9 wants it, and prints a stack trace before everything else where it is not.
+  // Without this file, mqadmin 4.9 prints a stack trace at start-up.
   writeFileSync(join(home, 'conf/logback_tools.xml'), '<configuration/>\n')
   const child = startJava({ classPath: await driverClassPath(release, 'Admin'), main: 'Admin', home })
   const printed: string[] = []
   try {
     const done = new Promise<void>((resolve, reject) => {
-      child.once('exit', () => (printed.length === commands.length ? resolve() : reject(new Error('mqadmin ended'))))
+      child.once('exit', () =>
+        printed.length === commands.length ? resolve() : reject(new Error('mqadmin exited early')),
+      )
       linesOf(child, (line) => {
         if (line.startsWith('=')) printed.push(Buffer.from(line.slice(1), 'base64').toString())
         if (printed.length === commands.length) resolve()
@@ -59,7 +61,7 @@ async function runAll(
   return printed
 }
 
-/** The names of all commands of stock mqadmin, from its own help. */
+/** The names of all mqadmin commands, parsed from its help. */
 export async function mqadminCommands(release: Release = 'tools-5.5'): Promise<string[]> {
   const main = 'org.apache.rocketmq.tools.command.MQAdminStartup'
   const child = startJava({ classPath: await classPath(release), main, home: cacheFolder('admin-home') })

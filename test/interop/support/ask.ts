@@ -1,7 +1,7 @@
 import { connect } from 'node:net'
 import { decodeFrame, frameCutter, type SeenFrame } from '../tools/frames.ts'
 
-/** One request over a connection of its own, by hand: for what no stock client offers. Rejects after five seconds. */
+/** Sends one raw request on a new connection, for cases that no stock client covers. Times out after five seconds. */
 export async function ask(
   address: string,
   code: number,

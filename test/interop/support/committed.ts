@@ -5,9 +5,8 @@ const QUEUES = 4
 const WITHIN_MS = 30_000
 
 /**
- * Waits until the group has committed an offset, of `least` or more, in each of the topic's four queues, all of which had
- * messages: a stock client does so ten seconds after its start for the first time, and with some of its pulls, of what it
- * has done by then. `leader` is `host:port`.
+ * Waits until the group has committed an offset of at least `least` in each of the topic's four queues. A stock client
+ * first commits ten seconds after it starts, and also with some pulls. `leader` is `host:port`.
  */
 export async function areCommitted(leader: string, topic: string, group: string, least = 0): Promise<void> {
   const deadline = performance.now() + WITHIN_MS

@@ -4,8 +4,8 @@ import { pause } from './scenario.ts'
 const WITHIN_MS = 40_000
 
 /**
- * Waits until the broker at `leader` (`host:port`) knows a producer of the group. A stock client sends its first heartbeat a
- * second after its start, to brokers of routes that it knows by then, and the next one half a minute later.
+ * Waits until the broker at `leader` (`host:port`) lists a producer of the group. A stock client sends its first
+ * heartbeat one second after it starts, to the brokers it knows by then, and the next one 30 s later.
  */
 export async function isConnected(leader: string, producerGroup: string): Promise<void> {
   const deadline = performance.now() + WITHIN_MS

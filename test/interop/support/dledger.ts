@@ -11,7 +11,7 @@ import type { Target } from './target.ts'
 
 const group = 'RaftNode00'
 
-/** What RocketMQ ships as conf/dledger/broker-n0.conf and its two neighbours, with ports and folders of its own. */
+/** RocketMQ's conf/dledger/broker-n*.conf examples, with test ports and directories. */
 function sample(self: number, ports: { client: number; peer: number }, namesrv: string, folder: string): string {
   const peers = [0, 1, 2].map((i) => `n${i}-127.0.0.1:${ports.peer + i}`).join(';')
   return `
@@ -31,7 +31,7 @@ brokerIP1=127.0.0.1
 `
 }
 
-/** Three RaftMQ nodes from RocketMQ's own sample files, registered with a stock name server. */
+/** Starts three RaftMQ nodes from RocketMQ's example files, with a stock name server. */
 export async function startDledger(): Promise<Target> {
   const program = raftmqProgram()
   const folder = temporaryFolder('dledger')

@@ -7,7 +7,7 @@ export interface Failure {
   readonly class: string
   readonly code: number
   readonly message: string
-  /** What the broker said, where one did. */
+  /** The broker's remark, if there was a response. */
   readonly remark?: string
 }
 
@@ -18,9 +18,9 @@ export interface Sent {
   readonly broker: string
   readonly queueId: number
   readonly queueOffset: number
-  /** Of a 5.x client, for a message that waits for a time of its own. */
+  /** Set by 5.x clients for timer messages. */
   readonly recallHandle: string | null
-  /** Of a transaction: what its listener said at the send. */
+  /** The local transaction state that the listener returned. */
   readonly state?: string
   readonly error?: Failure
 }
@@ -54,7 +54,7 @@ export interface LoadEvent {
 
 type Event = Received | LoadEvent
 
-/** The client refused or the broker did: `code` is the broker's response code, -1 where there was none. */
+/** A client-side or broker error. `code` is the response code, or -1 if there was no response. */
 export class ClientError extends Error {
   readonly failure: Failure
   constructor(failure: Failure) {
@@ -68,7 +68,7 @@ export interface DriverOptions {
   readonly namesrv: string
   readonly serializer?: 'JSON' | 'ROCKETMQ'
   readonly clientIp?: string
-  /** More of the JVM's system properties. */
+  /** Additional JVM system properties. */
   readonly properties?: Readonly<Record<string, string>>
 }
 
@@ -77,7 +77,7 @@ interface Waiting {
   readonly reject: (error: Error) => void
 }
 
-/** One JVM with a stock client in it (java/Driver.java), as an object. */
+/** Controls one JVM that runs a stock client (java/Driver.java). */
 export class Driver {
   readonly events: Event[] = []
   readonly #child: ChildProcess
@@ -118,14 +118,14 @@ export class Driver {
     await new Promise<void>((resolve, reject) => {
       linesOf(child, (line) => {
         if (!line.startsWith('{')) return
-        // The driver's own lines; their shapes are the interfaces above.
+        // The driver prints JSON lines with the shapes declared above.
         const said = parseJson<{ ev?: string; re?: number; value?: unknown; error?: Failure }>(line)
         if (said.re !== undefined) this.#answer(said.re, said)
         else if (said.ev === 'ready') resolve()
         else this.events.push(shaped<Event>(said))
       })
       child.once('exit', (code) => {
-        this.#down = new Error(`the Java client ended with code ${code}\n${this.#stderr}`)
+        this.#down = new Error(`the Java client exited with code ${code}\n${this.#stderr}`)
         for (const waiting of this.#waiting.values()) waiting.reject(this.#down)
         reject(this.#down)
       })
@@ -139,7 +139,7 @@ export class Driver {
     else waiting?.reject(new ClientError(said.error))
   }
 
-  /** Calls one operation of Driver.java; its value is of the shape that operation documents. */
+  /** Calls one operation of Driver.java. `T` is the result shape that the operation documents. */
   async call<T>(op: string, values: Readonly<Record<string, string | number>> = {}): Promise<T> {
     if (this.#down !== undefined) throw this.#down
     const seq = this.#next++
@@ -163,7 +163,7 @@ export class Driver {
     return this.#stderr
   }
 
-  /** As by kill -9: it says goodbye to nobody. */
+  /** Kills the JVM without letting its clients unregister. */
   kill(): void {
     this.#child.kill('SIGKILL')
   }

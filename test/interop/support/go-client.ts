@@ -9,7 +9,7 @@ const run = promisify(execFile)
 const sources = join(checkout, 'test/interop/go')
 const isWindows = process.platform === 'win32'
 
-/** Why the Go client cannot be run on this machine; undefined where it can. */
+/** The reason why the Go client cannot run on this machine, or undefined. */
 export async function whyNoGo(): Promise<string | undefined> {
   return run('go', ['version']).then(
     () => undefined,
@@ -17,18 +17,18 @@ export async function whyNoGo(): Promise<string | undefined> {
   )
 }
 
-/** Compiles test/interop/go, and keeps the program until a source changes. */
+/** Compiles test/interop/go. The binary is cached until a source changes. */
 async function goProgram(): Promise<string> {
   const hash = createHash('sha256')
   for (const name of ['go.mod', 'go.sum', 'main.go']) hash.update(readFileSync(join(sources, name)))
   const program = join(cacheFolder(`go-${hash.digest('hex').slice(0, 12)}`), isWindows ? 'client.exe' : 'client')
   if (existsSync(program)) return program
-  // The module's own sources say all that is needed: go.sum pins every one.
+  // go.sum pins every dependency.
   await run('go', ['build', '-mod=readonly', '-o', program, '.'], { cwd: sources, maxBuffer: 16 << 20 })
   return program
 }
 
-/** Runs the Go client; rejects when it fails or is late. Resolves with its last line. */
+/** Runs the Go client and resolves with its last output line. Rejects on failure or timeout. */
 export async function runGoClient(...rest: string[]): Promise<string> {
   const { stdout } = await run(await goProgram(), rest, { timeout: 150_000, maxBuffer: 16 << 20 })
   return stdout.trim().split('\n').at(-1) ?? ''

@@ -1,4 +1,4 @@
-/** The package as others have it: packed, and installed in a folder that knows nothing of this checkout. */
+/** Packs the package and installs it in a directory outside the checkout. */
 import { execFile } from 'node:child_process'
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -8,13 +8,13 @@ import { checkout, temporaryFolder } from './places.ts'
 
 const run = promisify(execFile)
 
-/** The oldest TypeScript that reads the types, as the README has it. */
+/** The oldest supported TypeScript version. */
 const OLDEST_TYPESCRIPT = '5.4.5'
 
 export interface Compiler {
   readonly module: string
   readonly moduleResolution: string
-  /** This checkout's where it is not said. */
+  /** Use the oldest supported compiler instead of the checkout's. */
   readonly isOldest?: boolean
 }
 
@@ -25,7 +25,7 @@ export class InstalledPackage {
     this.folder = folder
   }
 
-  /** With what an example of its own folder needs; its programs may be run by `runs`. */
+  /** Installs the package together with an example and its dependencies. */
   static async beside(example: string): Promise<InstalledPackage> {
     const folder = temporaryFolder('package')
     const source = join(checkout, 'examples', example)
@@ -50,13 +50,13 @@ export class InstalledPackage {
     writeFileSync(join(this.folder, name), text)
   }
 
-  /** What a program of the folder prints; rejects when it fails or is late. */
+  /** Runs a program in the directory and resolves with its output. Rejects on failure or timeout. */
   async runs(program: string, ...rest: string[]): Promise<string> {
     const { stdout } = await run(process.execPath, [program, ...rest], { cwd: this.folder, timeout: 60_000 })
     return stdout
   }
 
-  /** What the compiler has against a source of the folder and the types it imports; nothing when it has nothing. */
+  /** Type-checks a source file. Resolves with the compiler's errors, or an empty string. */
   async faults(source: string, how: Compiler): Promise<string> {
     const options = ['--noEmit', '--strict', '--exactOptionalPropertyTypes', '--target', 'es2022', '--types', 'node']
     const types = ['--typeRoots', join(checkout, 'node_modules/@types')]

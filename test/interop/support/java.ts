@@ -2,12 +2,12 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import { cacheFolder } from './places.ts'
 
-/** Java 17 closes java.nio and friends; the stock launch scripts open them in the same way. */
+/** Java 17 encapsulates these packages; RocketMQ's launch scripts open them in the same way. */
 const opens = ['java.base/java.nio', 'java.base/sun.nio.ch', 'java.base/java.lang', 'java.base/java.util'].flatMap(
   (name) => ['--add-opens', `${name}=ALL-UNNAMED`],
 )
 
-/** For a JVM that ends before its second compiler or threads for its garbage would pay. */
+/** Flags for a JVM that exits before the optimizing compiler or a parallel collector would pay off. */
 export const SHORT_LIVED = ['-XX:+UseSerialGC', '-XX:TieredStopAtLevel=1', '-Xshare:auto']
 
 export interface JavaOptions {
@@ -17,11 +17,11 @@ export interface JavaOptions {
   readonly heapMegabytes?: number
   readonly properties?: Readonly<Record<string, string>>
   readonly environment?: Readonly<Record<string, string>>
-  /** Stock programs write logs and stores below the home folder; this one is theirs. */
+  /** The home directory, where stock programs write their logs and stores. */
   readonly home?: string
 }
 
-/** Starts a Java program; nothing of it lands in the developer's home folder. */
+/** Starts a Java program with an isolated home directory. */
 export function startJava(options: JavaOptions): ChildProcess {
   const home = options.home ?? cacheFolder('home')
   const heap = options.heapMegabytes ?? 256
@@ -55,7 +55,7 @@ export interface Finished {
   readonly stderr: string
 }
 
-/** Runs a Java program to its end, or to `timeoutMs`, when it is stopped and `code` is null. */
+/** Runs a Java program to completion. After `timeoutMs` it is killed and `code` is null. */
 export async function runJava(options: JavaOptions, timeoutMs: number): Promise<Finished> {
   const child = startJava(options)
   child.stdin?.end()
@@ -69,7 +69,7 @@ export async function runJava(options: JavaOptions, timeoutMs: number): Promise<
   return { code, stdout, stderr }
 }
 
-/** Ends a child: asked first, made after five seconds. */
+/** Stops a child with SIGTERM, then SIGKILL after five seconds. */
 export async function stop(child: ChildProcess): Promise<void> {
   if (child.exitCode !== null || child.signalCode !== null) return
   const closed = new Promise((resolve) => child.once('exit', resolve))

@@ -1,5 +1,5 @@
 /* oxlint-disable typescript/no-unsafe-type-assertion, typescript/no-unnecessary-type-parameters --
-   what a pinned release or a program of ours printed; the caller names the shape, a wrong one fails the scenario */
+   the input is the output of a pinned release or a test program; a wrong shape fails the scenario */
 
 export function shaped<T>(value: unknown): T {
   return value as T

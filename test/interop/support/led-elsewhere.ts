@@ -1,4 +1,4 @@
-/** A name server that names a follower where the leader is: clients that ask it are connected to that node. */
+/** A name server proxy that advertises a follower as the leader, so that its clients connect to that follower. */
 import { connect, createServer, type Socket } from 'node:net'
 import { frameCutter } from '../tools/frames.ts'
 import { parseJson } from './json.ts'
@@ -13,7 +13,7 @@ export interface LedElsewhere {
   close(): Promise<void>
 }
 
-/** The same frame with the leader's address and that of the first follower exchanged, where it has both. */
+/** Swaps the addresses of the leader and the first follower in a route response. */
 function exchanged(frame: Buffer): Buffer {
   const bodyAt = 8 + (frame.readUInt32BE(4) & 0xffffff)
   const text = frame.toString('utf8', bodyAt)

@@ -10,7 +10,7 @@ import { shaped } from './json.ts'
 const run = promisify(execFile)
 const windows = process.platform === 'win32'
 
-/** A pom under test/interop/java: one stock release each. */
+/** The name of a POM in test/interop/java, one per stock release. */
 export type Release =
   | 'client-5.5'
   | 'client-5.3'
@@ -22,7 +22,7 @@ export type Release =
   | 'server-5.5'
   | 'proxy-5.5'
 
-/** What of the Java side is missing on this machine, or undefined. */
+/** The first Java tool that is missing on this machine, or undefined. */
 export async function missingTool(): Promise<string | undefined> {
   for (const tool of ['java', 'javac', 'mvn']) {
     try {
@@ -34,7 +34,7 @@ export async function missingTool(): Promise<string | undefined> {
   return undefined
 }
 
-/** Resolves a release with Maven; the class path is kept until the pom changes or a jar is gone. */
+/** Resolves a release with Maven. The class path is cached until the POM changes or a jar is missing. */
 export async function classPath(release: Release): Promise<string> {
   const pom = join(javaSources, `${release}.xml`)
   const digest = createHash('sha256').update(readFileSync(pom)).digest('hex').slice(0, 12)
@@ -59,12 +59,12 @@ export function driverClassPath(release: Release, program: 'Driver' | 'Admin' = 
   return programClassPath(release, join(javaSources, `${program}.java`))
 }
 
-/** Compiles a program of one file against a release, if it has changed; returns the class path to run it with. */
+/** Compiles a single-file program against a release if it has changed. Returns the class path to run it with. */
 export async function programClassPath(release: Release, source: string): Promise<string> {
   const jars = await classPath(release)
   const digest = createHash('sha256').update(readFileSync(source)).update(jars).digest('hex').slice(0, 12)
   const folder = cacheFolder(join('driver', `${release}-${basename(source, '.java')}-${digest}`))
-  // Whole once it is there: another scenario, or another process, may be compiling the same.
+  // Rename the output into place, because another scenario or process may be compiling the same program.
   const classes = join(folder, 'classes')
   if (!existsSync(classes)) {
     const made = mkdtempSync(join(folder, 'made-'))

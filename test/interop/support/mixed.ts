@@ -8,7 +8,7 @@ import { raftmqProgram } from './raftmq.ts'
 import { startStock } from './stock.ts'
 import type { Target } from './target.ts'
 
-/** RaftMQ's name server under a stock broker: registration and administration by the original. */
+/** Starts RaftMQ's name server with a stock broker. */
 export async function startMixed(): Promise<Target> {
   const program = raftmqProgram()
   const folder = temporaryFolder('namesrv')

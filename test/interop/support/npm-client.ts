@@ -6,7 +6,7 @@ import { cacheFolder, checkout } from './places.ts'
 
 const run = promisify(execFile)
 
-/** Clients from npm that are no dependency of this package, and the program of test/interop/node that uses each. */
+/** Third-party npm clients and the program in test/interop/node that uses each. */
 const clients = {
   'ali-ons': { version: '3.12.0', program: 'ali-ons.cjs', timeoutMs: 60_000 },
   'rocketmq-client-nodejs': { version: '1.0.8', program: 'grpc.mjs', timeoutMs: 150_000 },
@@ -14,7 +14,7 @@ const clients = {
 
 type ClientName = keyof typeof clients
 
-/** Installs a client into the cache. Returns the folder it lies in. */
+/** Installs a client into the cache and returns its directory. */
 async function installed(name: ClientName): Promise<string> {
   const { version } = clients[name]
   const folder = cacheFolder(`${name}-${version}`)
@@ -27,7 +27,7 @@ async function installed(name: ClientName): Promise<string> {
   return folder
 }
 
-/** Runs the program of a client; rejects when it fails or is late. Resolves with its last line. */
+/** Runs a client's program and resolves with its last output line. Rejects on failure or timeout. */
 export async function runNpmClient(name: ClientName, ...rest: string[]): Promise<string> {
   const folder = await installed(name)
   const { program, timeoutMs } = clients[name]

@@ -1,4 +1,4 @@
-/** A JVM that pops in order through the stock client (java/OrderedPop.java), line by line. */
+/** Controls a JVM that issues ordered POP requests through the stock client (java/OrderedPop.java). */
 import type { ChildProcess } from 'node:child_process'
 import { join } from 'node:path'
 import { linesOf, startJava, stop } from './java.ts'
@@ -32,23 +32,26 @@ export class OrderedPopper {
     return new OrderedPopper(startJava({ classPath, main: 'OrderedPop' }), place)
   }
 
-  /** `N body redeliveries` of each message of queue 0, or RocketMQ's word for why there is none. */
+  /**
+   * Pops from queue 0. Resolves with `N body redeliveries` per message, or RocketMQ's POP status if there is no
+   * message.
+   */
   pop(max: number): Promise<string> {
     const { topic, group } = this.#place
     return this.#says('pop', topic, group, 0, max, INVISIBLE_MS)
   }
 
-  /** `n`: which of all that were popped, from 0. */
+  /** `n` is the zero-based position among all messages popped so far. */
   acknowledge(n: number): Promise<string> {
     return this.#says('ack', this.#place.group, n)
   }
 
-  /** Several in one request. */
+  /** Acknowledges several messages in one request. */
   acknowledgeAll(...n: readonly number[]): Promise<string> {
     return this.#says('batch', this.#place.group, ...n)
   }
 
-  /** Has a message come again after so long. */
+  /** Changes the invisible time of a message. */
   hide(n: number, invisibleMs: number): Promise<string> {
     return this.#says('hide', this.#place.group, n, invisibleMs)
   }
@@ -57,9 +60,9 @@ export class OrderedPopper {
     return stop(this.#child)
   }
 
-  /** Asks whoever leads, until it is answered: while nobody does, a client of RocketMQ fails. */
+  /** Sends a command to the current leader, retrying while there is no leader. */
   async #says(verb: string, ...rest: readonly (string | number)[]): Promise<string> {
-    let said = 'nobody leads'
+    let said = 'no leader'
     for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
       const address = await leaderAddress(this.#place.namesrv).catch(() => undefined)
       if (address !== undefined) {

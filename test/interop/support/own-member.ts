@@ -16,7 +16,7 @@ export interface OwnMember {
   close(): Promise<void>
 }
 
-/** RaftMQ's own ordered consumer in a process of its own. */
+/** Starts RaftMQ's ordered consumer in a child process. */
 export function startOwnMember(namesrv: string, topic: string, group: string): OwnMember {
   const program = join(checkout, 'test/interop/node/orderly-member.mjs')
   const child = spawn(process.execPath, [program, namesrv, topic, group], { stdio: ['ignore', 'pipe', 'inherit'] })

@@ -3,12 +3,12 @@ import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
-/** The checkout: wherever this file was compiled to, the first folder above it with the lock file of npm. */
+/** The repository root: the nearest ancestor directory with a package-lock.json. */
 export const checkout = checkoutAbove(dirname(fileURLToPath(import.meta.url)))
 export const javaSources = join(checkout, 'test/interop/java')
 const cache = join(checkout, 'node_modules/.cache/raftmq/interop')
 
-/** A folder kept between runs, ignored by git: resolved class paths, compiled drivers, the npm client. */
+/** A Git-ignored directory that persists between runs, for class paths, compiled drivers and npm clients. */
 export function cacheFolder(name: string): string {
   const folder = join(cache, name)
   mkdirSync(folder, { recursive: true })
@@ -22,6 +22,6 @@ export function temporaryFolder(name: string): string {
 function checkoutAbove(folder: string): string {
   if (existsSync(join(folder, 'package-lock.json'))) return folder
   const parent = dirname(folder)
-  if (parent === folder) throw new Error('this program does not lie in a checkout of the project')
+  if (parent === folder) throw new Error('no package-lock.json found above this program: run it from a checkout')
   return checkoutAbove(parent)
 }

@@ -8,11 +8,11 @@ async function listen(port: number): Promise<Server | undefined> {
   })
 }
 
-/** What was handed out last: who asked may not listen there yet, and asks for more before it does. */
+/** Recently allocated ranges, which their owners may not be listening on yet. */
 const handedOut: { readonly first: number; readonly end: number }[] = []
 const REMEMBERED = 32
 
-/** The first of `count` neighbouring ports that were free a moment ago; below the range the system hands out. */
+/** The first of `count` consecutive free ports below the ephemeral range. */
 export async function freePorts(count: number): Promise<number> {
   for (let attempt = 0; attempt < 200; attempt++) {
     const first = 20_000 + Math.floor(Math.random() * 10_000)
@@ -26,5 +26,5 @@ export async function freePorts(count: number): Promise<number> {
     )
     if (servers.every((server) => server !== undefined)) return first
   }
-  throw new Error(`no ${count} neighbouring free ports found`)
+  throw new Error(`no ${count} consecutive free ports found`)
 }

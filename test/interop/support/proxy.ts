@@ -1,4 +1,4 @@
-/** RocketMQ's proxy in front of a target: clients of the 5.x generation speak gRPC to it, and it the remoting protocol. */
+/** Runs RocketMQ's proxy in front of a target, for gRPC clients. */
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { startJava, stop } from './java.ts'
@@ -16,7 +16,7 @@ export interface Proxy {
   close(): Promise<void>
 }
 
-/** Starts it in cluster mode, with its defaults but for names and ports, and `own`. */
+/** Starts the proxy in cluster mode with default settings, except for names, ports and `overrides`. */
 export async function startProxy(
   target: Pick<Target, 'cluster' | 'namesrv'>,
   own: Readonly<Record<string, string | boolean>> = {},
@@ -52,7 +52,7 @@ export async function startProxy(
       const timer = setTimeout(() => fail('did not start in a minute'), START_WITHIN_MS)
       child.once('exit', (code) => {
         clearTimeout(timer)
-        fail(`ended with code ${code}`)
+        fail(`exited with code ${code}`)
       })
       for (const stream of [child.stdout, child.stderr]) {
         stream?.on('data', (chunk: Buffer) => {

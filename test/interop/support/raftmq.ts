@@ -12,7 +12,7 @@ import { parseJson } from './json.ts'
 
 const run = promisify(execFile)
 
-/** The built command line; `RAFTMQ_PROGRAM` names another build of it. */
+/** The path of the built CLI. `RAFTMQ_PROGRAM` overrides it. */
 export function raftmqProgram(): string {
   const program = process.env['RAFTMQ_PROGRAM'] ?? join(checkout, 'dist/cli/main.js')
   if (!existsSync(program)) throw new Error(`${program} is not there: npm run build`)
@@ -35,14 +35,14 @@ async function statusOf(namesrv: string): Promise<readonly NodeStatus[]> {
   const { stdout } = await run(process.execPath, [raftmqProgram(), 'status', '-n', namesrv, '--json'], {
     timeout: 20_000,
   }).catch((error: unknown) => {
-    // Exit code 1 while a group has no leader; the nodes are listed all the same.
+    // The exit code is 1 while a group has no leader, but the nodes are still listed.
     if (error instanceof Error && 'stdout' in error && error.stdout !== '') return { stdout: String(error.stdout) }
     throw error
   })
   return parseJson<{ nodes: NodeStatus[] }>(stdout).nodes
 }
 
-/** The pid of a node now: `up` prints them once, and a killed node comes back under another. */
+/** The current pid of a node, which changes when it is restarted. */
 async function pidOf(namesrv: string, address: string): Promise<number> {
   const nodes = await statusOf(namesrv)
   const pid = nodes.find((node) => node.address === address)?.pid
@@ -52,10 +52,10 @@ async function pidOf(namesrv: string, address: string): Promise<number> {
 }
 
 const BACK_WITHIN_MS = 30_000
-/** A stock client asks for routes every 30 s, and in between sends to who led then. */
+/** A stock client refreshes its routes every 30 s and keeps using the old leader until then. */
 const ROUTES_ARE_OLD_MS = 32_000
 
-/** The supervisor started the node again: every node answers, the one at `address` under another pid. */
+/** Waits until the node at `address` runs under a new pid and all nodes respond. */
 async function isBack(namesrv: string, address: string, before: number): Promise<void> {
   const endMs = Date.now() + BACK_WITHIN_MS
   for (;;) {
@@ -68,7 +68,7 @@ async function isBack(namesrv: string, address: string, before: number): Promise
   }
 }
 
-/** Sends until every node has so many bytes on its disk: failover with a log of some age. */
+/** Sends until every node stores at least `bytes`, to test failover with a large log. */
 async function fill(namesrv: string, bytes: number): Promise<void> {
   const command = [
     'bench',
@@ -92,10 +92,10 @@ async function fill(namesrv: string, bytes: number): Promise<void> {
   }
 }
 
-/** Where clients find the leader: brokerId 0 of the route. */
+/** The leader's address according to the route (brokerId 0). */
 export async function leaderAddress(namesrv: string): Promise<string> {
   const { body } = await ask(namesrv, 105, { topic: 'TBW102', acceptStandardJsonOnly: 'true' })
-  // TopicRouteData; only what is read here.
+  // The part of TopicRouteData that is used here.
   const route = parseJson<{ brokerDatas: { brokerAddrs: Record<string, string> }[] }>(body.toString())
   const address = route.brokerDatas[0]?.brokerAddrs['0']
   if (address === undefined) throw new Error('the route names no leader')
@@ -104,11 +104,11 @@ export async function leaderAddress(namesrv: string): Promise<string> {
 
 export interface RaftmqOptions {
   readonly fillBytes?: number
-  /** Lines of every node's file. */
+  /** Additional lines for every node's configuration file. */
   readonly settings?: readonly string[]
 }
 
-/** A name server and a group of three nodes, by `raftmq up`, on free ports with a folder of their own. */
+/** Runs `raftmq up` with three nodes on free ports in a temporary directory. */
 export async function startRaftmq({ fillBytes = 0, settings = [] }: RaftmqOptions = {}): Promise<Target> {
   const program = raftmqProgram()
   const folder = temporaryFolder('interop')
@@ -159,7 +159,7 @@ export async function startRaftmq({ fillBytes = 0, settings = [] }: RaftmqOption
         await run(process.execPath, [raftmqProgram(), ...command], { timeout: 20_000 })
       },
       async restartAll() {
-        // The leader last, and only once no client takes it for the leader any more.
+        // Restart the leader last, after clients have learned of its successor.
         const leader = await leaderAddress(ready.namesrv)
         const inOrder = [...ready.nodes].sort((a, b) => Number(a.address === leader) - Number(b.address === leader))
         for (const { address } of inOrder) {

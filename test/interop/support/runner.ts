@@ -13,7 +13,7 @@ export interface Result {
 async function limited(work: Promise<void>, timeoutMs: number): Promise<void> {
   let timer: NodeJS.Timeout | undefined
   const late = new Promise<never>((_, reject) => {
-    timer = setTimeout(() => reject(new Error(`not done after ${timeoutMs} ms`)), timeoutMs)
+    timer = setTimeout(() => reject(new Error(`timed out after ${timeoutMs} ms`)), timeoutMs)
   })
   try {
     await Promise.race([work, late])
@@ -61,7 +61,7 @@ function print(result: Result): void {
   if (result.outcome === 'failed') console.log((result.reason ?? '').replaceAll(/^/gm, '    '))
 }
 
-/** Runs scenarios and prints each as it ends: one at a time in each lane, whose target it is given. */
+/** Runs scenarios, one at a time per lane, and prints each result. `lanes` holds the target of each lane. */
 export async function runScenarios(
   scenarios: readonly Scenario[],
   lanes: readonly Target[],

@@ -3,27 +3,27 @@ import type { Target } from './target.ts'
 
 export interface Context {
   readonly target: Target
-  /** A JVM with the stock client; closed when the scenario ends. */
+  /** Starts a JVM with the stock client. It is closed when the scenario ends. */
   driver(options: Omit<DriverOptions, 'namesrv'>): Promise<Driver>
-  /** A topic or group name no other scenario and no earlier run uses. */
+  /** A topic or group name that is unique to this scenario and run. */
   name(stem: string): string
-  /** Something worth reading in the report: a measured gap, a rate. */
+  /** Adds a measurement or remark to the report. */
   note(text: string): void
 }
 
 export interface Scenario {
   readonly name: string
-  /** Why it cannot be run against this target or on this machine; undefined where it can. */
+  /** Returns the reason to skip the scenario on this target or machine, or undefined. */
   readonly skip?: (target: Target) => string | undefined
   readonly timeoutMs?: number
-  /** Left out by `--quick`: it takes long for what it adds to the others. */
+  /** Skipped by `--quick`. */
   readonly isLong?: boolean
   run(context: Context): Promise<void>
 }
 
 /**
- * Waits until `holds`, asking ten times a second; the message says what was there instead. A stock client asks for a
- * route that it did not find again after 30 s, so less than that is too little.
+ * Polls `condition` every 100 ms. On timeout, the error includes `found()`. The default timeout exceeds the 30 s after
+ * which a stock client retries a missing route.
  */
 export async function until(
   what: string,
@@ -44,14 +44,14 @@ export async function pause(ms: number): Promise<void> {
 }
 
 /**
- * How the driver at `at` takes all of a topic. A stock broadcast consumer keeps its offsets in a file of its host, by instance
- * and group: the second of two JVMs would begin where the first had come to.
+ * Options for the broadcast consumer of one driver. A stock broadcast consumer stores its offsets in a local file per
+ * instance and group, so each JVM needs its own instance name.
  */
 export function broadcasting(at: number): { readonly model: string; readonly instance: string } {
   return { model: 'BROADCASTING', instance: `broadcast-${at}` }
 }
 
-/** The longest silence in milliseconds between neighbouring times. */
+/** The longest interval between consecutive timestamps, in milliseconds. */
 export function longestGap(times: readonly number[]): number {
   const sorted = times.toSorted((a, b) => a - b)
   return sorted.reduce((longest, time, i) => Math.max(longest, time - (sorted[i - 1] ?? time)), 0)

@@ -11,8 +11,8 @@ export const PAIR = 'broker-b'
 export type MasterRole = 'SYNC_MASTER' | 'ASYNC_MASTER'
 
 /**
- * What RocketMQ ships as conf/2m-2s-sync (2m-2s-async) /broker-b.properties and broker-b-s.properties, each on a host of its
- * own; 2m-noslave is the second without a slave.
+ * RocketMQ's conf/2m-2s-sync and conf/2m-2s-async examples for broker-b, with test ports and directories. 2m-noslave is
+ * the async master alone.
  */
 function sample(broker: string, role: MasterRole | 'SLAVE', port: number, folder: string): string {
   return `
@@ -34,7 +34,7 @@ export interface PairNode {
   /** `host:port` for clients. */
   readonly address: string
   start(): void
-  /** Ends the process, or makes it stand still and go on. */
+  /** Kills, pauses or resumes the process. */
   signal(signal: 'SIGKILL' | 'SIGSTOP' | 'SIGCONT'): void
 }
 
@@ -49,14 +49,14 @@ export interface PairDeps {
   readonly namesrv: string
   readonly masterRole: MasterRole
   readonly broker?: string | undefined
-  /** More lines for both files. */
+  /** Additional lines for both configuration files. */
   readonly more?: string
 }
 
-/** A RaftMQ master and its slave, not started yet. */
+/** Prepares a RaftMQ master and slave without starting them. */
 export async function makePair({ namesrv, masterRole, broker = PAIR, more = '' }: PairDeps): Promise<Pair> {
   const folder = temporaryFolder('slaves')
-  // The slave's port for its master is the one beside its own.
+  // Each node also uses listenPort + 1 for replication.
   const first = await freePorts(4)
   let said = ''
   const children: ChildProcess[] = []

@@ -10,15 +10,15 @@ import { freePorts } from './ports.ts'
 import type { Target } from './target.ts'
 
 export interface StockOptions {
-  /** Where the servers listen; the address they advertise stays 127.0.0.1 (a recorder may stand between). */
+  /** The listen address. The advertised address stays 127.0.0.1, so that a recorder can sit in between. */
   readonly bindAddress?: string
   readonly namesrvPort?: number
-  /** A name server that runs already, `host:port`; without it a stock one is started. */
+  /** `host:port` of a running name server. By default a stock one is started. */
   readonly namesrv?: string
   readonly brokerPort?: number
-  /** The form of the header it answers in, whatever it is asked in. */
+  /** The header format of responses, regardless of the request's format. */
   readonly serializer?: 'JSON' | 'ROCKETMQ'
-  /** More lines of the broker's file. */
+  /** Additional lines for the broker's configuration file. */
   readonly properties?: readonly string[]
 }
 
@@ -30,14 +30,14 @@ async function reachable(host: string, port: number): Promise<boolean> {
   })
 }
 
-/** The broker registers seconds after it says that it has started; TBW102 has a route from then on. */
+/** The broker registers a few seconds after it logs its start. TBW102 has a route from then on. */
 async function registered(namesrv: string): Promise<boolean> {
   const answer = await ask(namesrv, 105, { topic: 'TBW102' }).catch(() => undefined)
   return answer?.code === 0
 }
 
 export interface StockTarget extends Target {
-  /** One of the files that its broker keeps its tables in. */
+  /** Reads one of the broker's metadata files. */
   configuration(file: string): Buffer
 }
 
@@ -48,7 +48,7 @@ interface Server {
   close(): Promise<void>
 }
 
-/** Starts a stock server's main class with these properties, in a folder of its own. */
+/** Starts a stock server's main class with these properties in a temporary directory. */
 async function startServer(main: string, properties: readonly string[], serializer: string): Promise<Server> {
   const folder = temporaryFolder('stock')
   mkdirSync(join(folder, 'conf'), { recursive: true })
@@ -69,7 +69,7 @@ async function launch(main: string, folder: string, file: string, serializer: st
   let said = ''
   for (const stream of [child.stdout, child.stderr]) {
     stream?.on('data', (chunk: Buffer) => {
-      // Logback tells its own configuration at length, in lines that begin with a time and `|-`.
+      // Drop Logback's status lines, which contain `|-`.
       said = (said + chunk.toString()).slice(-65_536).replaceAll(/^.*\|-.*\n/gm, '')
     })
   }
@@ -84,7 +84,7 @@ async function launch(main: string, folder: string, file: string, serializer: st
   }
 }
 
-/** Waits until a server is there, or says why it is not. */
+/** Waits until the server is ready. The error includes its output. */
 async function started(server: Server, isThere: () => Promise<boolean>): Promise<void> {
   for (let i = 0; !(await isThere()); i++) {
     if (i > 600 || server.child.exitCode !== null) throw new Error(`a stock server did not start:\n${server.said()}`)
@@ -125,7 +125,7 @@ async function startStockBroker(namesrv: string, options: StockOptions): Promise
     'brokerIP1=127.0.0.1',
     'brokerIP2=127.0.0.1',
     `namesrvAddr=${namesrv}`,
-    // Relative to the folder it is started in: the runtime info names them, and golden frames carry that.
+    // Relative paths, because they appear in the runtime info and so in the golden frames.
     'storePathRootDir=store',
     'storePathCommitLog=store/commitlog',
     'mappedFileSizeCommitLog=67108864',
@@ -136,7 +136,7 @@ async function startStockBroker(namesrv: string, options: StockOptions): Promise
     'flushDiskType=ASYNC_FLUSH',
     // TransactionMetricsFlushService spins until its first interval is over, 10 s.
     'transactionMetricFlushInterval=500',
-    // Each flush goes through all of the timer wheel, byte by byte: once a second, that is up to a quarter of a processor.
+    // Each flush scans the whole timer wheel. At the default of once a second, that costs up to a quarter of a core.
     'timerFlushIntervalMs=10000',
     ...(options.properties ?? []),
   ]
@@ -160,14 +160,14 @@ async function startStockBroker(namesrv: string, options: StockOptions): Promise
       const dead = new Promise((resolve) => child.once('exit', resolve))
       child.kill('SIGKILL')
       await dead
-      // A single stock broker has nobody to take over: its own restart is what the client waits for.
+      // A single stock broker has no failover, so clients wait for its restart.
       server = await launch(brokerMain, folder, join(folder, 'server.properties'), serializer)
     },
     close: () => server.close(),
   }
 }
 
-/** A stock name server and broker from Maven Central, with a small heap: the harness is proven against these. */
+/** Starts a stock name server and broker from Maven Central with a small heap. */
 export async function startStock(options: StockOptions = {}): Promise<StockTarget> {
   if (options.namesrv !== undefined) return startStockBroker(options.namesrv, options)
   const namesrv = await startStockNamesrv(options)
@@ -187,12 +187,12 @@ export async function startStock(options: StockOptions = {}): Promise<StockTarge
   }
 }
 
-/** Runs one stock mqadmin command and returns what it printed. */
+/** Runs one stock mqadmin command and returns its output. */
 export function mqadmin(namesrv: string, command: string, ...rest: string[]): Promise<string> {
   return mqadminWith({}, [command, '-n', namesrv, ...rest])
 }
 
-/** The same with system properties of the JVM. */
+/** Like `mqadmin`, with JVM system properties. */
 export async function mqadminWith(
   properties: Readonly<Record<string, string>>,
   words: readonly string[],
@@ -207,6 +207,6 @@ export async function mqadminWith(
     60_000,
   )
   const text = finished.stdout + finished.stderr
-  if (finished.code !== 0) throw new Error(`mqadmin ${words[0]} ended with code ${finished.code}:\n${text}`)
+  if (finished.code !== 0) throw new Error(`mqadmin ${words[0]} exited with code ${finished.code}:\n${text}`)
   return text
 }

@@ -1,24 +1,24 @@
-/** The system under test: RaftMQ, or the stock servers that prove the harness. */
+/** The system under test: RaftMQ, or the stock servers that validate the harness. */
 export interface Target {
   readonly name: 'raftmq' | 'stock'
   /** `host:port` of the name server. */
   readonly namesrv: string
   readonly cluster: string
   readonly brokers: readonly string[]
-  /** Nodes of each broker group. */
+  /** Nodes per broker group. */
   readonly nodes: number
-  /** What it printed of late, for the report of a failure. */
+  /** Recent server output, for failure reports. */
   said(): string
-  /** `kill -9` of the process that leads; returns as soon as it is dead. Its supervisor starts it again. */
+  /** Kills the leader with SIGKILL. Its supervisor restarts it. */
   killLeader(): Promise<void>
-  /** Moves leadership to another node; only where there is one. */
+  /** Transfers leadership. Defined only for groups with more than one node. */
   moveLeader?(): Promise<void>
-  /** Restarts all nodes in turn as `docs/operations/membership.md` says for stock clients; only where there is a group. */
+  /** Performs the rolling restart of docs/operations/membership.md. Defined only for groups. */
   restartAll?(): Promise<void>
   close(): Promise<void>
 }
 
-/** All of them, started at once; when one does not start, the others are closed again. */
+/** Starts all targets concurrently. If one fails, closes the others. */
 export async function startAll(starts: readonly (() => Promise<Target>)[]): Promise<Target[]> {
   const started = await Promise.allSettled(starts.map((start) => start()))
   const targets = started.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []))

@@ -1,6 +1,6 @@
 import { parseJson } from '../support/json.ts'
 
-/** A frame as it was seen, decoded by rules of its own so that the golden files do not lean on the code they test. */
+/** A captured frame. It is decoded independently, so that the golden files do not depend on the code they test. */
 export interface SeenFrame {
   readonly serialize: 'json' | 'rocketmq'
   readonly code: number
@@ -13,7 +13,7 @@ export interface SeenFrame {
   readonly body: Buffer
 }
 
-/** The text at `at`, which a length of two or four bytes precedes, and where it ends. */
+/** Reads a string with a two- or four-byte length prefix. Also returns its end position. */
 function textAt(header: Buffer, at: number, lengthBytes: 2 | 4): { text: string; end: number } {
   const begin = at + lengthBytes
   const end = begin + (lengthBytes === 2 ? header.readUInt16BE(at) : header.readUInt32BE(at))
@@ -41,14 +41,14 @@ function decodeBinary(header: Buffer): Omit<SeenFrame, 'serialize' | 'body'> {
   }
 }
 
-/** Decodes one whole frame, its length word included. */
+/** Decodes one complete frame, including its length prefix. */
 export function decodeFrame(frame: Buffer): SeenFrame {
   const word = frame.readUInt32BE(4)
   const end = 8 + (word & 0xffffff)
   const header = frame.subarray(8, end)
   const body = frame.subarray(end)
   if (word >>> 24 === 1) return { serialize: 'rocketmq', body, ...decodeBinary(header) }
-  // What RemotingCommand writes as its JSON header.
+  // The JSON header of RocketMQ's RemotingCommand.
   const parsed = parseJson<Partial<SeenFrame>>(header.toString())
   return {
     serialize: 'json',
@@ -63,7 +63,7 @@ export function decodeFrame(frame: Buffer): SeenFrame {
   }
 }
 
-/** Cuts a byte stream into frames; hands each on with its length word. */
+/** Splits a byte stream into frames, each including its length prefix. */
 export function frameCutter(take: (frame: Buffer) => void): (chunk: Buffer) => void {
   let rest: Buffer = Buffer.alloc(0)
   return (chunk) => {

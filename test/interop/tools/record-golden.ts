@@ -8,11 +8,11 @@ import { type Recorded, type Recorder, startRecorder } from './recorder.ts'
 
 const folder = join(checkout, 'test/remoting/golden')
 const largestBytes = 12 * 1024
-/** Codes kept of the 4.9 client's frames: the others differ from the 5.5 client's in nothing but numbers. */
+/** Request codes recorded for the 4.9 client. Its other frames differ from 5.5 only in their values. */
 const oldCodes = new Set([11, 14, 15, 34, 36, 38, 40, 105, 310, 320])
-/** Codes kept with the binary header: the rest have no kind of field that these have not. */
+/** Request codes recorded with the binary header. They cover every field type. */
 const binaryCodes = new Set([11, 12, 14, 15, 34, 36, 38, 40, 103, 105, 310, 320, 361])
-/** What brokers and consumers say by themselves while mqadmin is at work. */
+/** Background requests from brokers and consumers while mqadmin runs. */
 const unasked = new Set([11, 14, 15, 34, 38, 103])
 
 async function until(what: string, holds: () => boolean): Promise<void> {
@@ -108,7 +108,7 @@ async function administration(recorder: Recorder, namesrv: string): Promise<void
   }
 }
 
-/** One frame of every kind, and of its answers one for each response code. */
+/** Selects one request per code and one response per response code. */
 function choose(frames: readonly Recorded[]): Map<string, Recorded> {
   const chosen = new Map<string, Recorded>()
   for (const recorded of frames) {
@@ -146,7 +146,7 @@ function describe(file: string, { label, kind, requestCode, frame, bytes }: Reco
   }
 }
 
-/** What passes between stock clients and a stock broker that answers in the given form. */
+/** Records the traffic between stock clients and a stock broker that responds in the given header format. */
 async function session(
   serializer: 'JSON' | 'ROCKETMQ',
   work: (recorder: Recorder, namesrv: string) => Promise<void>,

@@ -2,10 +2,10 @@ import { connect, createServer, type Server, type Socket } from 'node:net'
 import { decodeFrame, frameCutter, type SeenFrame } from './frames.ts'
 
 export interface Recorded {
-  /** Who was at work when the frame passed. */
+  /** The client that was active when the frame was captured. */
   readonly label: string
   readonly kind: 'request' | 'response'
-  /** The request's code, for a response, too. */
+  /** The request code, also for responses. */
   readonly requestCode: number
   readonly frame: SeenFrame
   readonly bytes: Buffer
@@ -28,7 +28,7 @@ function pass(sockets: Set<Socket>, from: Socket, to: Socket, take: (chunk: Buff
   from.on('close', () => sockets.delete(from))
 }
 
-/** A TCP proxy that keeps every remoting frame that passes, in both directions. */
+/** A TCP proxy that records every remoting frame in both directions. */
 export async function startRecorder(
   ways: readonly { listen: { host: string; port: number }; to: { host: string; port: number } }[],
 ): Promise<Recorder> {
@@ -50,7 +50,7 @@ export async function startRecorder(
   for (const way of ways) {
     const server = createServer((client) => {
       const upstream = connect(way.to)
-      // Both ends may ask: the broker's requests have an opaque count of their own.
+      // Both sides send requests, each with its own opaque counter.
       const fromClient = new Map<number, { code: number; label: string }>()
       const fromServer = new Map<number, { code: number; label: string }>()
       pass(sockets, client, upstream, watch(fromClient, fromServer))

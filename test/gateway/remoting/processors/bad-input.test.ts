@@ -245,13 +245,19 @@ describe('a header', () => {
   const { queueId: _queue, ...withoutQueue } = commit
   test.each([
     [
-      'a commit of what is no number',
+      'a commit of a non-numeric offset',
       15,
       { ...commit, commitOffset: 'x' },
       29,
       '<commitOffset> is not a 64-bit integer: x',
     ],
-    ['a commit in what is no queue', 15, { ...commit, queueId: 'x' }, 29, '<queueId> is not a 32-bit integer: x'],
+    [
+      'a commit with a non-numeric queueId',
+      15,
+      { ...commit, queueId: 'x' },
+      29,
+      '<queueId> is not a 32-bit integer: x',
+    ],
     ['a commit of nothing', 15, withoutOffset, 29, '<commitOffset> is null'],
     ['a commit in no queue', 15, withoutQueue, 29, '<queueId> is null'],
     ['a deletion of no topic', 215, {}, 29, '<topic> is null'],

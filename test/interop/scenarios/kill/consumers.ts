@@ -1,4 +1,4 @@
-/** Consumers that live through a kill. */
+/** Consumers that keep running across a leader kill. */
 import assert from 'node:assert/strict'
 import { ask } from '../../support/ask.ts'
 import { areCommitted } from '../../support/committed.ts'
@@ -7,12 +7,12 @@ import { leaderAddress } from '../../support/raftmq.ts'
 import { broadcasting, pause, until } from '../../support/scenario.ts'
 import { bodiesOf, came, numbered, persist, type Row, sendEach, storedTwice, type World } from './row.ts'
 
-/** Sends before and after the kill to a push consumer that takes some of it. */
+/** Sends to a filtering push consumer before and after the kill. */
 function filtered(given: {
   readonly name: string
   readonly stem: string
   readonly subscription: Readonly<Record<string, string>>
-  /** Whether the message of that number is wanted, and what it carries. */
+  /** The attributes of each message and whether the filter matches it. */
   readonly drafts: readonly {
     readonly isWanted: boolean
     readonly carries: Readonly<Record<string, string | number>>
@@ -59,7 +59,7 @@ export const consumers: readonly Row[] = [
         await sendEach(one, numbered('after', 20), { topic })
         for (const driver of [one, two]) {
           const received = await came(driver, 'broadcast', numbered('after', 20))
-          assert.equal(received.length, 40, 'each takes every message, once')
+          assert.equal(received.length, 40, 'each consumer receives every message once')
         }
       }
     },
@@ -93,7 +93,7 @@ export const consumers: readonly Row[] = [
       const again = (): Received[] => one.received('retry').filter(({ reconsumeTimes }) => reconsumeTimes === 1)
       return async () => {
         await until(
-          'all of them again',
+          'all redeliveries',
           () => new Set(bodiesOf(again())).size === all.length,
           () => bodiesOf(again()),
           90_000,
@@ -136,7 +136,7 @@ export const consumers: readonly Row[] = [
     },
   },
   {
-    name: 'resets of offsets',
+    name: 'offset resets',
     begin: (world) => resets(world),
   },
   {
@@ -166,7 +166,7 @@ export const consumers: readonly Row[] = [
   },
 ]
 
-/** One group is reset before the kill, while nobody is there; another after it, while it consumes. */
+/** Resets one group before the kill while it is offline, and another after the kill while it is consuming. */
 async function resets({ context, one }: World): Promise<() => Promise<void>> {
   const topic = context.name('kill-reset')
   const all = numbered('again', 12)
@@ -192,7 +192,7 @@ async function resets({ context, one }: World): Promise<() => Promise<void>> {
     assert.equal((await came(one, 'offline again', all)).length, all.length)
     await reset(online)
     await until(
-      'all of them again',
+      'all redeliveries',
       () => one.received('online').length >= 2 * all.length,
       () => one.received('online').length,
       60_000,

@@ -1,4 +1,4 @@
-/** One kill of the leader in the middle of everything that an application does. */
+/** Kills the leader once while every client feature is in use. */
 import assert from 'node:assert/strict'
 import { pause, type Scenario } from '../../support/scenario.ts'
 import { consumers } from './consumers.ts'
@@ -8,7 +8,7 @@ import { sends } from './sends.ts'
 
 const rows: readonly Row[] = [...sends, ...consumers, ...requests]
 
-/** Runs each row's part, all at once; fails with every row that did. */
+/** Runs `part` for all rows concurrently and reports every failure. */
 async function each<T>(part: (row: Row, at: number) => Promise<T>): Promise<T[]> {
   const outcomes = await Promise.allSettled(rows.map((row, at) => part(row, at)))
   const failed = outcomes.flatMap((outcome, at) =>
@@ -20,8 +20,8 @@ async function each<T>(part: (row: Row, at: number) => Promise<T>): Promise<T[]>
 
 export const kill: readonly Scenario[] = [
   {
-    name: 'kill -9 of the leader in the middle of everything: each kind of message and consumer goes on as it began',
-    skip: ({ nodes }) => (nodes < 3 ? 'there is nobody to take over' : undefined),
+    name: 'kill -9 of the leader: every message type and consumer type keeps working',
+    skip: ({ nodes }) => (nodes < 3 ? 'needs at least three nodes' : undefined),
     timeoutMs: 240_000,
     async run(context) {
       const [one, two] = await Promise.all([context.driver({ release }), context.driver({ release })])

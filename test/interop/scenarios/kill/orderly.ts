@@ -1,18 +1,18 @@
-/** RaftMQ's own ordered consumer and a stock one in the same group: the locks of queues hold across both. */
+/** A RaftMQ and a stock ordered consumer in the same group respect each other's queue locks. */
 import assert from 'node:assert/strict'
 import type { LoadEvent } from '../../support/driver.ts'
 import { type Handled, startOwnMember } from '../../support/own-member.ts'
 import { pause, type Scenario, until } from '../../support/scenario.ts'
 import { release } from './row.ts'
 
-/** What one member of the group was given. */
+/** A message received by one member of the group. */
 interface Seen extends Handled {
   readonly member: 'stock' | 'own'
 }
 
 const MOST_CHANGES_OF_OWNER = 6
 
-/** Of each shard, what is new in the order it came; a message that comes again is old news. */
+/** Asserts that first deliveries are in order within each shard. Redeliveries are ignored. */
 function expectOrder(seen: readonly Seen[]): void {
   const last = new Map<string, number>()
   const known = new Set<string>()
@@ -28,7 +28,9 @@ function expectOrder(seen: readonly Seen[]): void {
   }
 }
 
-/** Two members that both take a queue change with nearly every message; a queue that is handed over changes once. */
+/**
+ * The highest number of owner changes of any queue. Two simultaneous owners would alternate on almost every message.
+ */
 function changesOfOwner(seen: readonly Seen[]): number {
   const owners = new Map<number, string[]>()
   for (const { queueId, member } of seen) owners.set(queueId, [...(owners.get(queueId) ?? []), member])
@@ -39,8 +41,8 @@ function changesOfOwner(seen: readonly Seen[]): number {
 
 export const orderly: readonly Scenario[] = [
   {
-    name: 'kill -9 of the leader under a stock and our own ordered consumer of one group: locks and order hold across both',
-    skip: ({ name, nodes }) => (name === 'stock' || nodes < 3 ? 'there is nobody to take over' : undefined),
+    name: 'kill -9 of the leader: locks and order hold between a stock and a RaftMQ ordered consumer',
+    skip: ({ name, nodes }) => (name === 'stock' || nodes < 3 ? 'needs at least three nodes' : undefined),
     timeoutMs: 180_000,
     async run(context) {
       const topic = context.name('kill-orderly')
@@ -74,9 +76,9 @@ export const orderly: readonly Scenario[] = [
         assert.ok(bothTake(killedMs + 1_000), 'both have queues after the kill')
         expectOrder(seen())
         const changes = changesOfOwner(seen())
-        assert.ok(changes <= MOST_CHANGES_OF_OWNER, `a queue changed hands ${changes} times`)
+        assert.ok(changes <= MOST_CHANGES_OF_OWNER, `a queue changed its owner ${changes} times`)
         context.note(
-          `${acked.length} acknowledged, ${own.handled.length} by our own, at most ${changes} changes of owner`,
+          `${acked.length} acknowledged, ${own.handled.length} handled by our client, at most ${changes} owner changes`,
         )
       } finally {
         await own.close()

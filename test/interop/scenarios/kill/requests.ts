@@ -1,4 +1,4 @@
-/** Requests and replies through a kill. */
+/** Request-reply across a leader kill. */
 import assert from 'node:assert/strict'
 import type { Driver } from '../../support/driver.ts'
 import { startLedElsewhere } from '../../support/led-elsewhere.ts'
@@ -9,7 +9,7 @@ import { persist, release, type Row } from './row.ts'
 
 const REPLY_WITHIN_MS = 15_000
 
-/** One JVM that answers whatever is asked over the topic. */
+/** Starts a consumer that replies to every request on the topic. */
 async function startReplier(context: Context, driver: Driver, topic: string): Promise<void> {
   await makeTopic(context, topic)
   await driver.call('producer', { id: 'replies', group: `replies-${topic}`, instance: 'replies' })
@@ -36,7 +36,7 @@ export const requests: readonly Row[] = [
 
 export const requestsOverTwoNodes: readonly Scenario[] = [
   {
-    name: 'a request is answered whose requester and replier are connected to different nodes, before and after a kill of the leader',
+    name: 'request-reply works across different nodes, before and after a leader kill',
     skip: ({ name, nodes }) => (name === 'stock' || nodes < 3 ? 'there is no other node' : undefined),
     timeoutMs: 180_000,
     async run(context) {
@@ -47,7 +47,7 @@ export const requestsOverTwoNodes: readonly Scenario[] = [
         const [asking, answering] = await Promise.all([context.driver({ release }), context.driver({ release })])
         await startReplier(context, answering, topic)
         const [asked, answered] = await Promise.all([elsewhere.namesrv, namesrv].map((of) => leaderAddress(of)))
-        assert.notEqual(asked, answered, 'the requester takes another node for the leader')
+        assert.notEqual(asked, answered, 'the requester is routed to a follower')
         await asking.call('producer', { id: 'p', group: context.name('p-two-nodes'), namesrv: elsewhere.namesrv })
         for (const body of ['one', 'two', 'three']) await request(asking, topic, body)
         await context.target.killLeader()

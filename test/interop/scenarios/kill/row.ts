@@ -1,10 +1,10 @@
-/** What rows of the table in docs/internals/testing.md have in common: a beginning before the leader is killed, and an end after it. */
+/** A row is one feature of the leader-kill scenario, with a phase before the kill and a phase after it. */
 import type { Driver, Received, Sent } from '../../support/driver.ts'
 import { type Context, pause, until } from '../../support/scenario.ts'
 
 export const release = 'client-5.5'
 
-/** Two JVMs of the stock client; `p` is a producer in the first. */
+/** Two JVMs with the stock client. The first has a producer with id `p`. */
 export interface World {
   readonly context: Context
   readonly one: Driver
@@ -13,7 +13,7 @@ export interface World {
 
 export interface Row {
   readonly name: string
-  /** Resolves once everything that comes before the kill has happened, with what comes after it. */
+  /** Runs the phase before the kill and resolves with the phase after it. */
   begin(world: World): Promise<() => Promise<void>>
 }
 
@@ -21,7 +21,7 @@ export const bodiesOf = (received: readonly Received[]): string[] => received.ma
 export const numbered = (stem: string, count: number): string[] =>
   Array.from({ length: count }, (_, at) => `${stem}-${at}`).sort()
 
-/** Calls until it is answered: a stock client gives up within milliseconds while nobody leads. */
+/** Retries until the call succeeds: a stock client fails within milliseconds while there is no leader. */
 export async function persist<T>(call: () => Promise<T>, withinMs = 30_000): Promise<T> {
   const endMs = performance.now() + withinMs
   for (;;) {
@@ -34,7 +34,7 @@ export async function persist<T>(call: () => Promise<T>, withinMs = 30_000): Pro
   }
 }
 
-/** One after the other, each until it is acknowledged. */
+/** Sends the bodies sequentially, retrying each until it is acknowledged. */
 export async function sendEach(
   driver: Driver,
   bodies: readonly string[],
@@ -45,7 +45,7 @@ export async function sendEach(
   return sent
 }
 
-/** Waits until these bodies have all come to a consumer, and gives what came, again or not. */
+/** Waits until the consumer has received all `bodies`. Returns all deliveries, duplicates included. */
 export async function came(
   driver: Driver,
   id: string,
@@ -60,7 +60,7 @@ export async function came(
   return driver.received(id)
 }
 
-/** Bodies that the broker stored at more than one place of the topic they came from. */
+/** Bodies that the broker stored at more than one queue position. */
 export function storedTwice(received: readonly Received[]): string[] {
   const places = new Map<string, Set<string>>()
   for (const { body, queueId, queueOffset, reconsumeTimes } of received) {

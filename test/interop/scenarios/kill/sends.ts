@@ -1,4 +1,4 @@
-/** What was sent before a kill, and is asked for after it. */
+/** Messages sent before a leader kill and read after it. */
 import assert from 'node:assert/strict'
 import type { Received, Sent } from '../../support/driver.ts'
 import { pause } from '../../support/scenario.ts'
@@ -29,7 +29,7 @@ export const sends: readonly Row[] = [
           )
           const first = sent.queueOffset
           for (let at = 0; at < BATCH; at++) {
-            assert.deepEqual(offsets.get(`${stem}-${at}`), [sent.queueId, first + at], 'one place after the other')
+            assert.deepEqual(offsets.get(`${stem}-${at}`), [sent.queueId, first + at], 'consecutive queueOffsets')
           }
         }
       }
@@ -65,7 +65,8 @@ export const sends: readonly Row[] = [
         assert.deepEqual(bodiesOf(found), ['after', 'before'])
         for (const [sent, body] of [[before, 'before'] as const, [after, 'after'] as const]) {
           for (const msgId of [sent?.msgId ?? '', sent?.offsetMsgId ?? '']) {
-            // An offset id names the node that stored the message; a killed one is started again.
+            // An offset message id contains the address of the node that stored it, so retry until that node has
+            // restarted.
             const viewed = await persist(() => one.call<Received>('view', { id: 'p', topic, msgId }))
             assert.equal(viewed.body, body)
           }
@@ -92,7 +93,7 @@ export const sends: readonly Row[] = [
     },
   },
   {
-    name: 'levels of delay, times of their own, and recalls',
+    name: 'delay levels, timers and recalls',
     async begin({ context, one }) {
       const topic = context.name('kill-timed')
       await one.send('p', { topic, body: 'first' })
@@ -122,7 +123,7 @@ export const sends: readonly Row[] = [
     },
   },
   {
-    name: 'types of messages',
+    name: 'message types',
     async begin({ context, one }) {
       const topic = context.name('kill-typed')
       await makeTopic(context, topic, '+message.type=NORMAL')
@@ -140,11 +141,11 @@ export const sends: readonly Row[] = [
 
 async function comeOf(received: () => Received[], count: number): Promise<Received[]> {
   for (let tries = 0; tries < 600 && received().length < count; tries++) await pause(100)
-  assert.ok(received().length >= count, `${received().length} of ${count} came`)
+  assert.ok(received().length >= count, `received ${received().length} of ${count}`)
   return received()
 }
 
-/** What a query finds, once it is as much as that. */
+/** Repeats a query until it returns `count` messages. */
 async function foundBy(query: () => Promise<Received[]>, count: number): Promise<Received[]> {
   let found: Received[] = []
   for (let tries = 0; tries < 100 && found.length < count; tries++) {
