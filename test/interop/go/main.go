@@ -1,5 +1,5 @@
-// The Go client of RocketMQ against a name server: sends in every way, consumes what it sent, and prints one line of JSON
-// that says what came of it. Arguments: name server, topic, group, how many messages of each kind.
+// Exercises RocketMQ's Go client: uses every send mode, consumes the messages and prints a JSON report on one line.
+// Arguments: name server, topic, group, messages per kind.
 package main
 
 import (
@@ -18,7 +18,7 @@ import (
 	"github.com/apache/rocketmq-client-go/v2/rlog"
 )
 
-// Report is what the scenario reads.
+// Report is the output that the scenario checks.
 type Report struct {
 	Sync         []Sent     `json:"sync"`
 	Async        int        `json:"async"`
@@ -136,7 +136,7 @@ func (w *world) produce() {
 	must(p.Shutdown())
 }
 
-// ExecuteLocalTransaction says what the message's property says.
+// ExecuteLocalTransaction returns the state given in the message's property.
 func (w *world) ExecuteLocalTransaction(message *primitive.Message) primitive.LocalTransactionState {
 	switch message.GetProperty("first") {
 	case "commit":
@@ -147,7 +147,7 @@ func (w *world) ExecuteLocalTransaction(message *primitive.Message) primitive.Lo
 	return primitive.UnknowState
 }
 
-// CheckLocalTransaction commits what it is asked about.
+// CheckLocalTransaction always commits.
 func (w *world) CheckLocalTransaction(message *primitive.MessageExt) primitive.LocalTransactionState {
 	w.mutex.Lock()
 	defer w.mutex.Unlock()
@@ -155,7 +155,7 @@ func (w *world) CheckLocalTransaction(message *primitive.MessageExt) primitive.L
 	return primitive.CommitMessageState
 }
 
-// transact leaves its producer open: it is asked about what it did not end.
+// transact leaves its producer open: it must receive the check-back.
 func (w *world) transact() {
 	p, err := rocketmq.NewTransactionProducer(w,
 		producer.WithNsResolver(w.resolver),
@@ -238,7 +238,7 @@ func (w *world) consume() {
 	for end := time.Now().Add(within); time.Now().Before(end) && !w.isComplete(); {
 		time.Sleep(200 * time.Millisecond)
 	}
-	// What comes that should not has a moment to come.
+	// Give unexpected messages time to arrive.
 	time.Sleep(time.Second)
 	w.mutex.Lock()
 }

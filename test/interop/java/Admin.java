@@ -10,8 +10,8 @@ import java.util.Base64;
 import org.apache.rocketmq.tools.command.MQAdminStartup;
 
 /**
- * mqadmin for many commands in one process. In: the arguments of a command a line, separated by tabs, percent-encoded. Out:
- * what it printed, a line each, in base64.
+ * Runs many mqadmin commands in one process. Input: one command per line, with percent-encoded arguments separated by tabs.
+ * Output: one Base64-encoded line per command.
  */
 public final class Admin {
     public static void main(String[] ignored) throws Exception {

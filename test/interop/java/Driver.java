@@ -57,11 +57,11 @@ import org.apache.rocketmq.remoting.netty.NettyRemotingClient;
 import org.apache.rocketmq.remoting.protocol.RemotingCommand;
 
 /**
- * A stock client, driven line by line: the scenarios live in the test, this only calls the client and reports.
+ * Controls a stock client through standard input. The scenarios are in TypeScript; this class only calls the client.
  *
  * In:  {@code seq TAB op TAB key=value TAB ...}, values percent-encoded.
- * Out: one JSON object a line on standard output, {@code {"re":seq,...}} as the answer, {@code {"ev":...}} as events.
- * Compiled once for each client version, so it keeps to what 4.9 and 5.x share.
+ * Out: one JSON object per line: {@code {"re":seq,...}} for a response, {@code {"ev":...}} for an event.
+ * Compiled once for each client version, so it uses only the API that 4.9 and 5.x share.
  */
 public final class Driver {
     private static final PrintStream OUT = new PrintStream(new FileOutputStream(FileDescriptor.out), false);
@@ -99,8 +99,8 @@ public final class Driver {
     }
 
     /**
-     * One request and its answer, within this JVM. A stock client gives its first question for a route 3 s, in which it also loads
-     * Netty and its codecs: on a busy machine that alone takes longer, whichever server is asked.
+     * Warms up the client with one request inside this JVM. The first route lookup has a 3 s timeout that includes loading
+     * Netty and its codecs, which alone can take longer on a busy machine.
      */
     private void rehearse() throws Exception {
         NettyClientConfig config = new NettyClientConfig();
@@ -114,12 +114,12 @@ public final class Driver {
             request.addExtField("topic", "none");
             client.invokeSync("127.0.0.1:" + server.getLocalPort(), request, REHEARSAL_MS);
         } finally {
-            // That of 5.x waits for seconds.
+            // In 5.x this blocks for several seconds.
             workers.execute(client::shutdown);
         }
     }
 
-    /** Answers one request with itself. */
+    /** Echoes one request. */
     private static Object mirror(ServerSocket server) throws Exception {
         try (Socket socket = server.accept()) {
             DataInputStream in = new DataInputStream(socket.getInputStream());
@@ -128,7 +128,7 @@ public final class Driver {
             RemotingCommand command = RemotingCommand.decode(ByteBuffer.wrap(frame));
             command.markResponseType();
             Channels.newChannel(socket.getOutputStream()).write(command.encode());
-            // The client closes: it would fail a request whose connection ends first.
+            // Let the client close first: it fails a request whose connection has closed.
             return in.read();
         }
     }
@@ -181,7 +181,7 @@ public final class Driver {
         if (a.has("vip")) producer.setVipChannelEnabled(true);
         if (a.has("retries")) producer.setRetryTimesWhenSendFailed(a.number("retries"));
         if (a.has("namespace")) setOf(producer, "setNamespace", a.text("namespace"));
-        // 5.x: the kind of compression, and a trace of every send.
+        // 5.x only: compression type and message traces.
         if (a.has("compress")) setOf(producer, "setCompressType", a.text("compress"));
         if (a.has("trace")) setOf(producer, "setEnableTrace", "true");
         producer.start();
@@ -189,7 +189,7 @@ public final class Driver {
         return producer.buildMQClientId();
     }
 
-    /** Calls a setter that not every release has; its argument is a text, a truth, or the constant of an enum. */
+    /** Calls a setter that not every release has; the argument is a string, a boolean or an enum constant. */
     private static void setOf(Object client, String setter, String value) throws Exception {
         for (java.lang.reflect.Method method : client.getClass().getMethods()) {
             if (!method.getName().equals(setter) || method.getParameterCount() != 1) continue;
@@ -212,7 +212,7 @@ public final class Driver {
             .getConstructor(credentials).newInstance(user);
     }
 
-    /** Says of each message what its properties "first" (at the send) and "asked" (when checked) say. */
+    /** Takes the transaction state from the message properties "first" (at the send) and "asked" (at a check-back). */
     private static DefaultMQProducer transactionProducer(Arguments a) throws Exception {
         String id = a.text("id");
         TransactionMQProducer producer = new TransactionMQProducer(a.text("group"), signer(a));
@@ -235,7 +235,7 @@ public final class Driver {
         return map;
     }
 
-    /** 5.x alone knows it. */
+    /** 5.x only. */
     private static Object recall(DefaultMQProducer producer, Arguments a) throws Exception {
         return DefaultMQProducer.class.getMethod("recallMessage", String.class, String.class)
             .invoke(producer, a.text("topic"), a.text("handle"));
@@ -258,7 +258,7 @@ public final class Driver {
         if (a.has("flag")) message.setFlag(a.number("flag"));
         if (a.has("delayLevel")) message.setDelayTimeLevel(a.number("delayLevel"));
         for (String name : a.names()) {
-            // setDelayTimeMs, setDelayTimeSec, setDeliverTimeMs: 5.x alone has them.
+            // setDelayTimeMs, setDelayTimeSec, setDeliverTimeMs: 5.x only.
             if (name.startsWith("set")) {
                 try {
                     Message.class.getMethod(name, long.class).invoke(message, Long.parseLong(a.text(name)));
@@ -271,7 +271,7 @@ public final class Driver {
         return message;
     }
 
-    /** Asks over a message, and gives the reply. */
+    /** Sends a request message and returns the reply. */
     private static Object request(DefaultMQProducer producer, Arguments a) throws Exception {
         Message reply = producer.request(draft(a, 0), a.number("withinMs"));
         return object("body", new String(reply.getBody(), StandardCharsets.UTF_8));
@@ -301,7 +301,7 @@ public final class Driver {
                 producer.sendOneway(message);
                 results.add(null);
             } else if (a.has("shards")) {
-                // The same shard always goes to the same queue: what ordered producers do.
+                // The same shard always goes to the same queue, as in an ordered producer.
                 final int shard = i % a.number("shards");
                 results.add(sent(producer.send(message, (queues, m, arg) -> queues.get((Integer) arg % queues.size()), shard)));
             } else {
@@ -358,7 +358,7 @@ public final class Driver {
                 String body = shard + "-" + next.getAndIncrement();
                 Message message = new Message(topic, body.getBytes(StandardCharsets.UTF_8));
                 try {
-                    // A shard keeps to one queue, as an ordered producer does; else the client goes round the queues.
+                    // A shard is pinned to one queue; otherwise the client uses round-robin.
                     SendResult result = sharded
                         ? producer.send(message, (queues, m, arg) -> queues.get((Integer) arg % queues.size()), shard)
                         : producer.send(message);
@@ -396,7 +396,7 @@ public final class Driver {
         DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(
             a.text("group"), signer(a), new AllocateMessageQueueAveragely());
         consumer.setNamesrvAddr(a.text("namesrv"));
-        // A message is told of by its listener, and counts as consumed once that has returned: a close waits for it.
+        // The listener reports a message before it counts as consumed, so shutdown must wait for the listener.
         consumer.setAwaitTerminationMillisWhenShutdown(2_000);
         if (a.has("instance")) consumer.setInstanceName(a.text("instance"));
         if (a.has("clientIp")) consumer.setClientIP(a.text("clientIp"));
@@ -407,7 +407,7 @@ public final class Driver {
         if (a.has("strategy")) consumer.setAllocateMessageQueueStrategy(strategyOf(a));
         consumer.setConsumeFromWhere(a.has("from") && a.text("from").equals("last")
             ? ConsumeFromWhere.CONSUME_FROM_LAST_OFFSET : ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
-        // 5.x: the broker assigns queues, and says whether they are pulled or popped.
+        // 5.x only: the broker assigns the queues and chooses PULL or POP.
         if (a.has("serverRebalance")) {
             consumer.getClass().getMethod("setClientRebalance", boolean.class).invoke(consumer, false);
             consumer.getClass().getMethod("setPopInvisibleTime", long.class).invoke(consumer, 10_000L);
@@ -441,7 +441,7 @@ public final class Driver {
         return consumer.buildMQClientId();
     }
 
-    /** Two want to be told more: which queues (ByConfig), which rooms (ByMachineRoom). Here all stand in one room. */
+    /** ByConfig needs a queue list and ByMachineRoom a set of machine rooms. All clients here are in one machine room. */
     private static AllocateMessageQueueStrategy strategyOf(Arguments a) throws Exception {
         if (a.text("strategy").equals("MachineRoomNearby")) {
             return new AllocateMachineRoomNearby(new AllocateMessageQueueAveragely(), new AllocateMachineRoomNearby.MachineRoomResolver() {
@@ -509,16 +509,16 @@ public final class Driver {
     }
 
     /**
-     * To the beginning, to the end, or to a time. The queues are paused for it, as the client loses a seek otherwise, once in some
-     * hundred and with RocketMQ's own broker too (DefaultLitePullConsumerImpl):
+     * Seeks to the beginning, the end or a time. The queues are paused first, because a race in DefaultLitePullConsumerImpl
+     * otherwise loses about one seek in a few hundred, also with a stock broker:
      * 1. the queue's pull task finds that it is neither cancelled nor paused;
      * 2. seek cancels it, empties the cache and leaves its offset for a new task;
-     * 3. the old one takes that offset and ends, and the new one goes on where the old one was.
+     * 3. the old one takes that offset and ends, and the new one continues from the old position.
      */
     private static Object seek(DefaultLitePullConsumer consumer, Arguments a) throws Exception {
         java.util.Collection<MessageQueue> queues = consumer.fetchMessageQueues(a.text("topic"));
         consumer.pause(queues);
-        // For a task that is behind step 1: the client tells nobody where its tasks are.
+        // Wait for tasks that have passed step 1; the client does not expose their state.
         Thread.sleep(300);
         for (MessageQueue queue : queues) {
             if (a.has("timestamp")) {
@@ -530,7 +530,7 @@ public final class Driver {
         return null;
     }
 
-    // -- asking
+    // -- queries
 
     private static Object queues(DefaultMQProducer producer, Arguments a) throws Exception {
         List<Object> list = new ArrayList<>();

@@ -23,10 +23,10 @@ import org.apache.rocketmq.client.apis.producer.Transaction;
 import org.apache.rocketmq.client.apis.producer.TransactionResolution;
 
 /**
- * What an application of the 5.x generation does, over gRPC: {@code GrpcClient ENDPOINT STEM COUNT [USER PASSWORD]}. The topics and groups
- * {@code STEM-normal}, {@code -fifo}, {@code -delay} and {@code -transaction} are there already.
+ * A RocketMQ 5 gRPC application: {@code GrpcClient ENDPOINT STEM COUNT [USER PASSWORD]}. The topics and groups
+ * {@code STEM-normal}, {@code -fifo}, {@code -delay} and {@code -transaction} must exist.
  *
- * Out: a line for each thing that happened, its name first: {@code took BODY TAG KEY ATTEMPT}, {@code ordered SHARD STEP},
+ * Output: one line per event: {@code took BODY TAG KEY ATTEMPT}, {@code ordered SHARD STEP},
  * {@code delayed MS}, {@code recalled}, {@code settled BODY}, {@code asked BODY}, {@code simple BODY ATTEMPT}.
  */
 public final class GrpcClient {
@@ -69,7 +69,7 @@ public final class GrpcClient {
         }
     }
 
-    /** Each with a tag and a key; one fails at first and comes again; what a simple consumer hides comes again, too. */
+    /** Normal messages with tags and keys. Covers redelivery after a failure and after a change of the invisible time. */
     private void normal(Producer producer) throws Exception {
         for (int at = 0; at < count; at++) {
             producer.send(message("normal", "normal-" + at).setTag(at % 2 == 0 ? "even" : "odd").setKeys("key-" + at).build());
@@ -107,7 +107,7 @@ public final class GrpcClient {
         }
     }
 
-    /** Three message groups, each in its order. */
+    /** Three FIFO message groups. */
     private void ordered(Producer producer) throws Exception {
         for (int at = 0; at < count; at++) {
             producer.send(message("fifo", "shard" + at % 3 + " " + at / 3).setMessageGroup("shard" + at % 3).build());
@@ -121,7 +121,7 @@ public final class GrpcClient {
         until("all ordered messages", () -> taken.size() == count);
     }
 
-    /** One that comes when it is due, and one that is taken back before. */
+    /** One delayed message that is delivered and one that is recalled. */
     private void delayed(Producer producer) throws Exception {
         ConcurrentHashMap<String, Boolean> taken = new ConcurrentHashMap<>();
         long due = System.currentTimeMillis() + 4_000;
@@ -136,7 +136,7 @@ public final class GrpcClient {
         until("the delayed message", () -> taken.containsKey("delayed"));
     }
 
-    /** Committed, rolled back, and never ended: the broker asks the producer, by way of the proxy. */
+    /** A committed, a rolled back and an unfinished transaction. The last is resolved by a check-back through the proxy. */
     private void transactions(Producer producer) throws Exception {
         Transaction committed = producer.beginTransaction();
         producer.send(message("transaction", "committed").build(), committed);
@@ -154,7 +154,7 @@ public final class GrpcClient {
         until("both transactions", () -> taken.size() == 2);
     }
 
-    /** Left open: to close it waits for its long polls, and the program ends soon. */
+    /** The consumer is not closed, because closing waits for its long polls. */
     private void consumer(String name, FilterExpression filter, MessageListener listener) throws Exception {
         PROVIDER.newPushConsumerBuilder()
             .setClientConfiguration(configuration)

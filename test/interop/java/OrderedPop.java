@@ -19,11 +19,11 @@ import org.apache.rocketmq.remoting.protocol.header.ChangeInvisibleTimeRequestHe
 import org.apache.rocketmq.remoting.protocol.header.PopMessageRequestHeader;
 
 /**
- * Pops in order through the class of the stock 5.5 client by which RocketMQ's own proxy does it, line by line.
+ * Issues ordered POP requests through MQClientAPIExt of the stock 5.5 client, as RocketMQ's proxy does.
  *
  * In:  {@code pop ADDRESS TOPIC GROUP QUEUE_ID MAX INVISIBLE_MS}, {@code ack ADDRESS GROUP N},
  *      {@code batch ADDRESS GROUP N N…}, {@code hide ADDRESS GROUP N INVISIBLE_MS}; N counts the messages that were popped, from 0.
- * Out: a line for each line: what a pop found as {@code N body times}, else the status, or {@code failed: } and why.
+ * Out: one line per command: popped messages as {@code N body times}, a status, or {@code failed: } and the reason.
  */
 public final class OrderedPop {
     private static final long TIMEOUT_MS = 5_000;
@@ -122,7 +122,7 @@ public final class OrderedPop {
         header.setExtraInfo(message.getProperty(MessageConst.PROPERTY_POP_CK));
         header.setInvisibleTime(Long.parseLong(words[4]));
         AckResult result = client.changeInvisibleTimeAsync(words[1], "broker-a", header, TIMEOUT_MS).get(10, TimeUnit.SECONDS);
-        // The receipt has changed with the time.
+        // Changing the invisible time issues a new receipt handle.
         message.getProperties().put(MessageConst.PROPERTY_POP_CK, result.getExtraInfo());
         return result.getStatus().name();
     }

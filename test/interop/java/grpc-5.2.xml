@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- RocketMQ's Java client of the 5.x generation, which speaks gRPC to a proxy. -->
+<!-- RocketMQ's Java gRPC client. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>raftmq.interop</groupId>

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- RocketMQ's proxy: what clients of the 5.x generation speak to, over gRPC. -->
+<!-- RocketMQ's proxy, which serves gRPC clients. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>raftmq.interop</groupId>

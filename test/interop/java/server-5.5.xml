@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- A stock name server and broker: the harness is proven against these first. -->
+<!-- A stock name server and broker, used as the reference. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>raftmq.interop</groupId>

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Made the certificates beside it, once: sh test/support/certificates/make.sh. They are valid from 2020 to 2086.
+# Generates the certificates in this directory: sh test/support/certificates/make.sh. They are valid from 2020 to 2086.
 set -e
 cd "$(dirname "$0")"
 work=$(mktemp -d)
@@ -36,8 +36,8 @@ certificate authority "$signs" -selfsign -keyfile authority.key
 certificate node "${here}serverAuth,clientAuth" -cert authority.pem -keyfile authority.key
 certificate renewed "${here}serverAuth,clientAuth" -cert authority.pem -keyfile authority.key
 certificate client "extendedKeyUsage=clientAuth" -cert authority.pem -keyfile authority.key
-# Nobody trusts it.
+# An untrusted certificate.
 certificate stranger "$here"serverAuth,clientAuth -selfsign -keyfile stranger.key
 openssl pkcs8 -topk8 -v2 aes-256-cbc -in node.key -passout pass:secret -out node-encrypted.key
-# It has signed what it was to sign.
+# The CA key is no longer needed.
 rm -r authority.key "$work"
