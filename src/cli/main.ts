@@ -24,17 +24,17 @@ interface Manifest {
 }
 
 process.on('uncaughtException', (error) => {
-  // Where it came from is all that there is to go by, and a server that restarts does not say it again.
+  // Always print the stack of an unexpected error, because it may not be reproducible with --verbose.
   fail(error, !isForeseen(error))
   process.exit()
 })
-// A reader that left (`raftmq … | head`) is no fault.
+// A closed pipe (`raftmq … | head`) is not an error.
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {
   if (error.code === 'EPIPE') process.exit(0)
   throw error
 })
 
-// The clock's timers keep no process alive: a command that only waits to ask again would end without a word.
+// Clock timers are unref'd, so the process would otherwise exit silently while a command waits to retry.
 const awake = setInterval(() => undefined, 60_000)
 try {
   const { version, engines }: Manifest = createRequire(import.meta.url)('../../package.json')

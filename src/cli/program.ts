@@ -1,126 +1,126 @@
-/** The commands. Only the one that is asked for is loaded, so that every command starts at once. */
+/** The command registry. Only the requested command is loaded, which keeps startup fast. */
 import { Command, Help, type CommanderError } from 'commander'
 import { MISUSE_EXIT_CODE } from './support/arguments.ts'
 
 interface Entry {
   readonly summary: string
-  /** Adds the command with its options and action to the program. */
+  /** Imports the module that registers the command. */
   readonly load: () => Promise<{ readonly register: (program: Command) => void }>
 }
 
 const entries: Readonly<Record<string, Entry>> = {
   up: {
-    summary: 'start a local cluster: a name server and groups of broker nodes',
+    summary: 'start a local cluster',
     load: () => import('./commands/up.ts'),
   },
   namesrv: { summary: 'start a name server', load: () => import('./commands/namesrv.ts') },
   broker: {
-    summary: 'start a broker node from a RocketMQ .properties file',
+    summary: 'start a broker node',
     load: () => import('./commands/broker.ts'),
   },
-  produce: { summary: 'send one message per line of standard input', load: () => import('./commands/produce.ts') },
-  consume: { summary: 'print messages of a topic', load: () => import('./commands/consume.ts') },
-  status: { summary: 'show broker groups, nodes, roles, terms and lags', load: () => import('./commands/status.ts') },
-  topic: { summary: 'create, list, show or delete topics', load: () => import('./commands/topic.ts') },
+  produce: { summary: 'send messages to a topic', load: () => import('./commands/produce.ts') },
+  consume: { summary: 'print messages from a topic', load: () => import('./commands/consume.ts') },
+  status: { summary: 'show the health of broker groups and nodes', load: () => import('./commands/status.ts') },
+  topic: { summary: 'manage topics', load: () => import('./commands/topic.ts') },
   group: {
-    summary: 'list, show, create, change, delete or move consumer groups',
+    summary: 'manage consumer groups and offsets',
     load: () => import('./commands/group.ts'),
   },
   message: {
-    summary: 'find stored messages by id, key, time or place',
+    summary: 'look up messages by ID, key, tag or offset',
     load: () => import('./commands/message.ts'),
   },
-  queue: { summary: 'show where in the log the messages of a queue are', load: () => import('./commands/queue.ts') },
+  queue: { summary: 'inspect consume queue entries', load: () => import('./commands/queue.ts') },
   dlq: {
-    summary: 'list or resend messages that a group failed at too often',
+    summary: 'list or resend dead-letter messages',
     load: () => import('./commands/dlq.ts'),
   },
   stats: {
-    summary: 'show what goes in and out, topic by topic and group by group',
+    summary: 'show message rates and consumer lag',
     load: () => import('./commands/stats.ts'),
   },
   probe: {
-    summary: 'send messages and say how long each took: to a topic, or to every broker group',
+    summary: 'send test messages and report their latency',
     load: () => import('./commands/probe.ts'),
   },
-  producers: { summary: 'list the producers that are connected', load: () => import('./commands/producers.ts') },
+  producers: { summary: 'list connected producers', load: () => import('./commands/producers.ts') },
   config: {
-    summary: 'show or change the configuration of a broker group or of the name servers',
+    summary: 'show or change broker and name server settings',
     load: () => import('./commands/config.ts'),
   },
   user: {
-    summary: 'list, show, create, change, delete or copy users of brokers that control access',
+    summary: 'manage users',
     load: () => import('./commands/user.ts'),
   },
   acl: {
-    summary: 'list, show, set, delete or copy what users may do',
+    summary: 'manage access control rules',
     load: () => import('./commands/acl.ts'),
   },
   kv: {
-    summary: 'list, get, set or delete texts that the name servers keep',
+    summary: 'manage name server key-value configuration',
     load: () => import('./commands/kv.ts'),
   },
   permission: {
-    summary: 'take a broker group out of the routes of producers, or put it back',
+    summary: 'revoke or restore writes to a broker group',
     load: () => import('./commands/permission.ts'),
   },
   export: {
-    summary: 'write topics, groups and offsets of a broker group to the files of RocketMQ',
+    summary: 'export topics, groups and offsets as RocketMQ files',
     load: () => import('./commands/export.ts'),
   },
   import: {
-    summary: 'take over topics, groups and offsets from the files of a RocketMQ broker',
+    summary: 'import topics, groups and offsets from RocketMQ',
     load: () => import('./commands/import.ts'),
   },
-  clean: { summary: 'have broker groups drop now what has expired', load: () => import('./commands/clean.ts') },
+  clean: { summary: 'delete expired data now', load: () => import('./commands/clean.ts') },
   mode: {
-    summary: 'show or change when a broker group acknowledges a send',
+    summary: 'show or change the flush and replication modes',
     load: () => import('./commands/mode.ts'),
   },
   lost: {
-    summary: 'list or resend messages that a former leader had to cut off its log',
+    summary: 'list or resend messages lost in a failover',
     load: () => import('./commands/lost.ts'),
   },
   recover: {
-    summary: 'let a group lead again some of whose nodes never come back',
+    summary: 'recover a group after permanent node loss',
     load: () => import('./commands/recover.ts'),
   },
   'transfer-leader': {
-    summary: 'move the leadership of a broker group to another node',
+    summary: 'transfer leadership to another node',
     load: () => import('./commands/transfer-leader.ts'),
   },
   member: {
-    summary: 'list, add, move, promote, remove or replace nodes of a broker group',
+    summary: 'manage the members of a broker group',
     load: () => import('./commands/member.ts'),
   },
-  bench: { summary: 'measure sends or deliveries', load: () => import('./commands/bench.ts') },
+  bench: { summary: 'benchmark sending or consuming', load: () => import('./commands/bench.ts') },
   compare: {
-    summary: 'compare the flush and replication modes on this machine: how fast, how safe',
+    summary: 'compare the speed and durability of all modes',
     load: () => import('./commands/compare.ts'),
   },
 }
 
-/** What commander itself refuses: unknown commands and options, values out of range, what is missing. */
+/** Whether commander rejected the command line: an unknown command or option, or an invalid or missing value. */
 function isMisuse({ code, exitCode }: CommanderError): boolean {
   return exitCode !== 0 && code !== 'commander.error'
 }
 
-/** The program with the command of `argv` loaded, and the others by name only. */
+/** Builds the program. Only the command named in `argv` is loaded; the others are placeholders for the help text. */
 export async function buildProgram(argv: readonly string[], version: string): Promise<Command> {
   const program = new Command('raftmq')
-    .description("Apache RocketMQ's protocol in TypeScript, made durable by Raft")
+    .description('A RocketMQ-compatible message broker with Raft replication')
     .version(version, '-V, --version')
-    .option('--verbose', 'log more, and show where an error came from')
-    .helpCommand('help [command]', 'show the help of a command')
+    .option('--verbose', 'enable debug logging and print stack traces')
+    .helpCommand('help [command]', 'display help for a command')
     .exitOverride((end) => process.exit(isMisuse(end) ? MISUSE_EXIT_CODE : end.exitCode))
     .enablePositionalOptions()
     .addHelpText(
       'after',
-      '\nCommands connect by TLS where RAFTMQ_TLS_CA names the file of the authority (docs/operations/tls.md), and as the user of' +
-        '\nRAFTMQ_ACCESS_KEY where brokers control access. Its password comes from RAFTMQ_SECRET_KEY, from the file' +
-        '\nRAFTMQ_SECRET_KEY_FILE ("-" for standard input), or from a prompt (docs/operations/security.md).',
+      '\nQuick start:\n  raftmq up\n  raftmq produce -t demo hello\n  raftmq consume -t demo\n\nEnvironment variables:\n  NAMESRV_ADDR            default for --namesrv' +
+        '\n  RAFTMQ_TLS_CA           CA certificate file; enables TLS\n  RAFTMQ_ACCESS_KEY       user name\n  RAFTMQ_SECRET_KEY       password (prompted for if not set)' +
+        '\n  RAFTMQ_SECRET_KEY_FILE  password file, or "-" for standard input\nSee docs/operations/security.md and docs/operations/tls.md.',
     )
-    .showHelpAfterError('(raftmq --help lists the commands, raftmq <command> --help its options)')
+    .showHelpAfterError('(run raftmq --help for usage)')
     .configureHelp({
       optionDescription: (option) => `${new Help().optionDescription(option)}${option.mandatory ? ' (required)' : ''}`,
     })
@@ -136,15 +136,15 @@ export async function buildProgram(argv: readonly string[], version: string): Pr
   return program
 }
 
-/** `--verbose` counts wherever it stands: commander takes an option of the program only before the command. */
+/** Moves `--verbose` to the front, because commander accepts global options only before the subcommand. */
 export function verboseFirst(argv: readonly string[]): readonly string[] {
   const others = argv.filter((word) => word !== '--verbose')
   return others.length === argv.length ? argv : ['--verbose', ...others]
 }
 
-/** After a mistake, the help to read is that of the command in hand. */
+/** Makes usage errors point to the help of the subcommand that failed. */
 function hint(command: Command, path: string): void {
-  command.showHelpAfterError(`(${path} --help shows ${command.commands.length > 0 ? 'its commands' : 'its options'})`)
+  command.showHelpAfterError(`(run ${path} --help for usage)`)
   for (const child of command.commands) hint(child, `${path} ${child.name()}`)
 }
 
@@ -152,7 +152,7 @@ function isHelp(argv: readonly string[]): boolean {
   return argv.find((word) => !word.startsWith('-')) === 'help'
 }
 
-/** The first word that is not an option; for `help X` it is X. */
+/** The command name: the first argument that is not an option, or X in `help X`. */
 function askedCommand(argv: readonly string[]): string | undefined {
   const words = argv.filter((word) => !word.startsWith('-'))
   return words[0] === 'help' ? words[1] : words[0]

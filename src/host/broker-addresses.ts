@@ -1,6 +1,6 @@
 /**
- * Start-up checks of a broker's addresses that need DNS or the machine's interfaces. What cannot work is refused. What
- * works only behind NAT or a port mapping gets a warning, because the node cannot see those.
+ * Startup checks of broker addresses that require DNS or the network interfaces. Addresses that cannot work are
+ * rejected. Addresses that work only with NAT or port mapping cause a warning, because the node cannot detect either.
  */
 import { lookup } from 'node:dns/promises'
 import { networkInterfaces } from 'node:os'
@@ -11,7 +11,7 @@ import { canonicalIp, isDialable, isLoopback, isWildcard } from '../lib/hosts.ts
 import { invalidOptions } from '../lib/options.ts'
 
 export interface AddressDeps {
-  /** The addresses of a host name, IPv4 first as in Java; none if it does not resolve. */
+  /** Resolves a host name, IPv4 first as in Java. Empty if resolution fails. */
   resolve(name: string): Promise<readonly string[]>
   /** The addresses of this machine's interfaces. */
   interfaces(): readonly string[]
@@ -60,7 +60,10 @@ export async function checkAddresses(
 
   const interfaces = new Set(deps.interfaces().map(canonicalIp))
   const isLocal = (host: string): boolean => isLoopback(host) || interfaces.has(canonicalIp(host))
-  /** A dialled address of another machine may be translated to a listener here, unless that is on loopback. */
+  /**
+   * Whether connections to `dialled` cannot reach a listener on `listenHost`. A non-local address may be forwarded,
+   * except to a loopback listener.
+   */
   const misses = async (listenHost: string, dialled: readonly string[]): Promise<boolean> => {
     const [bound] = await resolve(listenHost)
     if (bound === undefined || bound === '::' || dialled.length === 0 || dialled.includes(bound)) return false
@@ -72,7 +75,7 @@ export async function checkAddresses(
   const warnings = topologyWarnings(options, isLocal)
   if (!said.has('raftAdvertisedPort') && (await misses(bindAddress, advertised))) {
     problems.push(
-      `clients are told to connect to ${brokerIP1} (brokerIP1), but the node listens only on ${bindAddress} (bindAddress). ` +
+      `the advertised address is ${brokerIP1} (brokerIP1), but the node listens only on ${bindAddress} (bindAddress). ` +
         'Change one of them, or set raftAdvertisedPort if a proxy forwards the connections',
     )
   }
@@ -117,7 +120,7 @@ function topologyWarnings(options: BrokerOptions, isLocal: (host: string) => boo
   const local = peers.find(({ host }) => isLocal(host))
   if (self !== undefined && local !== undefined && canonicalIp(self.host) !== undefined && !isLocal(self.host)) {
     warnings.push(
-      `dLegerSelfId is ${nodeId}, whose address ${self.host} is not on this machine, while that of ${local.id} is: ` +
+      `dLegerSelfId is ${nodeId}, but its address ${self.host} is not on this machine and the address of ${local.id} is: ` +
         'check dLegerSelfId and dLegerPeers',
     )
   }

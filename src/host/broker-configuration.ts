@@ -1,4 +1,4 @@
-/** A broker's configuration from its file, its command line, this machine and its data directory. */
+/** Loads a broker's configuration from its file, command line, host and data directory. */
 import { storedGroup } from '../server/stored-group.ts'
 import { type BrokerConfiguration, brokerKeys, readBrokerOptions } from '../broker/config/options.ts'
 import { override, type Properties } from '../lib/properties.ts'
@@ -6,13 +6,13 @@ import { thisMachine } from './machine.ts'
 import { readPropertiesFile } from './properties-file.ts'
 
 export interface BrokerSources {
-  /** Undefined: all defaults. */
+  /** If undefined, all defaults apply. */
   readonly configFile?: string | undefined
-  /** Wins over the file. */
+  /** Overrides the configuration file. */
   readonly namesrvAddr?: string | undefined
 }
 
-/** @throws `OPTIONS_INVALID`, or why the file cannot be read. */
+/** @throws `OPTIONS_INVALID`, or the file system error if the file cannot be read. */
 export async function loadBrokerConfiguration(
   { configFile, namesrvAddr }: BrokerSources,
   machine = thisMachine(),

@@ -1,4 +1,4 @@
-/** The process of one broker node: starts it, tells its supervisor, stops it, and ends with it. */
+/** Runs a broker node as a process: startup, status reports to the supervisor, and shutdown. */
 import { formatAddress } from '../broker/config/options-values.ts'
 import type { BrokerConfiguration } from '../broker/config/options.ts'
 import { startBroker } from '../server/main.ts'
@@ -17,25 +17,25 @@ import { changePropertiesFile } from './properties-file.ts'
 import { stopSignal } from './stop-signal.ts'
 import { describeError } from './user-errors.ts'
 
-/** How long a supervised node may take for a clean stop. */
+/** Graceful shutdown timeout for a supervised node. */
 const STOP_WITHIN_MS = 15_000
 
-/** A timer of the process may not be longer. */
+/** The maximum delay that Node.js timers support. */
 const HOLD_MS = 2 ** 31 - 1
 
 export interface BrokerProcessOptions {
   readonly verbose: boolean
-  /** Where the configuration came from: what is changed while the node runs is written there. */
+  /** The configuration file, to which runtime changes are written back. */
   readonly configFile?: string | undefined
-  /** Of this program. */
+  /** The RaftMQ version. */
   readonly version?: string | undefined
-  /** Stands in for parts of this machine: experiments break its disk and its power on purpose. */
+  /** Overrides used to inject disk faults and power losses. */
   readonly machine?: Partial<Pick<BrokerParts, 'fileSystem' | 'bootId'>>
 }
 
 export async function runBrokerProcess(configuration: BrokerConfiguration, how: BrokerProcessOptions): Promise<void> {
   collectAsANodeDeps(process.execArgv)
-  // Timers of the clock hold no process, and a node that waits for its folder's lock has nothing else: it would end unsaid.
+  // Clock timers are unref'd, so the process would otherwise exit silently while it waits for the directory lock.
   const hold = setInterval(() => {}, HOLD_MS)
   try {
     await run(await checkAddresses(configuration), how)
@@ -55,7 +55,7 @@ async function run(
   const signal = stopSignal({ ignoreInterrupt: process.send !== undefined })
   const supervisor = supervisorChannel((reason) => signal.request(reason))
   for (const warning of warnings) log.warn({}, warning)
-  if (options.namesrvAddr.length === 0) log.warn({}, 'no name server is named (namesrvAddr): clients find no way here')
+  if (options.namesrvAddr.length === 0) log.warn({}, 'namesrvAddr is not set, so clients cannot discover this broker')
   let broker: RunningBroker
   try {
     broker = await startBroker(configuration, {
@@ -81,16 +81,16 @@ async function run(
   const end = await Promise.race([signal.asked, broker.ended])
   if (errorCode(end) === 'BROKER_REMOVED') return leave(supervisor)
   if (end instanceof Error) return fail(end, log, supervisor)
-  // Nobody would notice a node that hangs in its stop once its supervisor is gone.
+  // Bound the shutdown, because the supervisor may no longer be there to kill a hung node.
   if (supervisor !== undefined) systemClock.after(STOP_WITHIN_MS, () => process.exit(1))
   await broker.close()
   log.info({}, 'stopped')
   supervisor?.close()
-  // What still holds the event loop (a client's half-open socket) must not hold the process.
+  // Open handles, such as a half-open client socket, must not delay the exit.
   process.exit(0)
 }
 
-/** Its group goes on without it: nothing went wrong, and starting it again would change nothing. */
+/** Exits successfully after the node was removed from its group, so that it is not restarted. */
 function leave(supervisor: SupervisorChannel | undefined): never {
   supervisor?.tell({ type: 'removed' })
   supervisor?.close()
@@ -99,7 +99,7 @@ function leave(supervisor: SupervisorChannel | undefined): never {
 
 function fail(error: unknown, log: Log, supervisor: SupervisorChannel | undefined): never {
   const message = describeError(error)
-  // On a terminal `main.ts` says it, in a node's log this line does.
+  // Without a supervisor, `main.ts` prints the error.
   if (supervisor === undefined) throw error
   log.error({}, message)
   supervisor.tell({ type: 'failed', message })

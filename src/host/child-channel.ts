@@ -1,6 +1,6 @@
 /**
- * What a node's process and its supervisor tell each other over the IPC channel. The channel is also the tie between
- * them: when it breaks, the supervisor is gone, however it went, and the node stops cleanly.
+ * The IPC protocol between a node process and its supervisor. The channel also signals liveness: the node shuts down
+ * gracefully when it disconnects.
  */
 import { promptness } from '../broker/metadata/group-mode.ts'
 import type { BrokerStatus } from '../server/running-broker.ts'
@@ -8,26 +8,26 @@ import { tellSupervisor } from './notify-supervisor.ts'
 
 export type FromChild =
   | { readonly type: 'status'; readonly status: BrokerStatus }
-  /** It was removed from its group, and will exit for good. */
+  /** The node was removed from its group and must not be restarted. */
   | { readonly type: 'removed' }
-  /** It could not start or cannot go on, and will exit. */
+  /** The node failed to start or hit a fatal error, and will exit. */
   | { readonly type: 'failed'; readonly message: string }
 
 export type ToChild = { readonly type: 'stop' }
 
 export interface SupervisorChannel {
   tell(message: FromChild): void
-  /** Breaks the tie, so that the process can end. */
+  /** Disconnects so that the process can exit. */
   close(): void
 }
 
-/** The channel to the supervisor; undefined where a person started the process. */
+/** The channel to the supervisor; undefined if the process has no IPC channel. */
 export function supervisorChannel(onStop: (reason: string) => void): SupervisorChannel | undefined {
   if (process.send === undefined) return undefined
   process.on('message', (message: unknown) => {
-    if (messageType(message) === 'stop') onStop('the supervisor asked for it')
+    if (messageType(message) === 'stop') onStop('stop requested by the supervisor')
   })
-  process.on('disconnect', () => onStop('the supervisor is gone'))
+  process.on('disconnect', () => onStop('the supervisor disconnected'))
   return {
     tell: tellSupervisor,
     close() {
@@ -36,7 +36,7 @@ export function supervisorChannel(onStop: (reason: string) => void): SupervisorC
   }
 }
 
-/** A message of a child, checked: undefined for anything else. */
+/** Validates a message from a child process; undefined if it is malformed or unknown. */
 export function readFromChild(message: unknown): FromChild | undefined {
   if (typeof message !== 'object' || message === null) return undefined
   const type = messageType(message)

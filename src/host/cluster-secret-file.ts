@@ -27,7 +27,7 @@ function read(path: string): string {
   }
 }
 
-/** Where the local cluster in `dir` keeps its secret. */
+/** The secret file of the local cluster in `dir`. */
 export const localSecretFile = (dir: string): string => join(dir, 'cluster.secret')
 
 /** Generates the secret of the local cluster in `dir`, unless it has one. */

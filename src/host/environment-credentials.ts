@@ -1,7 +1,4 @@
-/**
- * Who asks, where brokers control access: by variables and not by options, which everybody on the machine sees in the list of
- * processes.
- */
+/** Client credentials from environment variables. Command-line options would be visible in the process list. */
 import type { ClientOptions } from '../client/core/options.ts'
 
 export type EnvironmentCredentials = Pick<ClientOptions, 'accessKey' | 'secretKey' | 'securityToken'>
@@ -12,7 +9,7 @@ const variables = {
   securityToken: 'RAFTMQ_SECURITY_TOKEN',
 } as const satisfies Record<keyof EnvironmentCredentials, string>
 
-/** A variable that is empty says nothing. What is half of them is refused by the client that gets it. */
+/** Empty variables are ignored. The client rejects an access key without a secret key, and vice versa. */
 export function environmentCredentials(environment: Readonly<Record<string, string | undefined>>) {
   const said: EnvironmentCredentials = Object.fromEntries(
     Object.entries(variables).flatMap(([key, name]) => {

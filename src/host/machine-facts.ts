@@ -1,4 +1,4 @@
-/** What this machine and one of its disks are, for measurements. */
+/** Collects the hardware details and fsync latency that benchmark reports include. */
 import { closeSync, fdatasyncSync, openSync, rmSync, writeSync } from 'node:fs'
 import { arch, cpus, loadavg, platform, release, totalmem } from 'node:os'
 import { join } from 'node:path'
@@ -8,7 +8,7 @@ import { median } from '../tools/report/statistics.ts'
 const SYNCS = 200
 const SYNC_BYTES = 4096
 
-/** `dir`: where the measurement writes. */
+/** `dir` selects the disk on which fsync latency is measured. */
 export function machineFacts(dir: string): MachineFacts {
   const [cpu] = cpus()
   return {

@@ -1,4 +1,4 @@
-/** What this machine says of itself, for options that a file leaves open. */
+/** Host information from which default option values are derived. */
 import { homedir, hostname, networkInterfaces, totalmem } from 'node:os'
 import type { Machine } from '../broker/config/options.ts'
 
@@ -13,7 +13,7 @@ export function thisMachine(): Machine {
   }
 }
 
-/** A user that the system does not know, as programs in containers run under, may have none: that is no reason not to start. */
+/** Falls back to `/` for users without a passwd entry, which are common in containers. */
 export function homeFolder(ask = homedir): string {
   try {
     return ask()
@@ -22,7 +22,7 @@ export function homeFolder(ask = homedir): string {
   }
 }
 
-/** As RocketMQ's NetworkUtil: an IPv4 address that is not the loopback, if there is one; else IPv6; else the loopback. */
+/** Prefers a non-loopback IPv4 address, then IPv6, then loopback (RocketMQ NetworkUtil). */
 function firstAddress(): string {
   const all = Object.values(networkInterfaces()).flatMap((addresses) => addresses ?? [])
   const outside = all.filter(({ internal, scopeid = 0 }) => !internal && scopeid === 0)

@@ -3,8 +3,8 @@ import { dirname, resolve } from 'node:path'
 import { PRIVATE_DIRECTORY } from '../lib/private-files.ts'
 
 /**
- * Makes a folder with those above it; nothing where it is there. Throws what the system says. Folder by folder, because
- * Node's recursive mkdir never ends where a parent takes no folders (/proc on Linux).
+ * Creates a directory and its parents if they do not exist. Creates one level at a time, because Node's recursive mkdir
+ * loops forever under a parent that rejects new directories (/proc on Linux).
  */
 export function makeFolder(path: string): void {
   const folder = resolve(path)
@@ -14,7 +14,7 @@ export function makeFolder(path: string): void {
   try {
     mkdirSync(folder, PRIVATE_DIRECTORY)
   } catch (error) {
-    // Somebody else made it in between; anything else that bears its name stands in the way.
+    // Tolerate concurrent creation, but not a file with the same name.
     if (statSync(folder, { throwIfNoEntry: false })?.isDirectory() !== true) throw error
   }
 }

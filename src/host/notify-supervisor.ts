@@ -1,6 +1,6 @@
 import type { FromChild } from './child-channel.ts'
 
-/** To the process that keeps this one running, if there is one: what a node cannot start for is said there, too. */
+/** Sends a message to the supervisor, if there is one. */
 export function tellSupervisor(message: FromChild): void {
   if (process.connected) process.send?.(message, undefined, undefined, () => {})
 }

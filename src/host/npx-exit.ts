@@ -1,6 +1,6 @@
 /**
- * The end of npx. It runs a program in a shell and passes SIGTERM on to that; some shells (dash, which is Debian's `sh`) end without
- * telling who runs in them. A server would go on for ever that `kill` of its `npx` was meant for.
+ * How often to check whether npx has exited. npx runs the program in a shell and forwards SIGTERM only to that shell.
+ * Some shells (dash on Debian) exit without forwarding it, which would leave the server running.
  */
 import type { Clock } from '../lib/clock.ts'
 
@@ -8,14 +8,14 @@ const LOOK_MS = 500
 
 export interface EndOfNpxDeps {
   readonly environment: Readonly<Record<string, string | undefined>>
-  /** Number of the process that this one is a child of: another one's, once that has ended. Not on Windows. */
+  /** The parent process ID. It changes when the parent exits, except on Windows. */
   readonly parent: () => number
   readonly clock: Pick<Clock, 'every'>
 }
 
-/** Calls `onEnd` once the shell ended in which npx began this program; never where something else did. */
+/** Calls `onEnd` when the shell that npx started this program in exits. Does nothing if npx did not start it. */
 export function whenNpxEnds({ environment, parent, clock }: EndOfNpxDeps, onEnd: () => void): void {
-  // Of what a program of another name began under npx, that program decides.
+  // If npx started another program that spawned this one, that program controls the lifetime.
   const isByNpx = environment['npm_lifecycle_event'] === 'npx'
   if (!isByNpx || !/^['"]?raftmq\b/.test(environment['npm_lifecycle_script'] ?? '')) return
   const first = parent()

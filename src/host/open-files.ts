@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 
-/** How many files and connections this process may have open; undefined where there is no limit, or the system tells it otherwise. */
+/** The soft limit on open file descriptors; undefined if it is unlimited or /proc is unavailable. */
 export function openFilesMax(read: () => string = () => readFileSync('/proc/self/limits', 'utf8')): number | undefined {
   let limits: string
   try {

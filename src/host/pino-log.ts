@@ -1,15 +1,15 @@
-/** pino behind `Log`, on standard error: pretty on a terminal, JSON lines otherwise. */
+/** A pino-based `Log` that writes to standard error: pretty-printed on a TTY, JSON lines otherwise. */
 import { pino } from 'pino'
 import type { Log } from '../lib/log.ts'
 import { STANDARD_ERROR, writeOut } from './safe-output.ts'
 
 export interface PinoLogOptions {
-  /** Adds what is only of use to who looks for a fault. */
+  /** Enables debug logging. */
   readonly verbose: boolean
   readonly isTerminal: boolean
 }
 
-/** Lines are written at once: what a node says right before it dies is read. */
+/** Writes synchronously, so that the last lines before a crash are not lost. */
 export async function pinoLog({ verbose, isTerminal }: PinoLogOptions): Promise<Log> {
   const level = verbose ? 'debug' : 'info'
   const shown = isTerminal ? await forTerminal() : (line: string): string => line
@@ -18,7 +18,7 @@ export async function pinoLog({ verbose, isTerminal }: PinoLogOptions): Promise<
   return log
 }
 
-/** Forty modules, which a node that writes to a file need not wait for. */
+/** Loaded lazily, because pino-pretty adds about forty modules to startup. */
 async function forTerminal(): Promise<(line: string) => string> {
   const { default: pretty } = await import('pino-pretty')
   return pretty.prettyFactory({ ignore: 'pid,hostname', translateTime: 'SYS:HH:MM:ss.l', colorize: true })

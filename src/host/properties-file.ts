@@ -1,24 +1,24 @@
-/** The `.properties` file of a server, as a person gave it: read, and refused where it is something else. */
+/** Reads, validates and updates the `.properties` file of a server. */
 import { readFileSync } from 'node:fs'
 import { editProperties } from '../lib/edited-properties.ts'
 import { parseProperties, type Properties, type PropertyEntry } from '../lib/properties.ts'
 import { decodeText, nodeTextFiles } from '../namesrv/text-files.ts'
 
-/** Longer keys are nobody's, and are quoted in messages. */
+/** Longer keys are never valid and are truncated because error messages quote them. */
 const KEY_CHARS_MAX = 60
 
-/** @throws what the system says, with the path, or why `path` cannot be meant. `isKnown`: whether any server has the key. */
+/** @throws the file system error, or an error if the file is binary or `isKnown` accepts none of its keys. */
 export function readPropertiesFile(path: string, isKnown: (key: string) => boolean): Properties {
   const text = textOf(readBytes(path), path)
   const { source, entries } = parseProperties(text, path)
   if (entries.length > 0 && !entries.some(({ key }) => isKnown(key))) {
     const { key = '', line = 0 } = entries.map(shortened)[0] ?? {}
-    throw notMeant(path, `no key in it is known; the first, in line ${line}, is ${JSON.stringify(key)}`)
+    throw notMeant(path, `it contains no known keys; the first key, on line ${line}, is ${JSON.stringify(key)}`)
   }
   return { source, entries: entries.map(shortened) }
 }
 
-/** Sets keys of a file and leaves its other lines as they are, comments too. Throws what the system says. */
+/** Updates keys in a file and preserves all other lines, including comments. Throws file system errors. */
 export function changePropertiesFile(path: string, changes: ReadonlyMap<string, string>): void {
   nodeTextFiles.write(path, editProperties(decodeText(readFileSync(path)), changes))
 }
@@ -27,13 +27,13 @@ function readBytes(path: string): Buffer {
   try {
     return readFileSync(path)
   } catch (error) {
-    // Reading a folder fails after it was opened, where the system does not know the path any more.
+    // EISDIR comes from read(), not open(), so the error has no path.
     throw error instanceof Error && !('path' in error) ? Object.assign(error, { path }) : error
   }
 }
 
 function textOf(bytes: Buffer, path: string): string {
-  if (bytes.includes(0)) throw notMeant(path, 'it has a byte 0')
+  if (bytes.includes(0)) throw notMeant(path, 'it contains a NUL byte')
   return decodeText(bytes).replace(/^(?:\uFEFF|\xEF\xBB\xBF)/, '')
 }
 
@@ -42,5 +42,5 @@ function shortened(entry: PropertyEntry): PropertyEntry {
 }
 
 function notMeant(path: string, why: string): Error {
-  return new Error(`${path} is not a .properties file of a server: ${why}`)
+  return new Error(`${path} is not a valid configuration file: ${why}`)
 }

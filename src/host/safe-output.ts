@@ -1,19 +1,19 @@
-/** What a server says, where that must neither end it nor keep it waiting. */
+/** Console output that never crashes a server or blocks it indefinitely. */
 import { writeSync } from 'node:fs'
 import { errorCode } from '../lib/errors.ts'
 
 export const STANDARD_OUTPUT = 1
 export const STANDARD_ERROR = 2
 
-/** Whoever reads slowly is waited for so long, and not again before he has taken something. */
+/** Maximum time to wait for a slow reader. After a timeout, writes do not wait again until one succeeds. */
 const PATIENCE_MS = 100
 const LOOK_AGAIN_MS = 5
 const nothing = new Int32Array(new SharedArrayBuffer(4))
 
 interface Way {
-  /** Nobody took what was written last. */
+  /** The last write timed out. */
   isStuck: boolean
-  /** A text was lost behind its beginning. */
+  /** A write was incomplete, so the next one must start a new line. */
   isCut: boolean
 }
 
@@ -23,8 +23,8 @@ const ways = {
 } satisfies Record<number, Way>
 
 /**
- * Writes at once. What cannot be written is lost: it may be meant for the disk that is full, for a terminal that is gone, or for
- * a service of logs that hangs. Streams throw there, or wait for ever.
+ * Writes synchronously and drops what cannot be written, for example to a full disk, a closed terminal or a stalled log
+ * collector. Node's streams throw or block forever in those cases.
  */
 export function writeOut(to: keyof typeof ways, text: string): void {
   const way: Way = ways[to]

@@ -1,4 +1,4 @@
-/** Name servers on this machine's disk, clock and network. */
+/** Starts a name server with the real file system, clock and network. */
 import { join } from 'node:path'
 import { systemClock } from '../lib/clock.ts'
 import type { Log } from '../lib/log.ts'
@@ -25,11 +25,11 @@ async function speakingTls(options: NamesrvOptions, log: Log): Promise<Sockets> 
   return serverSockets({ options, isDialling: false, sockets: nodeSockets, clock: systemClock, log }).clientsAndNodes
 }
 
-/** The name server of a local cluster, whose files lie beside the nodes in `dir`. Port 0: any free one. */
+/** Options for the name server of the local cluster in `dir`. Port 0 selects a free port. */
 export function localNamesrvOptions(dir: string, port: number, clusterSecretFile = ''): NamesrvOptions {
   const folder = join(dir, 'namesrv')
   const values = { listenPort: port, bindAddress: HOST, kvConfigPath: join(folder, 'kvConfig.json'), clusterSecretFile }
-  // What was changed while it ran (318) stays, as with the nodes.
+  // Preserve settings changed at runtime with UPDATE_NAMESRV_CONFIG.
   const configFile = join(folder, 'namesrv.properties')
   const { entries } = parseProperties(nodeTextFiles.read(configFile) ?? '', configFile)
   const own = entries.filter(({ key }) => !Object.hasOwn(values, key))

@@ -1,26 +1,28 @@
-/** Ctrl-C, SIGTERM, and the end of the terminal: the first asks for a clean stop, a second one forces it. */
+/** Handles SIGINT, SIGTERM and SIGHUP. The first signal requests a graceful shutdown; a second one forces the exit. */
 import { type Clock, systemClock } from '../lib/clock.ts'
 import { deferred } from '../lib/deferred.ts'
 import { whenNpxEnds } from './npx-exit.ts'
 
 export interface StopSignal {
-  /** Resolves at the first signal or at `request`. */
+  /** Resolves with the reason on the first signal or call to `request`. */
   readonly asked: Promise<string>
   request(reason: string): void
 }
 
 export interface StopSignalOptions {
-  /** Called at the second signal; the process ends right after it. */
+  /** Called on the second signal, just before the process exits. */
   readonly onForce?: () => void
-  /** A node under a supervisor leaves Ctrl-C, which a terminal sends to both, to its supervisor. */
+  /** Set for supervised nodes. The terminal sends SIGINT to the whole process group, and the supervisor handles it. */
   readonly ignoreInterrupt?: boolean
-  /** Whether a terminal shows what this process says: it ends with that. */
+  /** Whether the process logs to a terminal, in which case SIGHUP stops it. */
   readonly isOnTerminal?: boolean
   readonly clock?: Pick<Clock, 'monotonicMs' | 'every'>
 }
 
 const FORCED_EXIT_CODE = 130
-/** npx passes on a signal that its child has already: a terminal sends one to all that it runs, systemd to all of a service. */
+/**
+ * Signals within this window count as one: terminals and systemd signal every process, and npx forwards a duplicate.
+ */
 const SAME_WITHIN_MS = 500
 
 export function stopSignal({
@@ -41,8 +43,8 @@ export function stopSignal({
   }
   process.on('SIGTERM', onSignal)
   process.on('SIGINT', ignoreInterrupt ? () => {} : onSignal)
-  // Node.js undoes what nohup set: without a listener a SIGHUP ends the process at once.
+  // Node.js resets the SIGHUP disposition set by nohup, so without a listener SIGHUP would kill the process.
   process.on('SIGHUP', isOnTerminal && !ignoreInterrupt ? onSignal : () => {})
-  whenNpxEnds({ environment: process.env, parent: () => process.ppid, clock }, () => asked.resolve('npx ended'))
+  whenNpxEnds({ environment: process.env, parent: () => process.ppid, clock }, () => asked.resolve('npx exited'))
   return { asked: asked.promise, request: (reason) => asked.resolve(reason) }
 }

@@ -1,4 +1,4 @@
-/** What went wrong, as one clear line for the person at the terminal. */
+/** Formats errors as concise messages for the command line. */
 import { errorCode, errorMessage } from '../lib/errors.ts'
 
 interface SystemFacts {
@@ -7,28 +7,26 @@ interface SystemFacts {
 }
 
 const systemErrors: Readonly<Record<string, (facts: SystemFacts) => string>> = {
-  EADDRINUSE: ({ address }) => `port in use: ${address}; another process listens there`,
-  EADDRNOTAVAIL: ({ address }) => `cannot listen on ${address}: this machine does not have that address`,
-  EACCES: ({ path, address }) =>
-    `not allowed: ${path === '' ? address : `${path} cannot be read or written by this user`}`,
-  EPERM: ({ path, address }) =>
-    `not allowed: ${path === '' ? address : `${path} cannot be read or written by this user`}`,
-  EROFS: ({ path }) => `${path} is on a file system that is read-only`,
+  EADDRINUSE: ({ address }) => `address already in use: ${address}`,
+  EADDRNOTAVAIL: ({ address }) => `cannot listen on ${address}: the address is not assigned to this machine`,
+  EACCES: ({ path, address }) => `permission denied: ${path === '' ? address : path}`,
+  EPERM: ({ path, address }) => `permission denied: ${path === '' ? address : path}`,
+  EROFS: ({ path }) => `${path} is on a read-only file system`,
   ENOENT: ({ path }) => `${path} does not exist`,
-  ENOTDIR: ({ path }) => `${path} is not in a folder: a part of it is a file`,
-  EISDIR: ({ path }) => `${path} is a folder, not a file`,
-  EEXIST: ({ path }) => `${path} is there already, and is not what it should be`,
-  ENOSPC: ({ path }) => `no room on the disk${path === '' ? '' : `: ${path}`}`,
+  ENOTDIR: ({ path }) => `a component of the path ${path} is not a directory`,
+  EISDIR: ({ path }) => `${path} is a directory, not a file`,
+  EEXIST: ({ path }) => `${path} already exists`,
+  ENOSPC: ({ path }) => `no space left on device${path === '' ? '' : `: ${path}`}`,
   EMFILE: () => 'out of file descriptors: raise the limit (ulimit -n)',
-  ECONNREFUSED: ({ address }) => `nothing answers at ${address}`,
-  ENOTFOUND: ({ address }) => `no such host: ${address}`,
-  ETIMEDOUT: ({ address }) => `no answer from ${address} in time`,
-  LEVEL_LOCKED: ({ path }) => `the folder is in use by another process${path === '' ? '' : `: ${path}`}`,
+  ECONNREFUSED: ({ address }) => `connection refused: ${address}`,
+  ENOTFOUND: ({ address }) => `host not found: ${address}`,
+  ETIMEDOUT: ({ address }) => `connection timed out: ${address}`,
+  LEVEL_LOCKED: ({ path }) => `the directory is locked by another process${path === '' ? '' : `: ${path}`}`,
 }
 
 /**
- * One line (for several impossible options: one each) without a stack trace. The innermost cause that has a code of the
- * system or of ours says it best; `verbose` adds the stacks.
+ * Describes an error in one line (one per invalid option), with readable text for system error codes. With `verbose`,
+ * returns the stack traces of the error and its causes instead.
  */
 export function describeError(thrown: unknown, verbose = false): string {
   return verbose && thrown instanceof Error ? stacks(thrown) : say(thrown)
@@ -41,11 +39,11 @@ function say(thrown: unknown): string {
   const cause = thrown instanceof Error ? thrown.cause : undefined
   const why = describeSystem(cause)
   if (why === undefined) return message
-  // What the system said of itself is put into words where it stands; a message that left it out gets them added.
+  // Replace the raw system message in place, or append the description if the message omits it.
   const raw = errorMessage(cause)
   const address = addressOf(cause)
   if (errorCode(cause) === 'EADDRINUSE' && address !== '' && message.replace(raw, '').includes(address)) {
-    // The address was said: once is enough.
+    // Do not repeat the address.
     return message.replace(raw, 'the port is in use by another process')
   }
   return message.includes(raw) ? message.replace(raw, why) : `${message}: ${why}`

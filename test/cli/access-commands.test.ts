@@ -24,7 +24,7 @@ afterAll(() => cluster.close())
 
 const commands = runWith([acl, produce, statusCommand, user])
 
-/** Of somebody in whose environment these are. */
+/** Runs a command with the given credentials. */
 function as(accessKey: string, secretKey: string, words: readonly string[], input = ''): Promise<Outcome> {
   const at = terminal(input)
   const credentials = environmentCredentials({ RAFTMQ_ACCESS_KEY: accessKey, RAFTMQ_SECRET_KEY: secretKey })
@@ -35,26 +35,26 @@ function as(accessKey: string, secretKey: string, words: readonly string[], inpu
 
 const root = (...words: readonly string[]): Promise<Outcome> => as('root', 'root-secret', words)
 
-test('users are made, changed, shown and deleted in every broker group', { timeout: 30_000 }, async () => {
+test('creates, updates, shows and deletes a user in every broker group', { timeout: 30_000 }, async () => {
   expect((await root('user', 'create', 'app')).error).toContain('--password')
-  expect((await root('user', 'create', 'app', '--password', 'p')).notes).toBe('the user app is there\n')
+  expect((await root('user', 'create', 'app', '--password', 'p')).notes).toBe('created user app\n')
   expect((await root('user', 'set', 'app', '--disable', '--json')).out).toBe('{"command":"user set","user":"app"}\n')
   expect((await root('user', 'list')).out).toMatch(/app +Normal +disable\nroot +Super +enable/)
   expect((await root('user', 'list')).out).not.toContain('secret')
   const shown = (broker: string): Promise<Outcome> => root('user', 'show', 'app', '--json', '--broker', broker)
   const app = { password: 'p', userStatus: 'disable', userType: 'Normal', username: 'app' }
   for (const broker of ['broker-a', 'broker-b']) expect(JSON.parse((await shown(broker)).out)).toEqual(app)
-  expect((await root('user', 'delete', 'app')).notes).toBe('the user app is deleted\n')
-  expect((await root('user', 'show', 'app')).error).toBe('there is no user app')
+  expect((await root('user', 'delete', 'app')).notes).toBe('deleted user app\n')
+  expect((await root('user', 'show', 'app')).error).toBe('user app does not exist')
 })
 
-test('what users may do is set, copied, shown and deleted', { timeout: 30_000 }, async () => {
+test('sets, copies, shows and deletes ACL rules', { timeout: 30_000 }, async () => {
   await root('user', 'create', 'shop', '--password', 'p', '--broker', 'broker-a')
   const set = await root('acl', 'set', 'shop', 'Topic:T', 'Group:g*', '--actions', 'pub,Sub', '--broker', 'broker-a')
-  expect(set.notes).toBe('shop may pub, Sub: Topic:T, Group:g*\n')
+  expect(set.notes).toBe('shop allowed pub, Sub: Topic:T, Group:g*\n')
   const to = ['--from', 'broker-a', '--to', 'broker-b']
-  expect((await root('user', 'copy', 'shop', ...to)).notes).toBe('1 user copied to broker-b\n')
-  expect((await root('acl', 'copy', ...to)).notes).toBe('what 1 user may do is copied to broker-b\n')
+  expect((await root('user', 'copy', 'shop', ...to)).notes).toBe('copied 1 user to broker-b\n')
+  expect((await root('acl', 'copy', ...to)).notes).toBe('copied the ACL rules of 1 user to broker-b\n')
   const list = await root('acl', 'list', '--broker', 'broker-b')
   expect(list.out).toMatch(/shop +Topic:T +Pub,Sub +anywhere +Allow +Custom\nshop +Group:g\*/)
   await root('acl', 'delete', 'shop', 'Topic:T')
@@ -63,7 +63,9 @@ test('what users may do is set, copied, shown and deleted', { timeout: 30_000 },
   expect((await root('acl', 'set', 'shop', 'Queue:T', '--actions', 'Pub')).error).toContain('The resource is null.')
 })
 
-test('passwords come from standard input or a file, and only super users see them', { timeout: 30_000 }, async () => {
+test('reads passwords from standard input or a file and shows them only to super users', {
+  timeout: 30_000,
+}, async () => {
   await as('root', 'root-secret', ['user', 'create', 'viewer', '--password-stdin'], 'from stdin\n')
   await root('acl', 'set', 'viewer', 'Cluster:*', '--actions', 'Get')
   const shown = await as('viewer', 'from stdin', ['user', 'show', 'root'])
@@ -73,12 +75,12 @@ test('passwords come from standard input or a file, and only super users see the
   expect((await as('viewer', 'wrong', ['user', 'list'])).error).toContain('RAFTMQ_SECRET_KEY_FILE')
 })
 
-test('commands ask as the user of the environment', { timeout: 30_000 }, async () => {
+test('authenticates with the credentials from the environment', { timeout: 30_000 }, async () => {
   await root('user', 'create', 'sender', '--password', 'p')
   expect((await as('sender', 'p', ['user', 'list'])).error).toContain('no permission to access Cluster:DefaultCluster')
   const status = await as('sender', 'p', ['status'])
-  expect(status.out).toMatch(/^broker-a: refused\n[^]* refused [^]*: refused with code 16: User:sender has no/)
-  expect(status.error).toBe('no node told its status')
+  expect(status.out).toMatch(/^broker-a: status request rejected\n[^]* rejected [^]*: User:sender has no/)
+  expect(status.error).toBe('no node reported its status')
   expect((await as('sender', 'p', ['produce', '-t', 'lines'], 'one\n')).error).toContain('no permission')
   await root('acl', 'set', 'sender', 'Topic:lines', '--actions', 'Pub,Create')
   expect((await as('sender', 'p', ['produce', '-t', 'lines'], 'one\n')).notes).toContain('1 message')

@@ -60,49 +60,53 @@ const lines = async (...words: string[]): Promise<unknown[]> =>
     .map((line): unknown => JSON.parse(line))
 
 describe('message', () => {
-  test('shows one by either id, by its place, and lists those with a key', async () => {
+  test('looks up a message by either ID, by offset, by key and by tag', async () => {
     const sent = await producer.send({ topic: 'M', body: 'hello', keys: ['k1', 'k2'], tag: 'A' })
     const { messageId, offsetMessageId, queue, queueOffset } = sent
     const { out } = await run('message', 'show', messageId, '-t', 'M')
-    expect(out).toMatch(new RegExp(`^id +${messageId}\nplace +M/${queue.queueId} at broker-a, ${queueOffset}\n`))
+    expect(out).toMatch(
+      new RegExp(`^id +${messageId}\nposition +M/${queue.queueId} on broker-a, offset ${queueOffset}\n`),
+    )
     expect(out).toMatch(/\n\nhello\n$/)
     expect(await json('message', 'show', offsetMessageId)).toMatchObject({ messageId, body: 'hello', tag: 'A' })
     const place = ['--broker', queue.brokerName, '--queue', `${queue.queueId}`, '--offset', `${queueOffset}`]
     expect(await json('message', 'get', '-t', 'M', ...place)).toMatchObject({ messageId, keys: ['k1', 'k2'] })
     expect(await lines('message', 'find', '-t', 'M', '-k', 'k2')).toMatchObject([{ messageId }])
     expect((await run('message', 'find', '-t', 'M', '-k', 'k2')).out).toContain(messageId)
-    expect((await run('message', 'find', '-t', 'M', '-k', 'k3')).notes).toBe('no message has that key\n')
+    expect((await run('message', 'find', '-t', 'M', '-k', 'k3')).notes).toBe('no messages found with that key\n')
     expect(await lines('message', 'find', '-t', 'M', '--tag', 'A')).toMatchObject([{ messageId }])
-    expect((await run('message', 'find', '-t', 'M', '--tag', 'k2')).notes).toBe('no message has that tag\n')
-    expect((await run('message', 'find', '-t', 'M')).error).toBe('error: either --key or --tag is wanted\n')
+    expect((await run('message', 'find', '-t', 'M', '--tag', 'k2')).notes).toBe('no messages found with that tag\n')
+    expect((await run('message', 'find', '-t', 'M')).error).toBe('error: specify exactly one of --key and --tag\n')
   })
 
-  test('prints a topic, a part of it by time, and says when there is more', async () => {
+  test('prints a topic, filters by time and reports truncated output', async () => {
     for (const body of ['1', '2\n2', '3']) await producer.send({ topic: 'P', body, shardingKey: 'one' })
     const { out, notes } = await run('message', 'print', '-t', 'P')
     expect(out).toMatch(/^broker-a\/\d\/0 {2}1\nbroker-a\/\d\/1 {2}2\\n2\nbroker-a\/\d\/2 {2}3\n$/)
     expect(notes).toBe('3 messages\n')
-    expect((await run('message', 'print', '-t', 'P', '--count', '2')).notes).toBe('there are more than 2\n')
+    expect((await run('message', 'print', '-t', 'P', '--count', '2')).notes).toBe(
+      'output limited to 2 messages; use --count to see more\n',
+    )
     expect((await run('message', 'print', '-t', 'P', '--to', '2001-01-01')).notes).toBe('0 messages\n')
     expect((await run('message', 'print', '-t', 'P', '--from', '2001-01-01')).notes).toBe('3 messages\n')
   })
 
-  test('says in one line what there is not', async () => {
+  test('reports missing messages, missing topics and invalid times', async () => {
     expect((await run('message', 'show', 'nonsense')).error).toBe(
-      'there is no message nonsense; the id that a producer gave is found with --topic',
+      'message nonsense not found; specify --topic to look up a producer-generated ID',
     )
-    expect((await run('message', 'show', 'nonsense', '-t', 'M')).error).toBe('there is no message nonsense in M')
+    expect((await run('message', 'show', 'nonsense', '-t', 'M')).error).toBe('message nonsense not found in topic M')
     expect((await run('message', 'print', '-t', 'Nowhere')).error).toBe('the topic Nowhere does not exist')
-    expect((await run('message', 'print', '-t', 'M', '--from', 'soon')).error).toContain('It must be an ISO time')
+    expect((await run('message', 'print', '-t', 'M', '--from', 'soon')).error).toContain('It must be an ISO 8601 time')
     const place = ['--broker', 'broker-a', '--queue', '0', '--offset', '4711']
     expect((await run('message', 'get', '-t', 'M', ...place)).error).toBe(
-      'there is no message at 4711 of M/0 at broker-a',
+      'no message at offset 4711 of queue M/0 on broker-a',
     )
   })
 })
 
 describe('group', () => {
-  test('is created, moved, cloned and deleted', async () => {
+  test('creates, resets, clones and deletes a group', async () => {
     await run('topic', 'create', 'G', '--queues', '1')
     for (let n = 0; n < 5; n++) await producer.send({ topic: 'G', body: `${n}` })
     expect((await run('group', 'create', 'mover')).notes).toBe('mover: created\n')
@@ -116,28 +120,28 @@ describe('group', () => {
     await run('group', 'reset', 'mover', '-t', 'G', '--to', '2', ...queue)
     await run('group', 'create', 'follower')
     expect((await run('group', 'clone', 'mover', 'follower', '-t', 'G')).notes).toBe(
-      'follower is where mover is in G\n',
+      'copied the offsets of group mover to follower for topic G\n',
     )
     expect(await json('group', 'show', 'follower')).toMatchObject({ queues: [{ topic: 'G', consumerOffset: 2 }] })
     expect((await run('group', 'delete', 'follower')).notes).toBe('follower: deleted\n')
-    expect((await run('group', 'show', 'follower')).error).toBe('there is no group follower')
+    expect((await run('group', 'show', 'follower')).error).toBe('consumer group follower does not exist')
   })
 
-  test('is made once: said again, as by a script, what was set of it stays', async () => {
+  test('create is idempotent and preserves existing settings', async () => {
     await run('group', 'create', 'kept')
     await run('group', 'set', 'kept', 'retryMaxTimes=3', 'consumeEnable=false')
-    expect((await run('group', 'create', 'kept')).notes).toBe('kept: is there already, and stays as it is\n')
+    expect((await run('group', 'create', 'kept')).notes).toBe('kept: already exists; settings unchanged\n')
     expect(await json('group', 'config', 'kept')).toMatchObject({ retryMaxTimes: 3, consumeEnable: false })
   })
 
-  test('refuses what it cannot do in one line', async () => {
+  test('rejects invalid requests with a one-line error', async () => {
     expect((await run('group', 'create', 'a b')).error).toContain('illegal characters')
-    expect((await run('group', 'delete', 'nobody')).error).toBe('there is no group nobody')
-    expect((await run('group', 'clone', 'nobody', 'mover')).error).toBe('there is no group nobody')
+    expect((await run('group', 'delete', 'nobody')).error).toBe('consumer group unknown does not exist')
+    expect((await run('group', 'clone', 'nobody', 'mover')).error).toBe('consumer group unknown does not exist')
     expect((await run('group', 'reset', 'mover', '-t', 'G', '--to', '3')).error).toContain(
-      'a queueOffset is a place of one queue: give --broker and --queue',
+      'resetting to a queue offset requires --broker and --queue',
     )
-    expect((await run('group', 'reset', 'mover', '-t', 'G', '--to', 'soon')).error).toContain('It is first, last')
+    expect((await run('group', 'reset', 'mover', '-t', 'G', '--to', 'soon')).error).toContain('It must be first, last')
     expect((await run('group', 'reset', 'mover', '-t', 'Nowhere', '--to', 'last')).error).toBe(
       'the topic Nowhere does not exist',
     )
@@ -154,7 +158,7 @@ async function deadLetters(of: string): Promise<unknown[]> {
 }
 
 describe('dlq', () => {
-  test('lists what a group failed at, and sends it to that group alone, once', { timeout: 60_000 }, async () => {
+  test('lists dead letters and resends each once to the same group', { timeout: 60_000 }, async () => {
     const handled: string[] = []
     let isFailing = true
     const consumer = new PushConsumer({ namesrv: cluster.namesrv, group: 'failing', from: 'first' }).subscribe('D')
@@ -171,21 +175,21 @@ describe('dlq', () => {
     expect(dead).toMatchObject({ topic: 'D', keys: ['k'], isResent: false })
     expect((await run('dlq', 'list', '-g', 'failing')).out).toContain('dead')
     isFailing = false
-    expect((await run('dlq', 'resend', '-g', 'failing')).notes).toBe('1 message sent again to failing\n')
-    await until('it is handled', () => handled.length === 1)
+    expect((await run('dlq', 'resend', '-g', 'failing')).notes).toBe('resent 1 message to group failing\n')
+    await until('the first redelivery', () => handled.length === 1)
     expect(handled).toEqual(['D bad'])
     expect(await deadLetters('failing')).toMatchObject([{ isResent: true }])
-    expect((await run('dlq', 'resend', '-g', 'failing')).notes).toBe('0 messages sent again to failing\n')
+    expect((await run('dlq', 'resend', '-g', 'failing')).notes).toBe('resent 0 messages to group failing\n')
     const id = typeof dead === 'object' && dead !== null && 'id' in dead ? String(dead.id) : ''
     const words = ['dlq', 'resend', '-g', 'failing', '--to-topic', '--id', id]
-    expect((await run(...words)).notes).toBe('1 message sent again to the topics they came from\n')
-    await until('it is handled once more', () => handled.length === 2)
+    expect((await run(...words)).notes).toBe('resent 1 message to the original topics\n')
+    await until('the second redelivery', () => handled.length === 2)
     await consumer.close()
   })
 
-  test('says so when there is nothing, and which id is not among them', async () => {
+  test('reports an empty queue and an unknown message ID', async () => {
     expect((await run('dlq', 'list', '-g', 'careful')).out).toBe('careful has no dead letters\n')
-    expect((await run('dlq', 'resend', '-g', 'careful')).notes).toBe('0 messages sent again to careful\n')
+    expect((await run('dlq', 'resend', '-g', 'careful')).notes).toBe('resent 0 messages to group careful\n')
     expect((await run('dlq', 'resend', '-g', 'careful', '--id', 'X')).error).toBe(
       'X is not among the dead letters of careful',
     )
@@ -204,13 +208,13 @@ const groupsJson = `{"dataVersion":{"counter":1,"timestamp":1},"subscriptionGrou
 const offsetsJson = '{"offsetTable":{"Moved@old":{0:1,1:900,7:0},"Gone@old":{0:5},"Moved":{0:0}}}'
 
 describe('import', () => {
-  test('takes over RocketMQ’s tables, says what it left out and why, and changes nothing the second time', async () => {
+  test('imports RocketMQ metadata, explains skipped entries and is idempotent', async () => {
     const files = { 'consumerOffset.json': offsetsJson, 'topics.json.bak': topicsJson, 'groups.json': groupsJson }
     const paths = Object.entries(files).map(([name, text]) => {
       writeFileSync(join(folder, name), text)
       return join(folder, name)
     })
-    // One message that the offset may stand behind.
+    // Store one message so that offset 1 is valid.
     await run('topic', 'create', 'Moved', '--queues', '1')
     await producer.send({ topic: 'Moved', body: 'x' })
     const words = ['import', ...paths, '--broker', 'broker-a']
@@ -240,7 +244,7 @@ describe('import', () => {
     expect(await json('group', 'show', 'old')).toMatchObject({ lag: 0 })
   })
 
-  test('gives a group all that comes to a topic that is new here, and moves none that has a place, however often it is done', async () => {
+  test('starts a group at the beginning of a new topic and never moves an existing offset', async () => {
     const files = {
       'fresh-topics.json':
         '{"topicConfigTable":{"Fresh":{"topicName":"Fresh","readQueueNums":1,"writeQueueNums":1,"perm":6}}}',
@@ -262,7 +266,7 @@ describe('import', () => {
     expect(await json('group', 'show', 'late')).toMatchObject({ lag: 3 })
   })
 
-  test('refuses a file that is none of the tables, before it changes anything', async () => {
+  test('rejects an unrecognized file before changing anything', async () => {
     const files = { 'a.json': '{"delayLevel":1}', 'b.json': 'not json', 'topics.json': topicsJson }
     for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text)
     const words = ['--broker', 'broker-a']
@@ -278,12 +282,12 @@ describe('import', () => {
 })
 
 describe('export', () => {
-  test('writes what import takes', async () => {
+  test('writes files that import accepts', async () => {
     await run('topic', 'create', 'Exported', '--queues', '3')
     await run('group', 'create', 'exported')
     const dir = join(folder, 'config')
     expect((await run('export', '--broker', 'broker-a', '--dir', dir)).notes).toBe(
-      `${dir}: topics.json, subscriptionGroup.json, consumerOffset.json\n`,
+      `wrote topics.json, subscriptionGroup.json, consumerOffset.json to ${dir}\n`,
     )
     const files = ['topics.json', 'subscriptionGroup.json', 'consumerOffset.json'].map((name) => join(dir, name))
     const { notes, out } = await run('import', ...files, '--broker', 'broker-a')
@@ -293,11 +297,11 @@ describe('export', () => {
     expect((await run('export', '--broker', 'nope', '--dir', dir)).error).toBe('there is no broker group nope')
   })
 
-  test('fails where no folder can be made', async () => {
+  test('fails if the output directory cannot be created', async () => {
     writeFileSync(join(folder, 'file'), '')
     const { error } = await run('export', '--broker', 'broker-a', '--dir', join(folder, 'file', 'a'))
     expect(error).toMatch(/ENOTDIR|EEXIST/)
-    // Node's own recursive mkdir never ends here.
+    // Node's recursive mkdir loops forever on this path.
     if (process.platform !== 'linux') return
     expect((await run('export', '--broker', 'broker-a', '--dir', '/proc/a/b')).error).toContain('/proc/a')
   })
@@ -306,9 +310,9 @@ describe('export', () => {
 const lostIn = (dir: string): Promise<Outcome> => commands(['lost', 'list', '--dir', dir])
 
 describe('lost', () => {
-  test('says of a node that cut nothing off, and of a folder that is no node', async () => {
+  test('reports no lost messages for a healthy node and rejects a directory that is not a data directory', async () => {
     const [node] = cluster.nodes
-    expect((await lostIn(join(node?.dir ?? '', 'store'))).out).toBe('nothing was cut off here\n')
+    expect((await lostIn(join(node?.dir ?? '', 'store'))).out).toBe('no lost messages\n')
     for (const dir of [node?.dir ?? '', join(folder, 'nowhere')]) {
       expect(await lostIn(dir)).toMatchObject({
         out: '',
@@ -319,7 +323,7 @@ describe('lost', () => {
 })
 
 describe('config', () => {
-  test('shows every key of a broker group and of the name servers, and changes those that may change', async () => {
+  test('shows broker and name server settings and changes only the mutable ones', async () => {
     expect(await json('config', 'show', '--broker', 'broker-a')).toMatchObject({ brokerName: 'broker-a' })
     const words = ['config', 'set', '--broker', 'broker-a', 'transactionCheckMax=7', 'storeReplyMessageEnable=true']
     expect((await run(...words)).notes).toBe('broker-a: transactionCheckMax=7, storeReplyMessageEnable=true\n')
@@ -332,51 +336,56 @@ describe('config', () => {
       'refused with code 29: a broker has no foo',
     )
     expect((await run('config', 'set', 'foo=1')).error).toBe('refused with code 1: a name server has no foo')
-    expect((await run('config', 'set', 'what')).error).toContain('It is key=value.')
+    expect((await run('config', 'set', 'what')).error).toContain('It must have the form key=value.')
     expect((await run('config', 'show', '--broker', 'nope')).error).toBe('there is no broker group nope')
   })
 })
 
 describe('kv', () => {
-  test('keeps texts at the name servers', async () => {
-    expect((await run('kv', 'list', 'N')).notes).toBe('N is empty\n')
-    expect((await run('kv', 'set', 'N', 'a', '1')).notes).toBe('N: a is set\n')
+  test('sets, gets, lists and deletes keys', async () => {
+    expect((await run('kv', 'list', 'N')).notes).toBe('namespace N is empty\n')
+    expect((await run('kv', 'set', 'N', 'a', '1')).notes).toBe('set key a in namespace N\n')
     await run('kv', 'set', 'N', 'b', '2')
     expect((await run('kv', 'get', 'N', 'a')).out).toBe('1\n')
     expect(await json('kv', 'list', 'N')).toEqual({ a: '1', b: '2' })
-    expect((await run('kv', 'delete', 'N', 'a')).notes).toBe('N: a is deleted\n')
-    expect((await run('kv', 'get', 'N', 'a')).error).toBe('there is no a in N')
+    expect((await run('kv', 'delete', 'N', 'a')).notes).toBe('deleted key a from namespace N\n')
+    expect((await run('kv', 'get', 'N', 'a')).error).toBe('key a does not exist in namespace N')
   })
 
-  test('are read at the first name server that answers', async () => {
+  test('reads from the first reachable name server', async () => {
     await run('kv', 'set', 'N', 'c', '3')
     const namesrv = `127.0.0.1:1;${cluster.namesrv}`
     expect((await commands(['kv', 'get', 'N', 'c', '-n', namesrv])).out).toBe('3\n')
-    expect((await commands(['kv', 'get', 'N', 'nope', '-n', namesrv])).error).toBe('there is no nope in N')
-  })
-
-  test.each(['list N', 'get N a', 'set N a 1', 'delete N a'])('%s says that no name server answers', async (words) => {
-    expect((await commands(['kv', ...words.split(' '), '-n', '127.0.0.1:1'])).error).toBe(
-      'no name server answers at 127.0.0.1:1: nothing listens there',
+    expect((await commands(['kv', 'get', 'N', 'nope', '-n', namesrv])).error).toBe(
+      'key nope does not exist in namespace N',
     )
   })
+
+  test.each(['list N', 'get N a', 'set N a 1', 'delete N a'])(
+    '%s fails if no name server is reachable',
+    async (words) => {
+      expect((await commands(['kv', ...words.split(' '), '-n', '127.0.0.1:1'])).error).toBe(
+        'no name server answers at 127.0.0.1:1: nothing listens there',
+      )
+    },
+  )
 })
 
 describe('permission', () => {
-  test('takes a broker group out of the routes of producers and puts it back', async () => {
+  test('revokes and restores the write permission of a broker group', async () => {
     await run('topic', 'create', 'W', '--queues', '1')
     expect((await run('permission', 'wipe', '--broker', 'broker-a')).notes).toMatch(
-      /^broker-a: not written to any more, \d+ topics\n$/,
+      /^broker-a: write permission revoked, \d+ topics\n$/,
     )
     expect((await run('permission', 'restore', '--broker', 'broker-a')).notes).toMatch(
-      /^broker-a: written to again, \d+ topics\n$/,
+      /^broker-a: write permission restored, \d+ topics\n$/,
     )
     expect((await run('permission', 'wipe', '--broker', 'nope')).error).toBe('there is no broker group nope')
   })
 })
 
 describe('producers and stats', () => {
-  test('tell who produces, and what goes in and out', async () => {
+  test('list connected producers and message rates', async () => {
     await run('topic', 'create', 'S', '--queues', '1')
     await producer.send({ topic: 'S', body: 'x' })
     const consumer = new PushConsumer({ namesrv: cluster.namesrv, group: 'readers', from: 'first' }).subscribe('S')
@@ -384,7 +393,7 @@ describe('producers and stats', () => {
     await consumer.run(() => count++)
     await until('the message', () => count === 1)
     await consumer.commit()
-    await until('it is known', async () => {
+    await until('the group to appear in stats', async () => {
       const rows = await json('stats', '-t', 'S')
       return JSON.stringify(rows).includes('readers')
     })
@@ -397,14 +406,14 @@ describe('producers and stats', () => {
       return Array.isArray(found) && found.length > 0 && found
     })
     expect(rows).toMatchObject([{ group: 'p', clientId: producer.clientId, brokerName: 'broker-a' }])
-    expect((await run('producers', '-g', 'nobody')).notes).toBe('no producer is connected\n')
+    expect((await run('producers', '-g', 'nobody')).notes).toBe('no connected producers\n')
     await consumer.close()
   })
 })
 
-// Last: the producer above may look for its routes meanwhile.
+// Runs last, because the shared producer could cache a route without writable queues.
 describe('brokerPermission', () => {
-  test('takes a broker group that may not be written out of the routes of producers, and puts it back', async () => {
+  test('removes a read-only broker group from producer routes and adds it back', async () => {
     await run('topic', 'create', 'Closed', '--queues', '1')
     using admin = new Admin({ namesrv: cluster.namesrv })
     for (const [permission, queues] of [
@@ -413,9 +422,9 @@ describe('brokerPermission', () => {
     ] as const) {
       await run('config', 'set', '--broker', 'broker-a', `brokerPermission=${permission}`)
       const isTold = async (): Promise<boolean> => (await admin.route('Closed'))?.writeQueues.length === queues
-      await until(`a route with ${queues} queues to write`, isTold)
+      await until(`a route with ${queues} writable queues`, isTold)
       const { error } = await run('probe', '--count', '1')
-      expect(error).toBe(queues === 0 ? 'no broker group has a queue to write to' : undefined)
+      expect(error).toBe(queues === 0 ? 'no broker group has a writable queue' : undefined)
     }
   })
 })

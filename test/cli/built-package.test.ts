@@ -1,4 +1,4 @@
-/** What the build makes of the modules (decision 24), and what a start waits for. */
+/** Tests the bundled build (decision 24) and the modules that it loads at startup. */
 import { spawnSync } from 'node:child_process'
 import { readdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -10,7 +10,7 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 
 beforeAll(buildPackage, 120_000)
 
-test('every joined file loads by itself: one that imported the command would wait for it while it waits for that', () => {
+test('every bundle chunk loads independently, without a circular top-level await on the entry point', () => {
   const folder = join(dirname(main), '../joined')
   const urls = readdirSync(folder).map((name) => pathToFileURL(join(folder, name)).href)
   const program = `for (const url of ${JSON.stringify(urls)}) await import(url); console.log('loaded')`
@@ -18,7 +18,7 @@ test('every joined file loads by itself: one that imported the command would wai
   expect([ran.status, ran.stdout, ran.stderr]).toEqual([0, 'loaded\n', ''])
 })
 
-/** `raftmq broker` of `file`; at its end the program prints what V8 was given to compile. */
+/** A script that runs `raftmq broker -c file` and prints the URL of every compiled script on exit. */
 const watchedBroker = (file: string, isTerminal: boolean): string => `
   import { writeSync } from 'node:fs'
   import { Session } from 'node:inspector'
@@ -46,7 +46,7 @@ async function startAndStop(isTerminal: boolean): Promise<{ readonly loaded: str
   return { loaded: broker.output().split('\n'), log: broker.errors() }
 }
 
-test('a node starts from few files of its own, and without what makes lines pretty', async () => {
+test('a broker loads few modules at startup and skips pino-pretty without a TTY', async () => {
   const { loaded, log } = await startAndStop(false)
   const own = loaded.filter((url) => url.includes('/dist/') && !url.includes('/node_modules/'))
   expect(own.length).toBeGreaterThan(1)
@@ -55,7 +55,7 @@ test('a node starts from few files of its own, and without what makes lines pret
   expect(log).toContain('"msg":"started"')
 })
 
-test('on a terminal the lines of a node are pretty', async () => {
+test('a broker pretty-prints its log on a TTY', async () => {
   const { log } = await startAndStop(true)
   expect(log).toMatch(/^\[\d\d:\d\d:\d\d\.\d{3}\] .*INFO.*started/m)
 })

@@ -20,7 +20,7 @@ import { clusterWithTopic, isSend } from '../support/sending.ts'
 const run = runWith([message, produce, consume, status, topic, group, transferLeader, bench])
 
 describe('produce', () => {
-  test('sends a message per line and says how many were acknowledged', async () => {
+  test('sends one message per input line and reports the number acknowledged', async () => {
     const fake = await clusterWithTopic()
     const at = terminal('one\ntwo\r\n\nthree')
     const { out, notes, error } = await run(['produce', '-n', fake.namesrv, '-t', 'T', '--tag', 'A', '--key', 'k'], at)
@@ -31,7 +31,7 @@ describe('produce', () => {
     expect(fake.drafts('T')[0]?.properties.toString()).toContain('KEYS\u0001k\u0002TAGS\u0001A\u0002')
   })
 
-  test('sends the bytes of a line as they are, whatever their encoding', async () => {
+  test('preserves the bytes of each line regardless of encoding', async () => {
     const fake = await clusterWithTopic()
     const lines = [Buffer.from('caf\u00e9', 'latin1'), Buffer.from('{"text":"one\u2028two"}'), Buffer.of(0xff, 0, 0x80)]
     const input = Buffer.concat(lines.flatMap((line) => [line, Buffer.from('\n')]))
@@ -41,32 +41,34 @@ describe('produce', () => {
     expect(bodies.sort((a, b) => a.compare(b))).toEqual(lines.sort((a, b) => a.compare(b)))
   })
 
-  test('says at once that a line was not acknowledged, as where its input has no end', async () => {
+  test('reports a failed send before the input ends', async () => {
     const fake = await clusterWithTopic()
     fake.fault = ({ code }) => (isSend(code) ? { code: 13, remark: 'no' } : undefined)
     const at = terminal()
     const input = new PassThrough()
     input.write('one\n')
     const running = run(['produce', '-n', fake.namesrv, '-t', 'T'], { ...at, io: { ...at.io, input } })
-    await until('the failure', () => at.text().notes.startsWith('not acknowledged, and it goes on: '))
+    await until('the failure', () => at.text().notes.startsWith('send failed, continuing: '))
     fake.fault = undefined
     input.end('two\n')
-    expect(await running).toMatchObject({ error: expect.stringMatching(/^1 not acknowledged; the first: .*no$/) })
+    expect(await running).toMatchObject({
+      error: expect.stringMatching(/^failed to send 1 message; first error: .*no$/),
+    })
     expect(fake.bodies('T')).toEqual(['two'])
   })
 
-  test('fails with one line when messages were not acknowledged', async () => {
+  test('exits with a one-line error if sends fail', async () => {
     const fake = await clusterWithTopic()
     const sends: readonly number[] = [RequestCode.SEND_MESSAGE_V2, RequestCode.SEND_BATCH_MESSAGE]
     fake.fault = (call) => (sends.includes(call.code) ? { code: 13, remark: 'no' } : undefined)
     const { notes, error } = await run(['produce', '-n', fake.namesrv, '-t', 'T'], terminal('one\ntwo\n'))
     expect(notes).toContain('0 messages acknowledged')
-    expect(error).toMatch(/^2 not acknowledged; the first: .*code 13: no$/)
+    expect(error).toMatch(/^failed to send 2 messages; first error: .*13.*: no$/)
   })
 })
 
 describe('consume', () => {
-  test('prints so many messages, commits them, and goes on after them', async () => {
+  test('prints --count messages, commits the offsets and resumes from them', async () => {
     const fake = await clusterWithTopic()
     for (let n = 0; n < 5; n++) fake.put('T', 0, `line ${n}`)
     const words = ['consume', '-n', fake.namesrv, '-t', 'T', '-g', 'G']
@@ -84,7 +86,7 @@ describe('consume', () => {
     ])
   })
 
-  test('prints the bytes of a body as they are, and in JSON as base64 what is no text', async () => {
+  test('prints bodies unchanged and adds base64 to the JSON of binary bodies', async () => {
     const fake = await clusterWithTopic()
     const bodies = [Buffer.from('caf\u00e9'), Buffer.from('caf\u00e9', 'latin1')]
     for (const body of bodies) fake.put('T', 0, body)
@@ -103,7 +105,7 @@ describe('consume', () => {
     expect(bytes).toMatchObject({ body: 'caf\ufffd', bodyBase64: bodies[1]?.toString('base64') })
   })
 
-  test('and message print go on behind a body that is called compressed and is not', async () => {
+  test('consume and message print continue after a body that cannot be decompressed', async () => {
     const fake = await clusterWithTopic()
     fake.put('T', 0, 'broken', '', { sysFlag: 1 })
     fake.put('T', 0, 'whole')
@@ -117,7 +119,7 @@ describe('consume', () => {
     }
   })
 
-  test('ends cleanly when it is interrupted', async () => {
+  test('shuts down gracefully on interrupt', async () => {
     const fake = await clusterWithTopic()
     fake.put('T', 0, 'only')
     const at = terminal()
@@ -132,12 +134,12 @@ describe('consume', () => {
     ['--from', 'yesterday'],
     ['--count', '0'],
     ['--count', 'many'],
-  ])('refuses %s %s in one line', async (...words) => {
+  ])('rejects %s %s with a one-line error', async (...words) => {
     const { error } = await run(['consume', '-n', 'a:1', '-t', 'T', '-g', 'G', ...words])
     expect(error).toMatch(/^error: option .* is invalid\. It .*\n$/)
   })
 
-  test('says so when nothing came', async () => {
+  test('reports that no messages were consumed', async () => {
     const fake = await clusterWithTopic()
     const at = terminal()
     const running = run(['consume', '-n', fake.namesrv, '-t', 'T', '-g', 'G'], at)
@@ -148,10 +150,10 @@ describe('consume', () => {
   })
 })
 
-describe('before anything else', () => {
+describe('startup checks', () => {
   const commands = [['produce'], ['consume', '-g', 'G'], ['bench', 'send'], ['bench', 'consume']]
 
-  test.each(commands)('%s %s fails at once when no name server answers', async (...words) => {
+  test.each(commands)('%s %s fails fast if no name server is reachable', async (...words) => {
     const at = terminal()
     expect((await run([...words, '-n', '127.0.0.1:1', '-t', 'T'], at)).error).toBe(
       'no name server answers at 127.0.0.1:1: nothing listens there',
@@ -161,16 +163,13 @@ describe('before anything else', () => {
     )
   })
 
-  test.each(commands)(
-    '%s %s fails at once when the topic cannot be one, though there is no input',
-    async (...words) => {
-      const fake = await clusterWithTopic()
-      expect((await run([...words, '-n', fake.namesrv, '-t', 'a b'])).error).toContain('illegal characters')
-    },
-  )
+  test.each(commands)('%s %s fails fast on an invalid topic name, even without input', async (...words) => {
+    const fake = await clusterWithTopic()
+    expect((await run([...words, '-n', fake.namesrv, '-t', 'a b'])).error).toContain('illegal characters')
+  })
 
   test.each([...commands.map((words) => [...words, '-t', 'T']), ['status'], ['topic', 'list']])(
-    '%s %s says that a broker is not a name server',
+    '%s %s rejects a broker address as the name server',
     async (...words) => {
       const fake = await clusterWithTopic()
       const broker = fake.nodes[0]?.address ?? ''
@@ -221,18 +220,18 @@ describe('status', () => {
     expect(lines[3]).toMatch(
       /^ {2}n1 +4711 +127\.0\.0\.1:\d+ +follower +100 +99 +123456 +10 \(2\.5 kB\) +2\.0 GB +0\.1\.0$/,
     )
-    expect(lines[1]).toMatch(/^ {2}node +pid +address +role +last index +committed index +flushed bytes +lag entries/)
+    expect(lines[1]).toMatch(/^ {2}node +pid +address +role +last index +commit index +flushed bytes +lag entries/)
     expect(lines[4]).toMatch(/^ {2}n2 +– +– +not registered/)
     expect(lines[5]).toMatch(/^ {2}n3 +– +– +down /)
   })
 
-  test('says whose disk is full', async () => {
+  test('marks a node whose disk is full', async () => {
     const fake = await clusterWithTopic({ nodes: 2 })
     fake.runtime = () => ({ 'raftmq.nodeId': 'n0', 'raftmq.role': 'follower', 'raftmq.diskFull': 'true' })
     expect((await run(['status', '-n', fake.namesrv])).out).toContain('follower (disk full)')
   })
 
-  test('says whose empty disk the group fills', async () => {
+  test('marks a node in initial sync', async () => {
     const fake = await clusterWithTopic({ nodes: 2 })
     const followers = [{ id: 'n1', matchIndex: 1, lagEntries: 9, lagBytes: 90, lastContactMs: 3, state: 'filling' }]
     fake.runtime = (node) => ({
@@ -240,10 +239,10 @@ describe('status', () => {
       'raftmq.role': node === fake.leader ? 'leader' : 'follower',
       'raftmq.followers': JSON.stringify(followers),
     })
-    expect((await run(['status', '-n', fake.namesrv])).out).toContain('follower (being filled)')
+    expect((await run(['status', '-n', fake.namesrv])).out).toContain('follower (initial sync)')
   })
 
-  test('gives the same as JSON', async () => {
+  test('prints the same information as JSON', async () => {
     const fake = await clusterWithTopic({ nodes: 2 })
     runtime(fake)
     const { out } = await run(['status', '-n', fake.namesrv, '--json'])
@@ -263,14 +262,14 @@ describe('status', () => {
     })
   })
 
-  test('shows a node that does not answer', async () => {
+  test('shows an unreachable node', async () => {
     const fake = await clusterWithTopic({ nodes: 2 })
     const second = fake.nodes[1]
-    if (second === undefined) throw new Error('two nodes wanted')
+    if (second === undefined) throw new Error('expected two nodes')
     void second.address
     await second.server.close(0)
     const { out } = await run(['status', '-n', fake.namesrv])
-    expect(out).toMatch(/^ {2}brokerId 1 +– +127\.0\.0\.1:\d+ +no answer +– /m)
+    expect(out).toMatch(/^ {2}brokerId 1 +– +127\.0\.0\.1:\d+ +no response +– /m)
     expect(out).toMatch(/\n {2}brokerId 1: cannot connect .*\n$/)
     const follower = { id: 'n7', matchIndex: 1, lagEntries: 9, lagBytes: 90, lastContactMs: 9_000 }
     fake.runtime = () => ({
@@ -283,7 +282,7 @@ describe('status', () => {
     expect(named).toMatch(/\n {2}n7: cannot connect .*\n$/)
   })
 
-  test('fails where a group has no leader, or a name server rejects it', async () => {
+  test('fails if a group has no leader or a name server rejects a node', async () => {
     const fake = await clusterWithTopic({ nodes: 2 })
     fake.runtime = () => ({ 'raftmq.role': 'follower' })
     expect((await run(['status', '-n', fake.namesrv])).error).toBe('broker-a has no leader')
@@ -292,11 +291,11 @@ describe('status', () => {
     expect((await run(['status', '-n', fake.namesrv])).error).toMatch(/^name server ns:1 rejects \S+: fenced/)
   })
 
-  test('fails where no node told anything, and where none is registered', async () => {
+  test('fails if no node responds or no broker is registered', async () => {
     const fake = await clusterWithTopic({ nodes: 1 })
     await fake.nodes[0]?.server.close(0)
     const silent = await run(['status', '-n', fake.namesrv, '--json'])
-    expect(silent.error).toBe('no node told its status')
+    expect(silent.error).toBe('no node reported its status')
     expect(JSON.parse(silent.out).nodes).toMatchObject([{ broker: 'broker-a', role: 'unreachable' }])
     const none = await run(['status', '-n', (await clusterWithTopic({ nodes: 0 })).namesrv])
     expect([none.out, none.error]).toEqual(['', 'no broker is registered'])
@@ -304,16 +303,16 @@ describe('status', () => {
 })
 
 describe('topic', () => {
-  test('is created, listed, shown and deleted', async () => {
+  test('creates, lists, shows and deletes a topic', async () => {
     const fake = await clusterWithTopic()
     const at = ['-n', fake.namesrv]
-    expect((await run(['topic', 'create', 'New', '--queues', '2', ...at])).notes).toBe('New: 2 queues in broker-a\n')
+    expect((await run(['topic', 'create', 'New', '--queues', '2', ...at])).notes).toBe('New: 2 queues on broker-a\n')
     fake.put('New', 1, 'x')
     expect((await run(['topic', 'list', ...at])).out).toBe('New\nT\n')
     expect((await run(['topic', 'list', '--all', ...at])).out).toBe('New\nT\nTBW102\nbroker-a\n')
     expect((await run(['topic', 'list', '--json', ...at])).out).toBe('["New","T"]\n')
     expect((await run(['topic', 'show', 'New', ...at])).out).toMatch(
-      /^New: 1 message in 2 queues at broker-a \(127.*\n.*\n.*\nbroker-a +1 +0 +1 +1/,
+      /^New: 1 message in 2 queues on broker-a \(127.*\n.*\n.*\nbroker-a +1 +0 +1 +1/,
     )
     expect(JSON.parse((await run(['topic', 'show', 'New', '--json', ...at])).out)).toMatchObject({
       topic: 'New',
@@ -323,7 +322,7 @@ describe('topic', () => {
     expect((await run(['topic', 'show', 'New', ...at])).error).toBe('the topic New does not exist')
   })
 
-  test('with an illegal name or an unknown broker is refused', async () => {
+  test('rejects an invalid name or an unknown broker group', async () => {
     const fake = await clusterWithTopic()
     expect((await run(['topic', 'create', 'a b', '-n', fake.namesrv])).error).toContain('illegal characters')
     expect((await run(['topic', 'create', 'A', '--broker', 'nope', '-n', fake.namesrv])).error).toBe(
@@ -333,7 +332,7 @@ describe('topic', () => {
 })
 
 describe('group', () => {
-  test('is listed and shown with its members and its lag', async () => {
+  test('lists groups and shows their members and lag', async () => {
     const fake = await clusterWithTopic()
     for (let n = 0; n < 5; n++) fake.put('T', 0, `${n}`)
     const consumer = opened(new PushConsumer({ namesrv: fake.namesrv, group: 'G', from: 'last' }))
@@ -343,17 +342,17 @@ describe('group', () => {
     expect((await run(['group', 'list', ...at])).out).toBe('G\n')
     expect((await run(['group', 'list', '--all', ...at])).out).toBe('G\nTOOLS_CONSUMER\n')
     const { out } = await run(['group', 'show', 'G', ...at])
-    expect(out).toContain('G: 1 member, 2 messages behind')
+    expect(out).toContain('G: 1 member, lag 2')
     expect(out).toMatch(/^T +broker-a +0 +3 +5 +2$/m)
     expect(JSON.parse((await run(['group', 'show', 'G', '--json', ...at])).out)).toMatchObject({ group: 'G', lag: 2 })
     fake.offsets.set('G T 0', 4)
-    expect((await run(['group', 'show', 'G', ...at])).out).toContain('G: 1 member, 1 message behind')
-    expect((await run(['group', 'show', 'H', ...at])).error).toBe('there is no group H')
+    expect((await run(['group', 'show', 'G', ...at])).out).toContain('G: 1 member, lag 1')
+    expect((await run(['group', 'show', 'H', ...at])).error).toBe('consumer group H does not exist')
   })
 })
 
 describe('transfer-leader', () => {
-  test('asks the leader, and repeats what it says when it refuses', async () => {
+  test('sends the request to the leader and reports a rejection', async () => {
     const fake = await clusterWithTopic()
     const at = ['transfer-leader', '-n', fake.namesrv, '--broker', 'broker-a', '--to']
     expect((await run([...at, 'n1'])).notes).toMatch(/^broker-a: n1 leads \(\d+ ms\)\n$/)
@@ -363,7 +362,7 @@ describe('transfer-leader', () => {
 })
 
 describe('bench', () => {
-  test('send measures acknowledgements, at full speed and at a rate', async () => {
+  test('send measures throughput at the maximum rate and at a fixed rate', async () => {
     const fake = await clusterWithTopic()
     const at = [
       'bench',
@@ -400,11 +399,9 @@ describe('bench', () => {
     expect(JSON.parse(out)).toMatchObject({ messages: 2_000, messagesPerSecond: expect.any(Number) })
   })
 
-  test('consume says that a topic does not exist instead of waiting for it', async () => {
+  test('consume fails instead of waiting for a topic that does not exist', async () => {
     const fake = await clusterWithTopic()
-    expect((await run(['bench', 'consume', '-n', fake.namesrv, '-t', 'None'])).error).toBe(
-      'the topic None does not exist',
-    )
+    expect((await run(['bench', 'consume', '-n', fake.namesrv, '-t', 'None'])).error).toBe('topic None does not exist')
   })
 
   test.each([
@@ -412,12 +409,12 @@ describe('bench', () => {
     ['--seconds', '-1'],
     ['--rate', 'fast'],
     ['--in-flight', '1.5'],
-  ])('refuses %s %s', async (...words) => {
+  ])('rejects %s %s', async (...words) => {
     expect((await run(['bench', 'send', ...words])).error).toMatch(/^error: option .* is invalid/)
   })
 })
 
-test('messages produced by one client are told apart by their ids', async () => {
+test('a producer assigns a unique ID to every message', async () => {
   const fake = await clusterWithTopic()
   const producer = opened(new Producer({ namesrv: fake.namesrv }))
   await producer.start()

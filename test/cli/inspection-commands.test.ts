@@ -32,14 +32,14 @@ const json = async (...words: string[]): Promise<unknown> => JSON.parse((await r
 const at = ['--broker', 'broker-a', '--queue', '0']
 
 describe('group clients', () => {
-  test('shows what each client holds and subscribes to, and says when they do not subscribe alike', async () => {
+  test('shows the queues and subscriptions of each client and warns about inconsistent subscriptions', async () => {
     await run('topic', 'create', 'C', '--queues', '1')
     await producer.send({ topic: 'C', body: 'x', tag: 'A' })
     const consumer = new PushConsumer({ namesrv: cluster.namesrv, group: 'held', from: 'first' }).subscribe('C', 'A')
     let count = 0
     await consumer.run(() => count++)
     await until('the message', () => count === 1)
-    const [client] = await until('its queue', async () => {
+    const [client] = await until('the committed offset', async () => {
       const rows = await json('group', 'clients', 'held')
       return Array.isArray(rows) && rows.length === 1 && JSON.stringify(rows).includes('"commitOffset":1') && rows
     })
@@ -66,18 +66,18 @@ describe('group clients', () => {
       const shown = await run('group', 'clients', 'held')
       return shown.out.includes(other.clientId) && shown
     })
-    expect(notes).toContain('the clients subscribe to different things')
+    expect(notes).toContain('the clients have inconsistent subscriptions')
     await Promise.all([consumer.close(), other.close()])
   })
 
-  test('says who is not there', async () => {
-    expect((await run('group', 'clients', 'nobody')).notes).toBe('nobody is connected as nobody\n')
+  test('reports a group or client that is not connected', async () => {
+    expect((await run('group', 'clients', 'nobody')).notes).toBe('group idle has no connected clients\n')
     expect((await run('group', 'clients', 'nobody', '--client', 'c')).error).toBe('c is not connected as nobody')
   })
 })
 
 describe('group config and mode', () => {
-  test('show and change what brokers keep of a group', async () => {
+  test('show and change group settings', async () => {
     await run('group', 'create', 'kept')
     expect(await json('group', 'config', 'kept')).toMatchObject({ groupName: 'kept', retryMaxTimes: 16 })
     expect((await run('group', 'set', 'kept', 'retryMaxTimes=3', 'consumeEnable=false')).notes).toBe(
@@ -89,21 +89,23 @@ describe('group config and mode', () => {
     expect(out).toMatch(/^retryQueueNums=1$/m)
   })
 
-  test('have a group pop a topic, or pull it again', async () => {
+  test('switch a group between POP and PULL', async () => {
     await run('topic', 'create', 'Popped', '--queues', '1')
     await run('group', 'create', 'popping')
     const words = ['group', 'mode', 'popping', '-t', 'Popped', '--mode']
-    expect((await run(...words, 'pop', '--pop-share-queue-num', '8')).notes).toBe('popping pops Popped at broker-a\n')
-    expect((await run(...words, 'pull')).notes).toBe('popping pulls Popped at broker-a\n')
+    expect((await run(...words, 'pop', '--pop-share-queue-num', '8')).notes).toBe(
+      'group popping now consumes Popped in POP mode on broker-a\n',
+    )
+    expect((await run(...words, 'pull')).notes).toBe('group popping now consumes Popped in PULL mode on broker-a\n')
   })
 
-  test('refuse what they cannot do in one line', async () => {
+  test('reject invalid requests with a one-line error', async () => {
     expect((await run('group', 'set', 'kept', 'groupName=x')).error).toMatch(/^groupName is none of consumeEnable, /)
     expect((await run('group', 'set', 'kept', 'retryMaxTimes=often')).error).toBe(
       'retryMaxTimes: often is no whole number',
     )
     expect((await run('group', 'set', 'kept', 'consumeEnable=1')).error).toBe('consumeEnable: 1 is no true or false')
-    expect((await run('group', 'set', 'kept', 'what')).error).toContain('It is key=value.')
+    expect((await run('group', 'set', 'kept', 'what')).error).toContain('It must have the form key=value.')
     expect((await run('group', 'set', 'nobody', 'retryMaxTimes=1')).error).toMatch(/^refused with code 26: /)
     expect((await run('group', 'config', 'nobody')).error).toMatch(/^refused with code 26: /)
     const words = ['group', 'mode', 'popping', '-t', 'Nowhere', '--mode', 'pop']
@@ -112,7 +114,7 @@ describe('group config and mode', () => {
 })
 
 describe('group lag', () => {
-  test('shows how far every group is, or only those that are far behind', async () => {
+  test('shows the lag of all groups and filters by --min-lag', async () => {
     await run('topic', 'create', 'L', '--queues', '1')
     for (let n = 0; n < 3; n++) await producer.send({ topic: 'L', body: `${n}` })
     await run('group', 'create', 'late')
@@ -129,7 +131,7 @@ describe('group lag', () => {
 })
 
 describe('topic', () => {
-  test('is made of more than queues: what it takes, and how many are read and written', async () => {
+  test('enforces the message type and separate read and write queue counts', async () => {
     const words = ['--queues', '4', '--write-queues', '2', '--type', 'NORMAL', '--ordered']
     expect((await run('topic', 'create', 'Typed', ...words)).error).toBeUndefined()
     expect(await json('topic', 'allocate', 'Typed', '--clients', 'a')).toMatchObject([{ queues: [{}, {}, {}, {}] }])
@@ -139,7 +141,7 @@ describe('topic', () => {
     await expect(sending).rejects.toThrow(/code 13/)
   })
 
-  test('share shows how clients would share the queues', async () => {
+  test('allocate previews the queue allocation', async () => {
     await run('topic', 'create', 'Shared', '--queues', '4')
     expect(await json('topic', 'allocate', 'Shared', '--clients', 'a,b,c')).toEqual([
       {
@@ -152,32 +154,32 @@ describe('topic', () => {
     const words = ['topic', 'allocate', 'Shared', '--clients', 'a,b,c,d,e', '--strategy', 'byCircle']
     expect((await run(...words)).out).toMatch(/^e +– +–$/m)
     expect((await run('topic', 'allocate', 'Shared', '--clients', 'a,,b')).error).toContain(
-      'It is a list such as a,b,c.',
+      'It must be a comma-separated list such as a,b,c.',
     )
     expect((await run('topic', 'allocate', 'Nowhere', '--clients', 'a')).error).toBe('the topic Nowhere does not exist')
   })
 
-  test('order keeps queues of a topic at the name servers', async () => {
-    expect((await run('topic', 'order', 'O')).notes).toBe('O keeps no queues of its own\n')
+  test('order stores a queue layout on the name servers', async () => {
+    expect((await run('topic', 'order', 'O')).notes).toBe('O has no fixed queue layout\n')
     expect((await run('topic', 'order', 'O', '--set', 'broker-a:3;broker-b:3')).error).toBeUndefined()
     expect((await run('topic', 'order', 'O')).out).toBe('broker-a:3;broker-b:3\n')
     expect(await json('topic', 'order', 'O')).toEqual({ topic: 'O', queues: 'broker-a:3;broker-b:3' })
-    expect((await run('topic', 'order', 'O', '--delete')).notes).toBe('O keeps no queues of its own\n')
+    expect((await run('topic', 'order', 'O', '--delete')).notes).toBe('O has no fixed queue layout\n')
     expect(await json('topic', 'order', 'O')).toEqual({ topic: 'O', queues: null })
     expect((await run('topic', 'order', 'O', '--set', 'many')).error).toBe(
       'many is not of the form broker-a:4;broker-b:4',
     )
     expect((await run('topic', 'order', 'O', '--set', 'a:1', '--delete')).error).toContain(
-      'give --set or --delete, not both',
+      '--set and --delete cannot be used together',
     )
   })
 })
 
 describe('topic create', () => {
-  test('takes a type, an order, and other numbers of queues to read and to write', async () => {
+  test('accepts a type, the ordered flag and separate read and write queue counts', async () => {
     const shape = ['--type', 'FIFO', '--ordered', '--read-queues', '8', '--write-queues', '2']
     const { notes } = await run('topic', 'create', 'Shaped', ...shape)
-    expect(notes).toBe('Shaped: 8 queues to read, 2 to write in broker-a\n')
+    expect(notes).toBe('Shaped: 8 read queues, 2 write queues on broker-a\n')
     const dir = temporaryFolder()
     await run('export', '--broker', 'broker-a', '--dir', dir)
     const { topicConfigTable } = JSON.parse(readFileSync(join(dir, 'topics.json'), 'utf8'))
@@ -191,8 +193,8 @@ describe('topic create', () => {
   })
 })
 
-describe('topic create, of a topic that is there,', () => {
-  test('changes what is said and leaves the rest, so that no queue is lost with a permission', async () => {
+describe('topic create for an existing topic', () => {
+  test('changes only the specified settings', async () => {
     await run('topic', 'create', 'Changed', '--queues', '6')
     const shape = { readQueues: 6, writeQueues: 6, permission: 'rw' }
     expect(await json('topic', 'create', 'Changed', '--permission', 'r')).toMatchObject({ ...shape, permission: 'r' })
@@ -204,17 +206,17 @@ describe('topic create, of a topic that is there,', () => {
     expect(await json('topic', 'show', 'Changed')).toHaveProperty('queues.length', 6)
   })
 
-  test('names the queues that nobody reads any more', async () => {
+  test('warns about queues that are no longer consumed', async () => {
     await run('topic', 'create', 'Shrunk', '--queues', '6')
     expect((await run('topic', 'create', 'Shrunk', '--queues', '2')).notes).toContain(
-      'nobody reads the queues from 2 on',
+      'queues 2 and above are no longer consumed',
     )
     expect((await run('topic', 'create', 'Shrunk', '--read-queues', '6')).notes).not.toContain('nobody')
   })
 })
 
 describe('an ordered topic', () => {
-  test('has its queues at the name servers from its making to its end', async () => {
+  test('has a queue layout on the name servers from creation to deletion', async () => {
     await run('topic', 'create', 'Kept', '--ordered', '--read-queues', '8', '--write-queues', '2')
     expect((await run('topic', 'order', 'Kept')).out).toBe('broker-a:2\n')
     await run('topic', 'order', 'Kept', '--set', 'broker-a:2;broker-b:3')
@@ -223,22 +225,22 @@ describe('an ordered topic', () => {
     await run('topic', 'create', 'Kept', '--ordered', '--queues', '5')
     expect((await run('topic', 'order', 'Kept')).out).toBe('broker-a:5\n')
     await run('topic', 'delete', 'Kept')
-    expect((await run('topic', 'order', 'Kept')).notes).toBe('Kept keeps no queues of its own\n')
+    expect((await run('topic', 'order', 'Kept')).notes).toBe('Kept has no fixed queue layout\n')
   })
 })
 
-describe('an ordered topic that is changed', () => {
-  test('stays ordered, with all its queues at the name servers, until the contrary is said', async () => {
+describe('updating an ordered topic', () => {
+  test('keeps it ordered and updates its layout until --no-ordered is given', async () => {
     await run('topic', 'create', 'Grown', '--ordered', '--queues', '2')
     expect(await json('topic', 'create', 'Grown', '--queues', '3')).toMatchObject({ writeQueues: 3, ordered: true })
     expect((await run('topic', 'order', 'Grown')).out).toBe('broker-a:3\n')
     expect(await json('topic', 'create', 'Grown', '--no-ordered')).toMatchObject({ writeQueues: 3, ordered: false })
-    expect((await run('topic', 'order', 'Grown')).notes).toBe('Grown keeps no queues of its own\n')
+    expect((await run('topic', 'order', 'Grown')).notes).toBe('Grown has no fixed queue layout\n')
   })
 })
 
 describe('queue', () => {
-  test('shows where the messages of a queue are', async () => {
+  test('shows consume queue entries', async () => {
     await run('topic', 'create', 'Q', '--queues', '1')
     for (let n = 0; n < 3; n++) await producer.send({ topic: 'Q', body: `${n}`, tag: 'A' })
     const found = await json('queue', '-t', 'Q', ...at, '--from', '1')
@@ -249,21 +251,21 @@ describe('queue', () => {
     })
     const { out, notes } = await run('queue', '-t', 'Q', ...at, '--count', '1')
     expect(out).toMatch(/^queue offset +offset +bytes +tags code\n +0 +\d+ +\d+ +65\n$/)
-    expect(notes).toBe('Q/0 at broker-a holds 0 up to 3\n')
+    expect(notes).toBe('Q/0 on broker-a: min offset 0, max offset 3\n')
     expect((await run('queue', '-t', 'Q', ...at, '--from', '9')).notes).toBe(
-      'Q/0 at broker-a holds 0 up to 3\nnothing is at 9\n',
+      'Q/0 on broker-a: min offset 0, max offset 3\nno entries at offset 9\n',
     )
   })
 
-  test('of a topic that has no message yet holds nothing', async () => {
+  test('shows no entries for an empty topic', async () => {
     await run('topic', 'create', 'Unused', '--queues', '1')
     expect((await run('queue', '-t', 'Unused', ...at)).notes).toBe(
-      'Unused/0 at broker-a holds 0 up to 0\nnothing is at 0\n',
+      'Unused/0 on broker-a: min offset 0, max offset 0\nno entries at offset 0\n',
     )
     expect((await run('queue', '-t', 'Unused', '--broker', 'broker-a', '--queue', '1')).error).toMatch(/not exist/)
   })
 
-  test('says in one line what there is not', async () => {
+  test('rejects an unknown topic or broker group', async () => {
     expect((await run('queue', '-t', 'Nowhere', ...at)).error).toMatch(/^refused with code 1: 0@Nowhere is not exist/)
     expect((await run('queue', '-t', 'Q', '--broker', 'nope', '--queue', '0')).error).toBe(
       'there is no broker group nope',
@@ -272,7 +274,7 @@ describe('queue', () => {
 })
 
 describe('probe', () => {
-  test('sends to the queues of a topic in turn, and says how long each took', async () => {
+  test('sends round-robin to the queues of a topic', async () => {
     await run('topic', 'create', 'R', '--queues', '2')
     const attempts = await json('probe', '-t', 'R', '--count', '3')
     expect(attempts).toMatchObject(
@@ -281,28 +283,28 @@ describe('probe', () => {
     expect(await json('topic', 'show', 'R')).toMatchObject({ queues: [{ maxOffset: 2 }, { maxOffset: 1 }] })
   })
 
-  test('sends to the own topic of every broker group when none is named', async () => {
+  test('defaults to the system topic of each broker group', async () => {
     const { out, notes } = await run('probe', '--count', '2', '--size', '1000')
     expect(out).toMatch(/^broker-a +broker-a +0 +\d+\.\d\d +stored$/m)
     expect(notes).toMatch(/^2 of 2 stored, \d+\.\d\d ms on average\n$/)
   })
 
-  test('fails when a message was not stored, or there is nowhere to send to', async () => {
+  test('fails if a send fails or no queue is writable', async () => {
     await run('topic', 'create', 'RO', '--queues', '1', '--permission', 'r')
-    expect((await run('probe', '-t', 'RO')).error).toBe('RO has no queue to write to there')
+    expect((await run('probe', '-t', 'RO')).error).toBe('topic RO has no writable queue on the selected broker groups')
     expect((await run('probe', '-t', 'Nowhere')).error).toBe('the topic Nowhere does not exist')
     expect((await run('probe', '--cluster', 'nope')).error).toBe('there is no cluster nope')
     await run('topic', 'create', 'Later', '--queues', '1', '--type', 'DELAY')
     const { out, error } = await run('probe', '-t', 'Later', '--count', '1')
     expect(out).toContain('refused with code 13')
-    expect(error).toBe('1 were not stored')
+    expect(error).toBe('1 of 1 sends failed')
   })
 })
 
 describe('clean', () => {
-  test('has broker groups drop what has expired', async () => {
+  test('runs each kind of cleanup and rejects invalid arguments', async () => {
     const told = { command: 'clean', brokers: ['broker-a'] }
-    expect((await run('clean', 'log')).notes).toBe('broker-a: what has expired is dropped\n')
+    expect((await run('clean', 'log')).notes).toBe('broker-a: expired CommitLog segments deleted\n')
     expect(await json('clean', 'queues', '--broker', 'broker-a')).toEqual({ ...told, what: 'queues' })
     expect(await json('clean', 'topics')).toEqual({ ...told, what: 'topics' })
     expect((await run('clean', 'all')).error).toContain("'all' is invalid")
@@ -310,23 +312,23 @@ describe('clean', () => {
   })
 })
 
-/** What the trace tells of a message, once it is two things. */
+/** Waits until the trace of a message has two events and returns them. */
 async function told(id: string): Promise<unknown> {
-  return until('both rows', async () => {
+  return until('two trace events', async () => {
     const rows = await json('message', 'trace', id)
     return Array.isArray(rows) && rows.length === 2 && rows
   })
 }
 
 describe('message trace', () => {
-  test('says what is missing where no client ever traced', async () => {
+  test('explains how to enable tracing if there is no trace', async () => {
     expect((await run('message', 'trace', 'ABC')).notes).toBe(
-      'nothing is told of ABC: clients that are made with trace: true tell it\n',
+      'no trace found for ABC; only clients created with trace: true record traces\n',
     )
     expect(await json('message', 'trace', 'ABC')).toEqual([])
   })
 
-  test('tells of transactions and of what was taken back, too', async () => {
+  test('includes transaction outcomes and recalls', async () => {
     await run('topic', 'create', 'X', '--queues', '1')
     const { namesrv } = cluster
     const transactions = new TransactionProducer({ namesrv, group: 'tx', trace: true, check: () => 'unknown' })
@@ -347,7 +349,7 @@ describe('message trace', () => {
     ])
   })
 
-  test('tells of handlers of popped messages', async () => {
+  test('includes the handling of popped messages', async () => {
     await run('topic', 'create', 'XP', '--queues', '1')
     const { messageId } = await producer.send({ topic: 'XP', body: 'x' })
     const options = { namesrv: cluster.namesrv, group: 'popped', trace: true, from: 'first', pollMs: 200 } as const

@@ -29,14 +29,14 @@ async function run(...words: string[]): Promise<{ readonly out: string; readonly
   return { out: out.join(''), notes: notes.join('') }
 }
 
-test('member lists who takes part, adds a learner, and takes it out for good', { timeout: 30_000 }, async () => {
+test('lists members, adds a learner and removes it', { timeout: 30_000 }, async () => {
   const list = await run('list')
   const leader = cluster.leader()?.id ?? ''
-  expect(list.out.split('\n')[0]).toMatch(/^node +role +address for peers +filled +lag entries +heard$/)
+  expect(list.out.split('\n')[0]).toMatch(/^node +role +peer address +synced +lag entries +last contact$/)
   expect(list.out).toMatch(new RegExp(`${leader} +leader +127.0.0.1:\\d+ +yes +0 +–`))
 
   const added = await run('add', '--id', 'n3', '--address', '127.0.0.1:39')
-  expect(added.notes).toContain('n3 is a learner of broker-a: start it with a file that names the group and itself')
+  expect(added.notes).toContain('added n3 to broker-a as a learner; start it with dLegerSelfId=n3')
   expect(added.out).toMatch(/n3 +learner +127.0.0.1:39 +no/)
 
   const removed = JSON.parse((await run('remove', '--id', 'n3', '--json')).out) as unknown
@@ -46,17 +46,17 @@ test('member lists who takes part, adds a learner, and takes it out for good', {
   })
 })
 
-test('member move tells the others where a node is now, and nobody is started again', { timeout: 30_000 }, async () => {
+test('move changes a peer address without a restart', { timeout: 30_000 }, async () => {
   const moved = cluster.nodes.find(({ id }) => id !== cluster.leader()?.id)?.id ?? ''
   const before = (await run('list')).out
   const port = new RegExp(`${moved} +voter +127.0.0.1:(\\d+)`).exec(before)?.[1] ?? ''
   const { out, notes } = await run('move', '--id', moved, '--address', `localhost:${port}`)
-  expect(notes).toContain(`${moved} is looked for at localhost:${port} by the others of broker-a`)
+  expect(notes).toContain(`changed the peer address of ${moved} in broker-a to localhost:${port}`)
   expect(out).toMatch(new RegExp(`${moved} +voter +localhost:${port} +yes`))
   await expect(run('move', '--id', moved, '--address', 'nowhere')).rejects.toThrow('nowhere is no host:port')
 })
 
-test('member says why a change is not begun', { timeout: 30_000 }, async () => {
+test('explains why a membership change is rejected', { timeout: 30_000 }, async () => {
   await expect(run('promote', '--id', 'n7')).rejects.toThrow('the group has no member n7 (RAFT_UNKNOWN_MEMBER)')
   await expect(run('add', '--id', 'x', '--address', 'a:1')).rejects.toThrow('x is no id of a node, such as n3')
   await expect(run('add', '--id', 'n8', '--address', 'nowhere')).rejects.toThrow('nowhere is no host:port')

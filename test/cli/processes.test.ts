@@ -35,7 +35,7 @@ afterEach(async () => {
   rmSync(dir, { recursive: true, force: true, maxRetries: 20, retryDelay: 200 })
 })
 
-/** The one line of `up --json`; a warning may come before it, on standard error. */
+/** The output of `up --json`. Warnings on standard error may precede it. */
 const READY = /^\{.*\}\n/
 
 const raftmq = (...args: string[]): Run => processes.raftmq(dir, args)
@@ -54,14 +54,14 @@ function isAlive(pid: number): boolean {
   }
 }
 
-/** The leader's first. */
+/** The process IDs of the nodes, leader first. */
 function pidsOf(output: string): readonly number[] {
   const { nodes }: { readonly nodes: readonly { readonly pid: number; readonly role: string }[] } = JSON.parse(output)
   const leader = nodes.find(({ role }) => role === 'leader')?.pid ?? 0
   return [leader, ...nodes.map(({ pid }) => pid).filter((pid) => pid !== leader)]
 }
 
-test('up says it is ready in one line of JSON, restarts a killed node, and stops cleanly', async () => {
+test('up prints one JSON line when ready, restarts a killed node and shuts down gracefully', async () => {
   const args = await upArguments()
   const up = raftmq(...args)
   await up.said(READY)
@@ -81,7 +81,7 @@ test('up says it is ready in one line of JSON, restarts a killed node, and stops
   expect(others.filter(isAlive)).toEqual([])
 }, 60_000)
 
-test('up says the mode of the log, and that an option of it came too late', async () => {
+test('up reports the stored mode and warns if --flush differs from it', async () => {
   const args = [...(await upArguments()), '--nodes', '1']
   const up = raftmq(...args)
   await up.said(READY)
@@ -92,17 +92,17 @@ test('up says the mode of the log, and that an option of it came too late', asyn
   up.child.kill('SIGTERM')
   expect(await up.exit).toBe(0)
   const again = raftmq(...args.filter((arg) => arg !== '--json'), '--flush', 'sync')
-  await again.said('Ctrl-C stops it')
-  expect(again.output()).toContain('one broker group of a single node: async flush, sync replication.\n')
+  await again.said('Press Ctrl-C to stop')
+  expect(again.output()).toContain('1 broker group with 1 node (async flush, sync replication)\n')
   expect(again.errors()).toBe(
-    'warning: --flush sync is for new groups, and the log of broker-a says async flush, sync replication. ' +
+    'warning: --flush sync applies only to new groups; broker-a uses async flush, sync replication. ' +
       `To change it: npx raftmq mode set -n ${namesrv} --broker broker-a --flush sync\n`,
   )
   again.child.kill('SIGTERM')
   expect(await again.exit).toBe(0)
 }, 60_000)
 
-test('a node whose folder vanished is started anew, and the others go on', async () => {
+test('up restarts a node whose directory was deleted without affecting the other nodes', async () => {
   const up = raftmq(...(await upArguments()))
   await up.said(READY)
   const pids = pidsOf(up.output())
@@ -113,7 +113,7 @@ test('a node whose folder vanished is started anew, and the others go on', async
   process.kill(follower, 'SIGKILL')
   await up.said(`broker-a ${id} died`)
   await expect.poll(() => existsSync(join(dir, 'data', 'broker-a', id, 'node.log')), { timeout: 20_000 }).toBe(true)
-  // A file in the way of the folder cannot be mended: it is said, tried again later, and the others go on.
+  // A file in place of the directory prevents the restart. The supervisor reports that and retries with backoff.
   const [leader = 0] = pids
   const { id: second = '' } = nodes.find(({ pid }) => pid === leader) ?? {}
   rmSync(join(dir, 'data', 'broker-a', second), { recursive: true, force: true, maxRetries: 20, retryDelay: 50 })
@@ -125,7 +125,7 @@ test('a node whose folder vanished is started anew, and the others go on', async
   expect(await up.exit).toBe(0)
 }, 60_000)
 
-test('up says which option of a node is impossible, at the start and while it runs', async () => {
+test('up reports an invalid node option, both on restart and at startup', async () => {
   const args = [...(await upArguments()), '--nodes', '1']
   const up = raftmq(...args)
   await up.said(READY)
@@ -142,7 +142,7 @@ test('up says which option of a node is impossible, at the start and while it ru
   expect(again.errors()).toMatch(/^raftmq: broker-a n0 did not start: .*maxInFlightBytes is "much"/m)
 }, 60_000)
 
-test('up names the first port in use and the option to change, and leaves no folder behind', async () => {
+test('up reports a port in use with the option to change and creates no directory', async () => {
   const args = await upArguments()
   const base = Number(args.at(-1))
   for (const [port, message] of [
@@ -165,7 +165,7 @@ test('up names the first port in use and the option to change, and leaves no fol
   }
 }, 60_000)
 
-test('a single node is left dead with --no-restart, and the nodes of a supervisor that is killed end by themselves', async () => {
+test('up honors --no-restart, and nodes exit when their supervisor is killed', async () => {
   const up = raftmq(...(await upArguments()), '--nodes', '1', '--no-restart')
   await up.said(READY)
   const [pid = 0] = pidsOf(up.output())
@@ -180,7 +180,7 @@ test('a single node is left dead with --no-restart, and the nodes of a superviso
   await expect.poll(() => isAlive(survivor), { timeout: 20_000 }).toBe(false)
 }, 60_000)
 
-test('a broker started from a file says in one line why it cannot start', async () => {
+test('broker reports a startup failure in one line', async () => {
   const file = join(dir, 'broker.conf')
   const start = async (text: string): Promise<string> => {
     writeFileSync(file, text)
@@ -196,7 +196,7 @@ test('a broker started from a file says in one line why it cannot start', async 
   expect(await start('\nlistenPort=0')).toBe(
     `raftmq: ${file}:2: listenPort is "0", it must be an integer from 1 to 65535`,
   )
-  // With the port that it listens on for other nodes, which is the next.
+  // The next port is the peer port.
   const port = await freePorts(2)
   const held = createServer()
   await new Promise<void>((done) => held.listen(port, '127.0.0.1', done))
@@ -205,10 +205,10 @@ test('a broker started from a file says in one line why it cannot start', async 
     `raftmq: cannot listen on 127.0.0.1:${port}: the port is in use by another process`,
   )
   held.close()
-  expect(await start(`${place}storePathRootDir=${file}/store`)).toContain('is not in a folder')
+  expect(await start(`${place}storePathRootDir=${file}/store`)).toContain('is not a directory')
 }, 60_000)
 
-test('a broker takes a folder whose lock names nobody, as a loss of power leaves it', async () => {
+test('broker starts with an empty lock file left by a power loss', async () => {
   const [port, store] = [await freePorts(1), join(dir, 'store')]
   mkdirSync(store)
   writeFileSync(join(store, 'lock'), '')
@@ -216,12 +216,12 @@ test('a broker takes a folder whose lock names nobody, as a loss of power leaves
   writeFileSync(join(dir, 'broker.conf'), `${place}storePathRootDir=${store}\n`)
   const broker = raftmq('broker', '-c', join(dir, 'broker.conf'))
   await broker.said('started')
-  expect(broker.errors()).toContain('no name server is named (namesrvAddr)')
+  expect(broker.errors()).toContain('namesrvAddr is not set')
   broker.child.kill('SIGTERM')
   expect(await broker.exit).toBe(0)
 }, 60_000)
 
-test('a broker and a name server from files stop cleanly on SIGTERM, and -p starts nothing', async () => {
+test('broker and namesrv shut down gracefully on SIGTERM, and -p only prints the configuration', async () => {
   const port = await freePorts(2)
   writeFileSync(
     join(dir, 'namesrv.conf'),
@@ -246,10 +246,10 @@ test('a broker and a name server from files stop cleanly on SIGTERM, and -p star
   expect(printed.output()).toContain('migrateAuthFromV1Enabled=true')
 }, 60_000)
 
-/** Takes no byte, as a file on a full disk does. */
+/** Every write to this device fails with ENOSPC. */
 const FULL = '/dev/full'
 
-/** A name server that says what it does on `log`. */
+/** Starts a name server with its standard error redirected to `log`. */
 async function namesrvOn(log: number | 'pipe'): Promise<{ readonly server: ChildProcess; readonly address: string }> {
   const port = await freePorts(1)
   const file = join(dir, 'namesrv.conf')
@@ -260,7 +260,7 @@ async function namesrvOn(log: number | 'pipe'): Promise<{ readonly server: Child
 }
 
 test.skipIf(!existsSync(FULL))(
-  'a server goes on where its log cannot be written, as on a full disk',
+  'a server keeps running if its log is on a full disk',
   async () => {
     const log = openSync(FULL, 'w')
     const { server, address } = await namesrvOn(log)
@@ -268,18 +268,18 @@ test.skipIf(!existsSync(FULL))(
     const exit = new Promise((done) => server.once('exit', done))
     const set = (): Run => raftmq('kv', 'set', 'space', 'key', 'value', '-n', address)
     await expect.poll(() => set().exit, { timeout: 20_000 }).toBe(0)
-    // One line was lost by now, and the next is lost as well.
+    // The shutdown log line cannot be written either.
     server.kill('SIGTERM')
     expect(await exit).toBe(0)
   },
   60_000,
 )
 
-test('a server goes on where nobody reads its log, as where a service of logs hangs', async () => {
+test('a server keeps running if its log pipe is never read', async () => {
   const { address } = await namesrvOn('pipe')
   const client = new RemotingClient({ clock: systemClock, log: silentLog })
   onTestFinished(() => client.close())
-  // A line each: much more than a pipe holds.
+  // Each request logs a line, which in total far exceeds the pipe buffer.
   const say = { code: RequestCode.DELETE_TOPIC_IN_NAMESRV, header: { topic: 'x'.repeat(200) } }
   const ask = (): Promise<number> =>
     client.invoke(address, say, 10_000).then(
@@ -296,33 +296,34 @@ test.each([
   [2, ['nothing'], "error: unknown command 'nothing'"],
   [2, ['up', '--nodes', '9'], 'It must be an integer from 1 to 7.'],
   [2, ['broker', '-c'], "error: option '-c, --configFile <file>' argument missing"],
-  [2, ['broker', '-c'], '(raftmq broker --help shows its options)'],
-  [2, ['mode', 'set', '--broker', 'a'], 'error: nothing to change: give --flush, --replication or both'],
-  [2, ['group', 'reset', 'g', '-t', 't', '--to', '5'], 'error: a queueOffset is a place of one queue'],
-  [2, ['message', 'find', '-t', 't'], 'error: either --key or --tag is wanted'],
-  [2, ['recover', '--broker', 'a'], 'error: acknowledged messages may be lost: say --unsafe'],
-  [2, ['topic', 'list', '--odd'], '(raftmq topic list --help shows its options)'],
+  [2, ['broker', '-c'], '(run raftmq broker --help for usage)'],
+  [2, ['mode', 'set', '--broker', 'a'], 'error: specify --flush, --replication or both'],
+  [
+    2,
+    ['group', 'reset', 'g', '-t', 't', '--to', '5'],
+    'error: resetting to a queue offset requires --broker and --queue',
+  ],
+  [2, ['message', 'find', '-t', 't'], 'error: specify exactly one of --key and --tag'],
+  [2, ['recover', '--broker', 'a'], 'error: recovery may lose acknowledged messages; add --unsafe'],
+  [2, ['topic', 'list', '--odd'], '(run raftmq topic list --help for usage)'],
   [2, ['help', 'nothing'], "error: unknown command 'nothing'"],
   [2, ['compare', '--fast'], "error: unknown option '--fast'"],
   [2, ['compare', '--nodes', '8'], 'It must be an integer from 1 to 7.'],
   [2, ['compare', '--rate', '0'], 'It must be an integer from 1 to 100000.'],
-  [2, ['compare', '--seconds', 'x'], 'It is a number above 0.'],
-  [1, ['broker', '-c', '.'], 'raftmq: . is a folder, not a file'],
-  [1, ['namesrv', '-c', main], `raftmq: ${main} is not a .properties file of a server`],
+  [2, ['compare', '--seconds', 'x'], 'It must be a positive number.'],
+  [1, ['broker', '-c', '.'], 'raftmq: . is a directory, not a file'],
+  [1, ['namesrv', '-c', main], `raftmq: ${main} is not a valid configuration file`],
   [1, ['broker', '-c', 'nowhere.conf'], 'raftmq: nowhere.conf does not exist'],
   [1, ['lost', 'list', '--dir', 'nowhere'], 'raftmq: nowhere is no data folder of a node (its storePathRootDir)'],
   [1, ['lost', 'resend', '--dir', '.'], 'raftmq: . is no data folder of a node (its storePathRootDir)'],
-] as const)(
-  'a misuse ends with exit code 2 and a failure with 1: %i of raftmq %j, which says why',
-  async (code, args, message) => {
-    const run = raftmq(...args)
-    expect(await run.exit).toBe(code)
-    expect(run.errors()).toContain(message)
-    expect(run.errors()).not.toMatch(/\n +at /)
-  },
-)
+] as const)('exits with code %i and an explanation for raftmq %j', async (code, args, message) => {
+  const run = raftmq(...args)
+  expect(await run.exit).toBe(code)
+  expect(run.errors()).toContain(message)
+  expect(run.errors()).not.toMatch(/\n +at /)
+})
 
-test('npm start says where the options stand that it advises', () => {
+test('npm start explains how to pass options', () => {
   const start = join(main, '../../../scripts/start.mjs')
   const startedBy = (npm_lifecycle_event: string): string =>
     spawnSync(process.execPath, [start, '--nodes', '9'], {
@@ -334,14 +335,14 @@ test('npm start says where the options stand that it advises', () => {
   expect(startedBy('')).not.toContain(hint)
 }, 60_000)
 
-test('a command that asks again and again says in the end that nobody answers', async () => {
+test('a command that retries eventually reports the unreachable name server', async () => {
   const nowhere = `127.0.0.1:${await freePorts(1)}`
   const run = raftmq('member', 'list', '--broker', 'broker-a', '-n', nowhere)
   expect(await run.exit).toBe(1)
   expect(run.errors()).toContain(`raftmq: no name server answers at ${nowhere}`)
 }, 60_000)
 
-test('a program that sends loads code for its kind of machine when it needs some, and not before', async () => {
+test('the client loads native addons lazily', async () => {
   const program = join(dir, 'program.mjs')
   const client = new URL('../../dist/client/index.js', import.meta.url).href
   const text = `
@@ -357,7 +358,7 @@ test('a program that sends loads code for its kind of machine when it needs some
   expect([await run.exit, run.output(), run.errors()]).toEqual([0, 'false true\n', ''])
 })
 
-test('what is built has no maps: they name sources that the package does not have', () => {
+test('the build contains no source maps, because the package does not include the sources', () => {
   const files = readdirSync(join(main, '../..'), { recursive: true, encoding: 'utf8' })
   expect(files.filter((name) => name.endsWith('.map'))).toEqual([])
 })

@@ -37,14 +37,14 @@ const names = [
   'compare',
 ]
 
-test('the help names every command without loading one', async () => {
+test('the top-level help lists every command without loading any', async () => {
   const program = await buildProgram(['--help'], '1.2.3')
   expect(program.commands.map((command) => command.name())).toEqual(names)
   expect(program.commands.every((command) => command.options.length === 0)).toBe(true)
   expect(program.version()).toBe('1.2.3')
 })
 
-test.each(names)('%s is loaded when it is asked for, with a help of its own', async (name) => {
+test.each(names)('%s is loaded on demand and has a help text', async (name) => {
   for (const argv of [
     [name, '--help'],
     ['--verbose', name],
@@ -58,7 +58,7 @@ test.each(names)('%s is loaded when it is asked for, with a help of its own', as
   }
 })
 
-test('--verbose counts after the command too', async () => {
+test('--verbose is accepted after the command', async () => {
   expect(verboseFirst(['status', '-n', 'a:1', '--verbose'])).toEqual(['--verbose', 'status', '-n', 'a:1'])
   const program = await buildProgram(['status'], '1')
   program.commands.find((command) => command.name() === 'status')?.action(() => undefined)
@@ -66,14 +66,14 @@ test('--verbose counts after the command too', async () => {
   expect(program.opts()['verbose']).toBe(true)
 })
 
-test('an option that names a folder refuses an empty name, as of a variable that is not set', async () => {
+test('directory options reject an empty string', async () => {
   const refused: string[] = []
   for (const name of names) {
     const program = await buildProgram([name], '1')
     const command = program.commands.find((candidate) => candidate.name() === name)
     for (const { options } of [command, ...(command?.commands ?? [])].filter((each) => each !== undefined)) {
       for (const option of options.filter(({ long }) => long === '--dir' || long === '--out')) {
-        expect(() => option.parseArg?.('', undefined)).toThrow('It must name a folder.')
+        expect(() => option.parseArg?.('', undefined)).toThrow('It must be a non-empty directory path.')
         refused.push(name)
       }
     }
@@ -81,10 +81,10 @@ test('an option that names a folder refuses an empty name, as of a variable that
   expect(refused).toEqual(['up', 'export', 'lost', 'lost', 'compare'])
 })
 
-/** Servers; what a script sends or keeps as it is; and files. */
+/** Commands that run servers, or that read or write raw data. */
 const withoutJson = ['namesrv', 'broker', 'produce', 'kv get', 'export']
 
-test('every command that shows or changes something has --json', async () => {
+test('all other commands support --json', async () => {
   const lacking: string[] = []
   for (const name of names) {
     const program = await buildProgram([name], '1')
@@ -98,13 +98,13 @@ test('every command that shows or changes something has --json', async () => {
   expect(lacking).toEqual(withoutJson)
 })
 
-test('the help says which options are required', async () => {
+test('the help marks required options', async () => {
   const program = await buildProgram(['consume'], '1')
   const help = program.commands.find((command) => command.name() === 'consume')?.helpInformation() ?? ''
   expect(help.match(/^.*\(required\)$/gm)?.map((line) => line.trim().slice(0, 9))).toEqual(['-t, --top', '-g, --gro'])
 })
 
-test('-p is a .properties text with every key once, under what becomes of it', () => {
+test('-p prints every key once, grouped by support status', () => {
   const text = describeOptions({
     effective: [['listenPort', '1']],
     keys: new ServerKeys({

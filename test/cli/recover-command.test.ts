@@ -5,11 +5,11 @@ import { FakeCluster, type FakeNode } from '../support/fake-broker.ts'
 import { runWith, type Outcome } from '../support/terminal.ts'
 
 let cluster: FakeCluster
-/** Nodes that accepted that logs in doubt elect. */
+/** The nodes that received the recovery override. */
 let told: FakeNode[] = []
-/** Whose votes count then, as each was told. */
+/** The voter lists sent with the override. */
 let deciding = new Set<string | undefined>()
-/** Nodes whose connection breaks when they are asked to. */
+/** The nodes that drop the connection when they receive the override. */
 let broken: FakeNode[] = []
 
 beforeEach(async () => {
@@ -39,27 +39,29 @@ const command = runWith([recover])
 const run = (...words: string[]): Promise<Outcome> =>
   command(['recover', '--broker', 'broker-a', '--unsafe', ...words, '-n', cluster.namesrv])
 
-test('a node that does not answer keeps none of the others from being told, and is named', async () => {
+test('continues with the other nodes if one request fails, and reports the failure', async () => {
   broken = cluster.nodes.slice(0, 1)
   const { notes, error } = await run('--confirm')
   expect(new Set(told.map((node) => cluster.nodes.indexOf(node)))).toEqual(new Set([1, 2]))
-  expect(notes).toContain('told: n1, n2\n')
-  expect(error).toMatch(/^error: n0 was not told \(.+\): if nobody leads broker-a soon, say it again\n$/)
+  expect(notes).toContain('recovery enabled on: n1, n2\n')
+  expect(error).toMatch(
+    /^error: the request to n0 failed \(.+\)\. If broker-a does not elect a leader soon, repeat the command\n$/,
+  )
 })
 
-test('all that answer are told', async () => {
+test('sends the override to all available nodes', async () => {
   const { notes, error } = await run('--confirm')
   expect([told.length, error]).toEqual([3, undefined])
-  expect(notes).toContain('n0, n1, n2: the best of these logs is elected now\n')
+  expect(notes).toContain('n0, n1, n2 will now elect the node with the most complete log\n')
 })
 
-test('nobody is told without --confirm', async () => {
+test('changes nothing without --confirm', async () => {
   const { notes } = await run()
   expect(told).toEqual([])
   expect(notes).toContain('Nothing was changed.')
 })
 
-test('nobody is told while those that answer are no majority: what they are told would outlive the decision', async () => {
+test('changes nothing if the available nodes are not a majority', async () => {
   const all = cluster.runtime
   cluster.runtime = (node) => ({ ...all?.(node), 'raftmq.voters': 'n0,n1,n2,n3,n4,n5' })
   const { error } = await run('--confirm')
@@ -69,31 +71,31 @@ test('nobody is told while those that answer are no majority: what they are told
   )
 })
 
-test('an empty disk counts as one that is missing: it has no vote, and nobody is elected by what the others are told', async () => {
+test('counts a node with an empty disk as missing', async () => {
   const all = cluster.runtime
   const isFilled = new Map(cluster.nodes.map((node, at) => [node, at !== 1]))
   cluster.runtime = (node) => ({ ...all?.(node), 'raftmq.filled': String(isFilled.get(node)) })
   const { notes } = await run('--confirm')
   expect(notes).toMatch(/n1 +empty/)
-  expect(notes).toContain('n1 of n0, n1, n2 is missing.')
-  expect(notes).toContain('n0, n2: the best of these logs is elected now\n')
-  // Whoever comes back meanwhile is none of them.
+  expect(notes).toContain('Missing voters: n1 (of n0, n1, n2).')
+  expect(notes).toContain('n0, n2 will now elect the node with the most complete log\n')
+  // A node that returns later must not take part in the decision.
   expect([...deciding]).toEqual(['n0,n2'])
   told = []
   for (const node of cluster.nodes.slice(1)) isFilled.set(node, false)
   const { error } = await run('--confirm')
   expect(told).toEqual([])
   expect(error).toContain('the available voters (n0) are not a majority of the voters (n0, n1, n2)')
-  expect(error).toContain('Without a vote, as the disk is empty: n1, n2')
+  expect(error).toContain('These nodes have empty disks and cannot vote: n1, n2')
 })
 
-test('it is said which way a group is to lead again, and of which node the data is', async () => {
+test('requires exactly one recovery method, and -c with --force-single-node', async () => {
   const neither = await command(['recover', '--unsafe', '--confirm', '-n', cluster.namesrv])
   expect(neither.error).toBe('error: specify --broker, or --force-single-node if only one node survives\n')
   expect((await run('--force-single-node')).error).toContain(
     "option '--force-single-node' cannot be used with option '--broker <name>'",
   )
   const nameless = await command(['recover', '--force-single-node', '--confirm'])
-  expect(nameless.error).toBe('error: say which node: -c with the .properties file that it is started with\n')
+  expect(nameless.error).toBe('error: --force-single-node requires -c with the .properties file of the node\n')
   expect(told).toEqual([])
 })

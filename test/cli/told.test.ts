@@ -18,7 +18,7 @@ const commands = runWith([topic, group, kv, config, mode, permission])
 const brokers = ['broker-a']
 const broker = 'broker-a'
 
-/** In this order: each needs what is before it. */
+/** Order matters: later commands depend on earlier ones. */
 const writes: readonly (readonly [words: string, told: object])[] = [
   [
     'topic create T --queues 2 --type NORMAL',
@@ -44,7 +44,7 @@ const writes: readonly (readonly [words: string, told: object])[] = [
   ['topic delete T', { topic: 'T' }],
 ]
 
-test('what a command changed is said as one JSON document, which begins with the words of the command', async () => {
+test('commands that change state print one JSON document with the command name', async () => {
   for (const [words, told] of writes) {
     const [noun = '', verb = ''] = words.split(' ')
     const { out, notes, error } = await commands([...words.split(' '), '-n', cluster.namesrv, '--json'])

@@ -115,11 +115,11 @@ test('`recover` lets two nodes with in-doubt logs elect a leader without the thi
   const recover = (...args: string[]) => group.runs('recover', '--broker', 'broker-a', ...args)
   const careless = recover()
   expect(await careless.exit).toBe(2)
-  expect(careless.errors()).toContain('error: acknowledged messages may be lost: say --unsafe')
+  expect(careless.errors()).toContain('error: recovery may lose acknowledged messages; add --unsafe')
   const asked = recover('--unsafe')
   expect(await asked.exit, asked.errors()).toBe(0)
   expect(asked.errors()).toMatch(/^n0 +in doubt .*\nn1 +in doubt .*\nn2 of n0, n1, n2 is missing\.$/m)
-  expect(asked.errors()).toContain('Nothing was changed. To go on without what is missing: add --confirm')
+  expect(asked.errors()).toContain('Nothing was changed. To recover and accept the data loss, add --confirm')
   expect(await group.says('status')).toContain('broker-a: no leader')
 
   const done = recover('--unsafe', '--confirm')

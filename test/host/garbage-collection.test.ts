@@ -11,18 +11,18 @@ const flagsSetFor = (nodeArguments: readonly string[]): string[] => {
 const SELDOM = '--heap-growing-percent=100'
 const BORN_YOUNG = '--no-allocation-site-pretenuring'
 
-describe('the garbage collector of a node', () => {
-  test('marks all only once the old generation has doubled, into which nothing is born', () => {
+describe('garbage collector tuning', () => {
+  test('lets the old generation double and disables pretenuring', () => {
     expect(flagsSetFor(['--enable-source-maps'])).toEqual([SELDOM, BORN_YOUNG])
   })
 
-  test('is left to whoever started Node with a flag of V8 for it', () => {
+  test('does not override user-supplied V8 flags', () => {
     expect(flagsSetFor(['--heap-growing-percent=50'])).toEqual([BORN_YOUNG])
     expect(flagsSetFor(['--initial-old-space-size=64'])).toEqual([BORN_YOUNG])
     expect(flagsSetFor(['--allocation_site_pretenuring'])).toEqual([SELDOM])
   })
 
-  test('is governed by flags that V8 knows', () => {
+  test('uses only flags that V8 supports', () => {
     const said = execFileSync(process.execPath, ['--v8-options'], { encoding: 'utf8' })
     for (const flag of flagsSetFor([])) expect(said).toContain(flag.replace(/^--no-/, '--').split('=')[0])
   })

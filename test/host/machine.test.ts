@@ -2,12 +2,12 @@ import { homedir } from 'node:os'
 import { expect, test } from 'vitest'
 import { homeFolder } from '../../src/host/machine.ts'
 
-/** What Node does for a user without an entry and `HOME`. */
+/** Mimics `os.homedir` for a user with no passwd entry and no `HOME`. */
 function unknownUser(): string {
   throw new Error('uv_os_homedir returned ENOENT')
 }
 
-test('a user that the system does not know has a home all the same, so that a server starts under it', () => {
+test('the home directory falls back to / for an unknown user', () => {
   expect(homeFolder()).toBe(homedir())
   expect(homeFolder(unknownUser)).toBe('/')
 })

@@ -14,10 +14,10 @@ function begun(script: string | undefined, event = 'npx') {
   return process.ends
 }
 
-test('a server that npx began ends once, when the shell of npx has ended', () => {
+test('a server started by npx stops once when the npx shell exits', () => {
   expect([begun("'raftmq'"), begun('raftmq')]).toEqual([1, 1])
 })
 
-test('a server goes on without whoever else began it', () => {
+test('a server not started by npx outlives its parent', () => {
   expect([begun(undefined), begun('my-launcher'), begun('raftmq', 'start')]).toEqual([0, 0, 0])
 })

@@ -7,7 +7,7 @@ Max processes             1024                 1024                 processes
 Max open files            ${open.padEnd(20)} 524288               files
 `
 
-test('how many files may be open is what the system says, if it does', () => {
+test('reads the open file limit from /proc if it is available', () => {
   expect(openFilesMax(() => limits('4096'))).toBe(4_096)
   expect(openFilesMax(() => limits('unlimited'))).toBeUndefined()
   expect(openFilesMax(() => readFileSync('/nowhere/limits', 'utf8'))).toBeUndefined()

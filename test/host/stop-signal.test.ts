@@ -13,7 +13,7 @@ function takeAwayItsListeners(): void {
   })
 }
 
-test('a signal that comes twice, as npx passes it on, asks for one clean stop; a later one forces it', async () => {
+test('a duplicate signal requests one graceful shutdown, and a later signal forces the exit', async () => {
   const exit = vi.spyOn(process, 'exit').mockImplementation((code) => {
     throw new Error(`ended with ${code}`)
   })
@@ -30,10 +30,10 @@ test('a signal that comes twice, as npx passes it on, asks for one clean stop; a
 })
 
 test.each([
-  ['ends a server cleanly that the terminal shows', { isOnTerminal: true }, 'SIGHUP'],
-  ['ends none whose log goes elsewhere, as by nohup', { isOnTerminal: false }, 'SIGTERM'],
-  ['is left to the supervisor of a node', { isOnTerminal: true, ignoreInterrupt: true }, 'SIGTERM'],
-])('a terminal that closes %s', async (_, options, endedBy) => {
+  ['stops a server that logs to a terminal', { isOnTerminal: true }, 'SIGHUP'],
+  ['is ignored if the log is redirected, as with nohup', { isOnTerminal: false }, 'SIGTERM'],
+  ['is ignored by a supervised node', { isOnTerminal: true, ignoreInterrupt: true }, 'SIGTERM'],
+])('SIGHUP %s', async (_, options, endedBy) => {
   takeAwayItsListeners()
   const signal = stopSignal({ ...options, clock: new ManualClock() })
   expect(process.emit('SIGHUP', 'SIGHUP')).toBe(true)

@@ -30,34 +30,38 @@ interface ConsumeFlags extends BenchFlags {
 }
 
 const TOPIC = 'RaftmqBench'
-/** A consume bench ends when nothing came for so long after the first message: it is at the end of the topic. */
+/** `bench consume` assumes that it has reached the end of the topic after this much idle time. */
 const CAUGHT_UP_MS = 2_000
 
 export function register(program: Command, io: ClientIo = processIo()): void {
   const bench = program
     .command('bench')
     .summary('measure sends or deliveries')
-    .description('Measures the cluster from here.')
+    .description('Measure the throughput and latency of a running cluster from this machine.')
   bench
     .command('send')
-    .description('send as fast as the cluster takes it, or at a fixed rate, and measure acknowledgements')
+    .description('measure send throughput and acknowledgement latency')
     .addOption(namesrvOption())
     .option('-t, --topic <topic>', 'topic', TOPIC)
-    .option('--size <bytes>', 'size of a body', integerArgument(1, 4 * 1_024 * 1_024), 128)
+    .option('--size <bytes>', 'message body size', integerArgument(1, 4 * 1_024 * 1_024), 128)
     .option('--connections <n>', 'connections', integerArgument(1, 1_000), 1)
-    .option('--in-flight <n>', 'messages in flight per connection', integerArgument(1, 100_000), 2_048)
-    .option('--rate <n>', 'messages per second altogether, timed from when each is due', positive)
-    .option('--seconds <s>', 'how long', positive, 10)
+    .option('--in-flight <n>', 'maximum unacknowledged messages per connection', integerArgument(1, 100_000), 2_048)
+    .option(
+      '--rate <n>',
+      'total messages per second; latency is measured from the scheduled send time (default: unlimited)',
+      positive,
+    )
+    .option('--seconds <s>', 'duration of the benchmark', positive, 10)
     .addOption(jsonOption())
     .action((flags: SendFlags) => benchSend(flags, io))
   bench
     .command('consume')
-    .description('consume a topic from its start and measure deliveries')
+    .description('measure consume throughput, starting at the beginning of the topic')
     .addOption(namesrvOption())
     .option('-t, --topic <topic>', 'topic', TOPIC)
-    .option('-g, --group <group>', 'consumer group; without it a new one')
-    .option('--connections <n>', 'consumers, each with connections of its own', integerArgument(1, 1_000), 1)
-    .option('--seconds <s>', 'how long at most; ends earlier at the end of the topic', positive, 30)
+    .option('-g, --group <group>', 'consumer group (default: a new group)')
+    .option('--connections <n>', 'number of consumers, each with separate connections', integerArgument(1, 1_000), 1)
+    .option('--seconds <s>', 'maximum duration; stops earlier at the end of the topic', positive, 30)
     .addOption(jsonOption())
     .action((flags: ConsumeFlags) => benchConsume(flags, io))
 }
@@ -81,7 +85,7 @@ async function benchSend(flags: SendFlags, io: ClientIo): Promise<void> {
   const body = Buffer.alloc(size, 0x61)
   const message = { topic, body }
   try {
-    // The first send of each makes its connection and, if need be, the topic: that is not measured.
+    // The first send opens the connection and may create the topic, so it is excluded from the measurement.
     for (const producer of producers) {
       await producer.start()
       await producer.send(message)
@@ -91,7 +95,7 @@ async function benchSend(flags: SendFlags, io: ClientIo): Promise<void> {
     let before = 0
     const progress = clock.every(1_000, () => {
       const { acknowledged, failed, undecided, latencyMs, seconds: since } = load.report()
-      const trouble = failed + undecided > 0 ? `, ${failed} failed, ${undecided} undecided` : ''
+      const trouble = failed + undecided > 0 ? `, ${failed} failed, ${undecided} indeterminate` : ''
       note(
         io,
         `${since.toFixed(0).padStart(4)} s  ${thousands(acknowledged - before)}/s, p99 ${ms(latencyMs.p99)}${trouble}`,
@@ -118,7 +122,7 @@ async function benchSend(flags: SendFlags, io: ClientIo): Promise<void> {
 async function benchConsume(flags: ConsumeFlags, io: ClientIo): Promise<void> {
   const { namesrv, topic, connections, seconds, json = false } = flags
   const { clock } = io
-  if ((await findTopic(flags, io)) === undefined) throw new Error(`the topic ${topic} does not exist`)
+  if ((await findTopic(flags, io)) === undefined) throw new Error(`topic ${topic} does not exist`)
   const group = flags.group ?? `raftmq_bench_${clock.nowMs().toString(36)}`
   const consumers = Array.from({ length: connections }, () =>
     new PushConsumer({ namesrv, group, from: 'first', pullBatch: 1_024, clock, ...io.connecting }).subscribe(topic),
@@ -153,7 +157,7 @@ function sendText(report: SendReport): string {
   return [
     `${thousands(acksPerSecond)} acknowledged/s (${thousands(acknowledged)} in ${report.seconds.toFixed(1)} s)\n`,
     `latency ${latencyText(report.latencyMs)}; longest gap ${ms(longestGapMs)}\n`,
-    ...(failed + undecided > 0 ? [`${failed} failed, ${undecided} undecided\n`, ...trouble] : []),
+    ...(failed + undecided > 0 ? [`${failed} failed, ${undecided} indeterminate\n`, ...trouble] : []),
   ].join('')
 }
 

@@ -1,8 +1,8 @@
 import type { Command } from 'commander'
 
-/** Options of a command that is about all broker groups unless one is named (`Which` of the client). */
+/** Adds `--broker` and `--cluster` to a command that applies to all broker groups by default. */
 export function withWhich(command: Command): Command {
   return command
-    .option('--broker <name>', 'of this broker group only')
-    .option('--cluster <name>', 'of this cluster only')
+    .option('--broker <name>', 'limit to this broker group')
+    .option('--cluster <name>', 'limit to this cluster')
 }

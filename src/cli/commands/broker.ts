@@ -16,13 +16,13 @@ export function register(program: Command): void {
     .command('broker')
     .summary('start a broker node from a RocketMQ .properties file')
     .description(
-      'Starts one broker node from a RocketMQ .properties file: a member of a Raft group with enableDLegerCommitLog=true, ' +
-        'otherwise a master or a slave (brokerRole). Ctrl-C or SIGTERM stops it cleanly.',
+      'Start one broker node from a RocketMQ .properties file. With enableDLegerCommitLog=true the node is a member of a Raft group; ' +
+        'otherwise it is a master or a slave, depending on brokerRole. Ctrl-C or SIGTERM shuts it down gracefully.',
     )
-    .option('-c, --configFile <file>', 'the .properties file; without it, a single master with default settings')
-    .option('-n, --namesrvAddr <addresses>', 'name servers, host:port with ";" between them; wins over the file')
-    .option('-p, --printConfig', 'print every key with its value and what becomes of it, and start nothing')
-    // The other command-line forms of mqbroker.
+    .option('-c, --configFile <file>', 'configuration file (default: a single master with default settings)')
+    .option('-n, --namesrvAddr <addresses>', 'name servers (host:port;host:port); overrides the configuration file')
+    .option('-p, --printConfig', 'print the effective configuration and exit')
+    // Hidden options for compatibility with mqbroker.
     .addOption(new Option('--printConfigItem').implies({ printConfig: true }).hideHelp())
     .addOption(new Option('-m, --printImportantConfig').implies({ printConfig: true }).hideHelp())
     .addOption(new Option('--enable-proxy').hideHelp())

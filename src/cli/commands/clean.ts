@@ -13,9 +13,9 @@ interface CleanFlags {
 }
 
 const done: Readonly<Record<Cleaned, string>> = {
-  log: 'what has expired is dropped',
-  queues: 'no queue holds what the log has dropped',
-  topics: 'no queue of a deleted topic is left',
+  log: 'expired CommitLog segments deleted',
+  queues: 'expired consume queues deleted',
+  topics: 'queues of deleted topics removed',
 }
 
 export function register(program: Command, io: ClientIo = processIo()): void {
@@ -23,13 +23,13 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .command('clean')
     .summary('have broker groups drop now what has expired')
     .description(
-      'Drops now what retention would drop at its hour: the log. Queues and topics leave nothing behind in groups of ' +
-        'raftmq; brokers of RocketMQ in the same cluster may have something to clean.',
+      'Run retention now instead of waiting for deleteWhen. "log" deletes expired CommitLog segments. "queues" and "topics" only affect ' +
+        'stock RocketMQ brokers in the same cluster, because RaftMQ removes that data automatically.',
     )
-    .addArgument(new Argument('<what>', 'what to clean').choices(cleanable))
+    .addArgument(new Argument('<what>', 'data to clean up').choices(cleanable))
     .addOption(namesrvOption())
-    .option('--broker <name>', 'only this broker group')
-    .option('--cluster <name>', 'only the broker groups of this cluster')
+    .option('--broker <name>', 'limit to this broker group')
+    .option('--cluster <name>', 'limit to this cluster')
     .addOption(jsonOption())
     .action((what: Cleaned, { broker, cluster, ...flags }: CleanFlags) =>
       withConnection(flags, io, async (at) => {

@@ -1,4 +1,7 @@
-/** What the client commands share: the terminal, handed in so that tests can run them without a process, and options. */
+/**
+ * Terminal I/O, common options and output formatting for the client commands. I/O is injected so that tests can run
+ * commands in process.
+ */
 import { once } from 'node:events'
 import { InvalidArgumentError, Option } from 'commander'
 import { Admin } from '../../client/admin/admin.ts'
@@ -14,12 +17,12 @@ import { connectingOfEnvironment, type Connecting } from '../support/environment
 export interface ClientIo {
   readonly input: NodeJS.ReadableStream
   readonly output: NodeJS.WritableStream
-  /** For people: progress, summaries, errors. */
+  /** Standard error: progress, summaries and warnings. */
   readonly notes: NodeJS.WritableStream
   readonly clock: Clock
-  /** How clients reach servers: by TLS, and as whom. Undefined: in the clear, and as nobody. */
+  /** TLS settings and credentials. Undefined means plaintext and anonymous. */
   readonly connecting?: Connecting
-  /** Fires when the person wants to stop (SIGINT, SIGTERM). */
+  /** Returns a signal that aborts on SIGINT or SIGTERM. */
   interrupted(): AbortSignal
 }
 
@@ -29,32 +32,32 @@ export function processIo(): ClientIo {
     output: process.stdout,
     notes: process.stderr,
     clock: systemClock,
-    // Read where a client is made: a file that is not there stops no --help.
+    // Evaluated lazily so that a missing certificate file does not break --help.
     get connecting() {
       return connectingOfEnvironment(process.env)
     },
     interrupted() {
       const controller = new AbortController()
-      // A second signal finds no handler and ends the process at once.
+      // `once` lets a second signal terminate the process immediately.
       for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => controller.abort())
       return controller.signal
     },
   }
 }
 
-/** Writes to standard output, waiting while the reader is slow. */
+/** Writes to standard output, respecting backpressure. */
 export async function print(io: ClientIo, text: string | Uint8Array): Promise<void> {
   if (!io.output.write(text)) await once(io.output, 'drain')
 }
 
-/** `-n`: RocketMQ's NAMESRV_ADDR is the default, as for its own tools. */
+/** The `-n` option. Defaults to NAMESRV_ADDR, as RocketMQ's tools do. */
 export function namesrvOption(): Option {
-  return new Option('-n, --namesrv <addresses>', 'name servers: host:port;host:port')
+  return new Option('-n, --namesrv <addresses>', 'name servers (host:port;host:port)')
     .env('NAMESRV_ADDR')
     .default('127.0.0.1:9876')
 }
 
-/** Runs `work` on a connection for administration, and closes it. */
+/** Runs `work` with an admin connection and closes the connection afterwards. */
 export async function withConnection<Result>(
   { namesrv }: { readonly namesrv: string },
   io: ClientIo,
@@ -68,7 +71,7 @@ export async function withConnection<Result>(
   }
 }
 
-/** The same for what `Admin` does. */
+/** Like `withConnection`, but passes an `Admin`. */
 export function withAdmin<Result>(
   flags: { readonly namesrv: string },
   io: ClientIo,
@@ -78,8 +81,8 @@ export function withAdmin<Result>(
 }
 
 /**
- * What a command does first: fails at once when the name cannot be a topic's, or no name server answers. Resolves with
- * undefined when there is no such topic.
+ * Looks up the route of a topic; undefined if the topic does not exist. Commands call this first to fail fast on an
+ * invalid topic name or an unreachable name server.
  */
 export async function findTopic(
   flags: { readonly namesrv: string; readonly topic: string },
@@ -90,15 +93,15 @@ export async function findTopic(
 }
 
 export function jsonOption(): Option {
-  return new Option('--json', 'one JSON document')
+  return new Option('--json', 'print the result as JSON')
 }
 
-/** What a command has changed: `done` is the command's words, the rest what it was about. */
+/** The `--json` output of a command that changes state: the command name and the details of the change. */
 export interface Told extends Readonly<Record<string, unknown>> {
   readonly command: string
 }
 
-/** What every command says that changes something: a line for people, or with `--json` one document on standard output. */
+/** Reports a change: `line` on standard error or, with `--json`, the result on standard output. */
 export async function tell(io: ClientIo, { json = false }: { readonly json?: boolean }, line: string, told: Told) {
   if (json) await print(io, `${JSON.stringify(told)}\n`)
   else note(io, line)
@@ -108,7 +111,7 @@ export function note(io: ClientIo, line: string): void {
   io.notes.write(`${line}\n`)
 }
 
-/** What a client warns of, as notes. */
+/** A logger that writes client warnings and errors to standard error. */
 export function notingLog(io: ClientIo): Log {
   const say = (fields: object, message: string): void => note(io, `${message} ${JSON.stringify(fields)}`)
   return { ...silentLog, warn: say, error: say }
@@ -118,10 +121,13 @@ export function notingLog(io: ClientIo): Log {
 export function positive(text: string): number {
   const value = Number(text)
   if (text.trim() !== '' && Number.isFinite(value) && value > 0) return value
-  throw new InvalidArgumentError('It is a number above 0.')
+  throw new InvalidArgumentError('It must be a positive number.')
 }
 
-/** Columns as wide as their widest cell; numbers to the right. Empty for no rows. */
+/**
+ * Formats rows as aligned columns without borders. Numeric columns are right-aligned; wide (CJK) characters count as
+ * two cells.
+ */
 export function table(head: readonly string[], rows: readonly (readonly (string | number)[])[]): string {
   const cells = [head, ...rows.map((row) => row.map(String))]
   const widths = head.map((_, column) => Math.max(...cells.map((row) => (row[column] ?? '').length)))
@@ -144,7 +150,7 @@ export function counted(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? '' : 's'}`
 }
 
-/** `1.5 MB`: decimal units, for people. */
+/** Formats a byte count in decimal units, e.g. `1.5 MB`. */
 export function bytesText(bytes: number): string {
   const units = ['B', 'kB', 'MB', 'GB', 'TB', 'PB']
   let value = bytes

@@ -34,21 +34,26 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .command('compare')
     .summary('compare the flush and replication modes on this machine: how fast, how safe')
     .description(
-      'Starts a group in every flush × replication mode, and a single node, one after the other, as processes on ' +
-        '127.0.0.1: measures throughput, latency at a fixed rate and bytes written, kills the leader, cuts the power of ' +
-        'all nodes (simulated: what was not synced is gone) and counts what is lost of what was acknowledged. Ends with ' +
-        'a table of medians and leaves compare.html, compare.json and compare.md in --out, with all there is to say. After Ctrl-C the same command goes on. ' +
-        'About ten minutes; nothing else should run meanwhile.',
+      'Benchmark every combination of flush and replication mode, and a single node, as local processes on ' +
+        '127.0.0.1. Measures throughput, latency and bytes written, then counts the acknowledged messages lost by leader kills and by ' +
+        'simulated power losses, which discard unsynced writes. Prints ' +
+        'a summary and writes compare.html, compare.json and compare.md to --out. An interrupted run resumes when you repeat the command. ' +
+        'Takes about ten minutes; keep the machine otherwise idle.',
     )
-    .option('--quick', 'one round of short ones, in about two minutes: figures of little weight')
-    .option('--nodes <n>', 'nodes of the group', integerArgument(1, MAX_NODES))
-    .option('--rounds <n>', 'how often each setup has its turn', integerArgument(1, 100))
-    .option('--kills <n>', 'kills of the leader, and power cuts, of each setup in each round', integerArgument(1, 100))
-    .option('--seconds <s>', 'how long each load is measured', positive)
-    .option('--rate <n>', 'messages a second, for latency and under faults', integerArgument(1, 100_000))
-    .option('--out <dir>', 'folder for results; the nodes write to its disk', folderArgument, 'raftmq-compare')
-    .option('--fresh', 'forget the results in the folder')
-    .option('--json', 'print the results as one JSON document')
+    .option('--quick', 'run one short round (about two minutes, less accurate)')
+    .option('--nodes <n>', 'nodes in the replicated group', integerArgument(1, MAX_NODES))
+    .option('--rounds <n>', 'repetitions of each setup', integerArgument(1, 100))
+    .option('--kills <n>', 'leader kills and power losses per setup and round', integerArgument(1, 100))
+    .option('--seconds <s>', 'duration of each measurement', positive)
+    .option('--rate <n>', 'messages per second for the latency and fault tests', integerArgument(1, 100_000))
+    .option(
+      '--out <dir>',
+      'output directory; also holds the node data during the run',
+      folderArgument,
+      'raftmq-compare',
+    )
+    .option('--fresh', 'discard previous results in the output directory')
+    .option('--json', 'print the results as JSON')
     .addHelpText('after', `\nDefaults: ${parametersText(FULL)}\n--quick:  ${parametersText(QUICK)}`)
     .action(async (flags: CompareFlags) => compare(flags, io, program.version() ?? ''))
 }
@@ -65,11 +70,11 @@ async function compare(flags: CompareFlags, io: ClientIo, version: string): Prom
     const begun = found ?? begin(dir, { parameters, version, clock: io.clock })
     const comparison = await run(begun, dir, io)
     if (comparison.results.length < total) return interrupted(comparison, flags.out, io)
-    // What was measured before is shown as this version shows it.
+    // Regenerate the reports even if all results came from an earlier run.
     saveComparison(dir, comparison)
     const isSound = troubles(summaries(comparison)).length === 0
     await print(io, flags.json === true ? `${JSON.stringify(comparison)}\n` : report(comparison))
-    note(io, `page: ${join(flags.out, 'compare.html')}`)
+    note(io, `report: ${join(flags.out, 'compare.html')}`)
     if (!isSound) process.exitCode = 1
   } finally {
     await lock.release()
@@ -99,11 +104,11 @@ function begin(
 
 function foundText({ parameters, results }: Comparison, out: string): string {
   const [total, left] = [planOf(parameters).length, remaining(parameters, results).length]
-  if (left === 0) return `${out} has the results of all ${total} steps: nothing is measured (--fresh does)`
-  return `${out} has the results of ${total - left} of ${total} steps: going on (--fresh starts anew)`
+  if (left === 0) return `${out} already contains all ${total} steps; use --fresh to measure again`
+  return `resuming from ${out}: ${total - left} of ${total} steps complete (use --fresh to start over)`
 }
 
-/** Resolves with all results, or with those there are when the person interrupts; nothing that was started runs then. */
+/** Resolves with all results, or with the completed ones if interrupted. All child processes have exited by then. */
 async function run(begun: Comparison, dir: string, io: ClientIo): Promise<Comparison> {
   const { clock } = io
   if (remaining(begun.parameters, begun.results).length === 0) return begun
@@ -120,7 +125,7 @@ async function run(begun: Comparison, dir: string, io: ClientIo): Promise<Compar
   )
   try {
     const running = runComparison(begun, { clock, groups, signal, save, look: progress.look })
-    // What it says once it was interrupted is of no interest.
+    // Ignore errors that occur after an interrupt.
     running.catch(() => undefined)
     await Promise.race([running, aborted])
   } catch (error) {
@@ -134,8 +139,8 @@ async function run(begun: Comparison, dir: string, io: ClientIo): Promise<Compar
 
 function interrupted({ parameters, results }: Comparison, out: string, io: ClientIo): void {
   const done = `${results.length} of ${planOf(parameters).length} steps`
-  note(io, `stopped after ${done}, which are kept in ${out}: the same command goes on from there`)
-  // Loads that wait for answers of nodes that are gone hold the process.
+  note(io, `interrupted after ${done}; results are saved in ${out}. Repeat the command to resume`)
+  // Pending requests to stopped nodes would keep the process alive.
   process.exit(INTERRUPTED_EXIT_CODE)
 }
 
@@ -152,10 +157,10 @@ interface ProgressLines {
   readonly end: () => void
 }
 
-/** On a terminal one line that changes; elsewhere a line for each step. */
+/** Reports progress on one updating line on a TTY, and with one line per step otherwise. */
 function progressTo(io: ClientIo): ProgressLines {
   const isTerminal = 'isTTY' in io.notes && io.notes.isTTY === true
-  // A line that wraps cannot be cleared.
+  // Truncate to the terminal width, because a wrapped line cannot be cleared.
   const columns = ('columns' in io.notes ? Number(io.notes.columns) : 0) || 80
   let last = 0
   return {
@@ -173,7 +178,7 @@ function progressTo(io: ClientIo): ProgressLines {
   }
 }
 
-/** To its start, and nothing is on it: a `^C` that the terminal put behind it neither. */
+/** Returns to column 0 and erases the line, including a `^C` echoed by the terminal. */
 const CLEAR_LINE = '\r\u001B[K'
 
 function durationText(seconds: number): string {

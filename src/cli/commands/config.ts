@@ -9,7 +9,7 @@ import type { ClientIo } from './client-io.ts'
 
 interface ConfigFlags {
   readonly namesrv: string
-  /** Undefined: of the name servers. */
+  /** Undefined selects the name servers. */
   readonly broker?: string
   readonly json?: boolean
 }
@@ -21,28 +21,28 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .command('config')
     .summary('show or change the configuration of a broker group or of the name servers')
     .description(
-      'The configuration of a broker group, or without --broker that of the name servers (docs/reference/options.md).',
+      'Show or change the configuration of a broker group or, without --broker, of the name servers (docs/reference/options.md).',
     )
   config
     .command('show')
-    .description('show every key with its value')
+    .description('show all settings')
     .addOption(namesrvOption())
-    .option('--broker <name>', 'broker group, for example broker-a')
+    .option('--broker <name>', 'broker group (default: the name servers)')
     .addOption(jsonOption())
     .action((flags: ConfigFlags) => show(flags, io))
   config
     .command('set')
-    .description('change keys that can be changed while it runs; of a broker group on all its nodes')
-    .argument('<key=value...>', 'what to change', pairs)
+    .description('change settings at runtime on every node')
+    .argument('<key=value...>', 'settings to change', pairs)
     .addOption(namesrvOption())
-    .option('--broker <name>', 'broker group, for example broker-a')
+    .option('--broker <name>', 'broker group (default: the name servers)')
     .addOption(jsonOption())
     .action((changes: readonly Pair[], flags: ConfigFlags) => set(changes, flags, io))
 }
 
 function pairs(text: string, before: readonly Pair[] | undefined): readonly Pair[] {
   const equals = text.indexOf('=')
-  if (equals < 1) throw new InvalidArgumentError('It is key=value.')
+  if (equals < 1) throw new InvalidArgumentError('It must have the form key=value.')
   return [...(before ?? []), [text.slice(0, equals), text.slice(equals + 1)]]
 }
 
@@ -64,6 +64,8 @@ function set(pairs: readonly Pair[], { broker, ...flags }: ConfigFlags, io: Clie
     await tell(io, flags, line, { command: 'config set', broker: broker ?? null, changes })
     const untold = broker === undefined ? [] : await untoldMembers(at, broker, changes)
     if (untold.length === 0) return
-    throw new Error(`not told, as no name server knows it now: ${untold.join(', ')}. Say it again when it is back`)
+    throw new Error(
+      `the change was not applied to unregistered nodes: ${untold.join(', ')}. Repeat the command when they are back online`,
+    )
   })
 }

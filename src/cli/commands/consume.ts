@@ -35,10 +35,15 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .addOption(namesrvOption())
     .requiredOption('-t, --topic <topic>', 'topic')
     .option('-g, --group <group>', 'consumer group to join and commit offsets for')
-    .option('--from <place>', 'where a group without offsets begins: first, last, or an ISO time', place, 'first')
+    .option(
+      '--from <place>',
+      'start position if there are no committed offsets: first, last, or an ISO 8601 time',
+      place,
+      'first',
+    )
     .option('--filter <tags>', "tags: 'A || B'", '*')
-    .option('--count <n>', 'end after so many messages', integerArgument(1, Number.MAX_SAFE_INTEGER))
-    .option('--json', 'one JSON object per message')
+    .option('--count <n>', 'exit after this many messages', integerArgument(1, Number.MAX_SAFE_INTEGER))
+    .option('--json', 'print one JSON object per message')
     .action((flags: ConsumeFlags) => consume(flags, io))
 }
 
@@ -46,7 +51,7 @@ function place(text: string): ConsumeFrom {
   if (text === 'first' || text === 'last') return text
   const time = parseTime(text)
   if (time !== undefined) return time
-  throw new InvalidArgumentError('It is first, last, or an ISO time such as 2026-01-31T12:00:00Z.')
+  throw new InvalidArgumentError('It must be first, last, or an ISO 8601 time such as 2026-01-31T12:00:00Z.')
 }
 
 async function consume(flags: ConsumeFlags, io: ClientIo): Promise<void> {
@@ -73,7 +78,7 @@ async function printMessages(
 ): Promise<number> {
   const { namesrv, topic, from, count = Number.POSITIVE_INFINITY, json = false } = flags
   const isThere = (await findTopic(flags, io)) !== undefined
-  if (!isThere) note(io, `the topic ${topic} does not exist yet: waiting for it`)
+  if (!isThere) note(io, `topic ${topic} does not exist yet; waiting for it to be created`)
   const log = isThere ? notingLog(io) : silentLog
   const consumer = new PushConsumer({ namesrv, ...membership, from, log, clock: io.clock, ...io.connecting })
   consumer.subscribe(topic, flags.filter)
@@ -87,7 +92,7 @@ async function printMessages(
     await print(io, json ? `${messageJson(value)}\n` : Buffer.concat([bodyBytes(value), LINE_END]))
     printed += 1
   }
-  // Asking for one more settles the last one; what comes of it is not settled and stays for the next time.
+  // Requesting the next message acknowledges the last printed one. Any message it yields remains unacknowledged.
   if (!interrupted.aborted) void messages.next()
   await consumer.close()
   return printed

@@ -26,20 +26,22 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   const dlq = program
     .command('dlq')
     .summary('list or resend messages that a group failed at too often')
-    .description('The dead letters of a consumer group: messages that it failed at too often (%DLQ%<group>).')
+    .description(
+      'Manage the dead-letter queue of a consumer group (%DLQ%<group>), which holds messages that exceeded the retry limit.',
+    )
   const command = (name: string, description: string): Command =>
     dlq
       .command(name)
       .description(description)
       .addOption(namesrvOption())
       .requiredOption('-g, --group <group>', 'consumer group')
-  command('list', 'list them, oldest first in each queue')
-    .option('--count <n>', 'at most so many', integerArgument(1, 1_000_000), 1_000)
+  command('list', 'list dead letters, oldest first within each queue')
+    .option('--count <n>', 'maximum number of messages', integerArgument(1, 1_000_000), 1_000)
     .addOption(jsonOption())
     .action((flags: ListFlags) => list(flags, io))
-  command('resend', 'send them to the group again, and remember how far')
-    .option('--id <id...>', 'only these, also if they were sent again before')
-    .option('--to-topic', 'to the topic they came from, for all its groups, instead of to this group alone')
+  command('resend', 'redeliver to the group the dead letters that have not been resent yet')
+    .option('--id <id...>', 'resend only these message IDs, even if they were resent before')
+    .option('--to-topic', 'send to the original topic, so that every subscribed group receives the messages')
     .addOption(jsonOption())
     .action((flags: ResendFlags) => resend(flags, io))
 }
@@ -49,7 +51,7 @@ function list({ group, count, json = false, ...flags }: ListFlags, io: ClientIo)
     const rows: Row[] = []
     for await (const letter of new DeadLetters(at, group).list()) {
       if (rows.length === count) {
-        note(io, `there are more than ${count}`)
+        note(io, `output limited to ${count} messages; use --count to see more`)
         break
       }
       rows.push(rowOf(letter))
@@ -62,9 +64,9 @@ function list({ group, count, json = false, ...flags }: ListFlags, io: ClientIo)
       row.keys.join(' '),
       row.reconsumeTimes,
       row.stored,
-      row.isResent ? 'sent again' : 'dead',
+      row.isResent ? 'resent' : 'dead',
     ])
-    await print(io, table(['id', 'topic', 'keys', 'given back', 'stored', 'state'], cells))
+    await print(io, table(['id', 'topic', 'keys', 'retries', 'stored', 'state'], cells))
   })
 }
 
@@ -102,8 +104,8 @@ function resend({ group, id, toTopic = false, ...flags }: ResendFlags, io: Clien
     try {
       const options = id === undefined ? { toTopic } : { ids: id, toTopic }
       const count = await letters.resend((message) => producer.send(message), options)
-      const what = `${counted(count, 'message')} sent again`
-      const line = `${what} to ${toTopic ? 'the topics they came from' : group}`
+      const what = `resent ${counted(count, 'message')}`
+      const line = `${what} to ${toTopic ? 'the original topics' : `group ${group}`}`
       await tell(io, flags, line, { command: 'dlq resend', group, toTopic, count })
     } finally {
       await producer.close()

@@ -19,21 +19,21 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .command('export')
     .summary('write topics, groups and offsets of a broker group to the files of RocketMQ')
     .description(
-      'Writes topics.json, subscriptionGroup.json and consumerOffset.json, as RocketMQ keeps them in store/config.',
+      "Export topics.json, subscriptionGroup.json and consumerOffset.json in the format of RocketMQ's store/config directory.",
     )
     .addOption(namesrvOption())
     .requiredOption('--broker <name>', 'broker group, for example broker-a')
-    .requiredOption('--dir <folder>', 'folder to write to; made if it is not there', folderArgument)
+    .requiredOption('--dir <folder>', 'output directory; created if it does not exist', folderArgument)
     .action(({ broker, dir, ...flags }: ExportFlags) =>
       withConnection(flags, io, async (at) => {
         const files = await exportTables(at, broker)
         makeFolder(dir)
         for (const { name, text } of files) {
           await writeFile(join(dir, name), text, { mode: PRIVATE_FILE })
-          // The file may have existed.
+          // `mode` does not apply to a file that already existed.
           await chmod(join(dir, name), PRIVATE_FILE)
         }
-        note(io, `${dir}: ${files.map(({ name }) => name).join(', ')}`)
+        note(io, `wrote ${files.map(({ name }) => name).join(', ')} to ${dir}`)
       }),
     )
 }

@@ -1,4 +1,3 @@
-/** What `raftmq group` shows beyond offsets: what clients say of themselves, and how far all groups of a broker are. */
 import type { Command } from 'commander'
 import { brokerLags } from '../../client/admin/broker-lags.ts'
 import type { QueueLag } from '../../client/admin/broker-lags.ts'
@@ -26,19 +25,19 @@ interface LagsFlags {
 export function addGroupInspection(group: Command, io: ClientIo): void {
   group
     .command('clients <group>')
-    .description('show what the clients of a group say of themselves: queues they hold, pace, subscriptions')
+    .description('show the runtime state of each client: assigned queues, rates and subscriptions')
     .addOption(namesrvOption())
-    .option('--client <id>', 'only this client')
-    .option('--stacks', 'the stacks of their threads, too, where a client has any')
+    .option('--client <id>', 'limit to this client')
+    .option('--stacks', 'include thread stack traces if the client provides them')
     .addOption(jsonOption())
     .action((name: string, flags: ClientsFlags) => clients(name, flags, io))
   group
     .command('lag')
-    .description('show how far every group of a broker group is, queue by queue')
+    .description('show the per-queue lag of all consumer groups on a broker group')
     .addOption(namesrvOption())
     .requiredOption('--broker <name>', 'broker group, for example broker-a')
-    .option('--min-lag <n>', 'only queues with more messages behind', integerArgument(0, Number.MAX_SAFE_INTEGER), 0)
-    .option('--ordered', 'only ordered topics')
+    .option('--min-lag <n>', 'show only queues with at least this lag', integerArgument(0, Number.MAX_SAFE_INTEGER), 0)
+    .option('--ordered', 'show only ordered topics')
     .addOption(jsonOption())
     .action((flags: LagsFlags) => lags(flags, io))
 }
@@ -58,10 +57,13 @@ function clients(
 }
 
 async function printClients(group: string, found: readonly ClientState[], io: ClientIo): Promise<void> {
-  if (found.length === 0) return note(io, `nobody is connected as ${group}`)
+  if (found.length === 0) return note(io, `group ${group} has no connected clients`)
   for (const client of found) await print(io, clientText(client))
   if (!subscribeAlike(found)) {
-    note(io, 'the clients subscribe to different things: messages of some go to clients that do not want them')
+    note(
+      io,
+      'warning: the clients have inconsistent subscriptions, so some messages may be assigned to a client that does not subscribe to them',
+    )
   }
 }
 
@@ -123,7 +125,7 @@ function lags({ broker, minLag, ordered = false, json = false, ...flags }: LagsF
       return note(io, `no consumer groups${minLag === 0 ? '' : ` with a lag of at least ${minLag}`} on ${broker}`)
     await print(io, table(['group', 'topic', 'queue', 'consumed', 'stored', 'behind', 'last'], found.map(lagRow)))
     const behind = found.reduce((sum, { lag }) => sum + lag, 0)
-    note(io, `${counted(behind, 'message')} behind`)
+    note(io, `total lag: ${counted(behind, 'message')}`)
   })
 }
 

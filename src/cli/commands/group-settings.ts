@@ -1,4 +1,3 @@
-/** What `raftmq group` changes of a group beside its place: its settings, and whether it pops or pulls. */
 import { InvalidArgumentError, Option } from 'commander'
 import type { Command } from 'commander'
 import { GroupSettings } from '../../client/admin/group-settings.ts'
@@ -22,33 +21,33 @@ interface ModeFlags extends Flags {
 export function addGroupSettings(group: Command, io: ClientIo): void {
   group
     .command('config <group>')
-    .description('show what brokers keep of a group beside its offsets')
+    .description('show the settings of a group')
     .addOption(namesrvOption())
-    .option('--broker <name>', 'of this broker group')
+    .option('--broker <name>', 'read from this broker group')
     .addOption(jsonOption())
     .action((name: string, flags: Flags) => show(name, flags, io))
   group
     .command('set')
-    .description('change what brokers keep of a group, for example retryMaxTimes=3')
+    .description('change the settings of a group, e.g. retryMaxTimes=3')
     .argument('<group>', 'group')
-    .argument('<key=value...>', 'what to change', change)
+    .argument('<key=value...>', 'settings to change', change)
     .addOption(namesrvOption())
-    .option('--broker <name>', 'only in this broker group')
+    .option('--broker <name>', 'limit to this broker group')
     .addOption(jsonOption())
     .action((name: string, changes: Changes, flags: Flags) => set(name, changes, flags, io))
   group
     .command('mode <group>')
-    .description('have the members of a group pop a topic, or pull it')
+    .description('switch a group between POP and PULL consumption for a topic')
     .addOption(namesrvOption())
     .requiredOption('-t, --topic <topic>', 'topic')
     .addOption(new Option('--mode <mode>', 'how').choices(['pop', 'pull']).makeOptionMandatory())
     .option(
       '--pop-share-queue-num <n>',
-      'of pop: others that share the queues of one; 0: all of all',
+      'in POP mode, the number of other clients whose queues each client also reads; 0 means all',
       integerArgument(0, 1_024),
       0,
     )
-    .option('--broker <name>', 'only in this broker group')
+    .option('--broker <name>', 'limit to this broker group')
     .addOption(jsonOption())
     .action((name: string, flags: ModeFlags) => mode(name, flags, io))
 }
@@ -57,7 +56,7 @@ type Changes = Readonly<Record<string, string>>
 
 function change(text: string, before: Changes | undefined): Changes {
   const equals = text.indexOf('=')
-  if (equals < 1) throw new InvalidArgumentError('It is key=value.')
+  if (equals < 1) throw new InvalidArgumentError('It must have the form key=value.')
   return { ...before, [text.slice(0, equals)]: text.slice(equals + 1) }
 }
 
@@ -94,7 +93,7 @@ function mode(
   return withConnection(flags, io, async (at) => {
     const asked = how === 'pop' ? 'POP' : 'PULL'
     const brokers = await setRequestMode(at, { group, topic, mode: asked, sharers: popShareQueueNum, broker })
-    const line = `${group} ${how === 'pop' ? 'pops' : 'pulls'} ${topic} at ${brokers.join(', ')}`
+    const line = `group ${group} now consumes ${topic} in ${asked} mode on ${brokers.join(', ')}`
     await tell(io, flags, line, { command: 'group mode', group, topic, mode: how, popShareQueueNum, brokers })
   })
 }

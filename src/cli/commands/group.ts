@@ -37,7 +37,7 @@ interface ResetFlags {
   readonly json?: boolean
 }
 
-/** Groups that brokers know by themselves, and that of the tools. */
+/** Built-in groups of the brokers and command-line tools. */
 const systemNames =
   /^(?:TOOLS_CONSUMER|raftmq_dlq|raftmq_consume|FILTERSRV_CONSUMER|SELF_TEST_.*|CID_ONS.*|CID_RMQ_SYS_.*|CID_SYS_RMQ_TRANS|CLIENT_INNER_PRODUCER)$/
 
@@ -45,61 +45,65 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   const group = program
     .command('group')
     .summary('list, show, create, change, delete or move consumer groups')
-    .description('Consumer groups of the cluster.')
+    .description('Manage consumer groups and their offsets.')
   group
     .command('list')
     .description('list consumer groups')
     .addOption(namesrvOption())
-    .option('--all', "the system's own groups too")
+    .option('--all', 'include system groups')
     .addOption(jsonOption())
     .action((flags: GroupFlags) => withAdmin(flags, io, (admin) => list(admin, flags, io)))
   group
     .command('show <group>')
-    .description('show who is in a group and how far it is, queue by queue')
+    .description('show the members of a group and its lag per queue')
     .addOption(namesrvOption())
     .addOption(jsonOption())
     .action((name: string, flags: GroupFlags) => withConnection(flags, io, (at) => show(at, name, flags, io)))
   group
     .command('create <group>')
-    .description('create a group before its first member comes')
+    .description('create a consumer group')
     .addOption(namesrvOption())
     .addOption(jsonOption())
     .action((name: string, flags: GroupFlags) => withConnection(flags, io, (at) => create(at, name, flags, io)))
   group
     .command('delete <group>')
-    .description('delete a group with its offsets')
+    .description('delete a consumer group and its offsets')
     .addOption(namesrvOption())
     .addOption(jsonOption())
     .action((name: string, flags: GroupFlags) => withAdmin(flags, io, (admin) => remove(admin, name, flags, io)))
   group
     .command('reset <group>')
-    .description('move a group to another place of a topic; its members go on there')
+    .description('reset the offsets of a group for a topic; applies to running consumers too')
     .addOption(namesrvOption())
     .requiredOption('-t, --topic <topic>', 'topic')
-    .requiredOption('--to <place>', 'first, last (skips what waits), an ISO time, or a queueOffset of --queue', place)
-    .option('--broker <name>', 'only the queue of this broker group')
-    .option('--queue <n>', 'only this queue', integerArgument(0, 65_535))
+    .requiredOption(
+      '--to <place>',
+      'first, last (skips the backlog), an ISO 8601 time, or a queue offset (requires --broker and --queue)',
+      place,
+    )
+    .option('--broker <name>', 'broker group of the queue to reset')
+    .option('--queue <n>', 'reset only this queue ID', integerArgument(0, 65_535))
     .addOption(jsonOption())
     .action((name: string, flags: ResetFlags, command: Command) => {
       if ((flags.broker === undefined) !== (flags.queue === undefined)) {
-        misused(command, 'a queue is named by --broker and --queue together')
+        misused(command, '--broker and --queue must be used together')
       }
       if (typeof flags.to === 'number' && flags.queue === undefined) {
-        misused(command, 'a queueOffset is a place of one queue: give --broker and --queue')
+        misused(command, 'resetting to a queue offset requires --broker and --queue')
       }
       return withConnection(flags, io, (at) => reset(new GroupOffsets(at), name, flags, io))
     })
   group
     .command('clone <from> <to>')
-    .description('put a group where another one is')
+    .description('copy the offsets of one group to another')
     .addOption(namesrvOption())
-    .option('-t, --topic <topic>', 'only in this topic')
+    .option('-t, --topic <topic>', 'limit to this topic')
     .addOption(jsonOption())
     .action((from: string, to: string, flags: GroupFlags & { readonly topic?: string }) =>
       withConnection(flags, io, async (at) => {
         await existing(new Admin(at), from)
         await new GroupOffsets(at).clone(from, to, flags.topic)
-        const line = `${to} is where ${from} is${flags.topic === undefined ? '' : ` in ${flags.topic}`}`
+        const line = `copied the offsets of group ${from} to ${to}${flags.topic === undefined ? '' : ` for topic ${flags.topic}`}`
         await tell(io, flags, line, { command: 'group clone', from, to, topic: flags.topic ?? null })
       }),
     )
@@ -112,12 +116,14 @@ function place(text: string): ResetTo {
   const time = parseTime(text)
   if (time !== undefined) return time
   if (/^\d{1,15}$/.test(text)) return Number(text)
-  throw new InvalidArgumentError('It is first, last, a queueOffset, or an ISO time such as 2026-01-31T12:00:00Z.')
+  throw new InvalidArgumentError(
+    'It must be first, last, a queue offset, or an ISO 8601 time such as 2026-01-31T12:00:00Z.',
+  )
 }
 
 async function create(at: AdminConnection, group: string, flags: GroupFlags, io: ClientIo): Promise<void> {
   const isMade = await new GroupSettings(at).create(group)
-  const line = `${group}: ${isMade ? 'created' : 'is there already, and stays as it is'}`
+  const line = `${group}: ${isMade ? 'created' : 'already exists; settings unchanged'}`
   await tell(io, flags, line, { command: 'group create', group })
 }
 
@@ -140,7 +146,8 @@ async function reset(offsets: GroupOffsets, group: string, flags: ResetFlags, io
 }
 
 async function existing(admin: Admin, group: string): Promise<void> {
-  if (!(await admin.groups()).some((row) => row.group === group)) throw new Error(`there is no group ${group}`)
+  if (!(await admin.groups()).some((row) => row.group === group))
+    throw new Error(`consumer group ${group} does not exist`)
 }
 
 async function list(admin: Admin, { json = false, all = false }: GroupFlags, io: ClientIo): Promise<void> {
@@ -158,7 +165,7 @@ async function show(at: AdminConnection, group: string, { json = false }: GroupF
     const queues = stats.map(({ queue, ...row }) => ({ ...queue, ...row }))
     return print(io, `${JSON.stringify({ group, lag, members, queues })}\n`)
   }
-  await print(io, `${group}: ${counted(members.length, 'member')}, ${counted(lag, 'message')} behind\n`)
+  await print(io, `${group}: ${counted(members.length, 'member')}, lag ${lag}\n`)
   for (const { clientId, address, language } of members) await print(io, `  ${clientId} at ${address} (${language})\n`)
   if (stats.length === 0) return
   const rows = stats.map(({ queue, consumerOffset, brokerOffset, lag }) => [

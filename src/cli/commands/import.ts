@@ -16,12 +16,12 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .command('import')
     .summary('take over topics, groups and offsets from the files of a RocketMQ broker')
     .description(
-      'Takes over topics.json, subscriptionGroup.json and consumerOffset.json, also their .bak, of RocketMQ 4.x and 5.x. ' +
-        'Done twice it is as once; says of every row what became of it.',
+      'Import topics.json, subscriptionGroup.json and consumerOffset.json (or their .bak copies) from RocketMQ 4.x or 5.x. ' +
+        'The import is idempotent and reports the result of every entry.',
     )
-    .argument('<files...>', 'files of store/config, told apart by what they hold')
+    .argument('<files...>', 'files from store/config; the type of each is detected from its content')
     .addOption(namesrvOption())
-    .requiredOption('--broker <name>', 'broker group that takes them, for example broker-a')
+    .requiredOption('--broker <name>', 'destination broker group, for example broker-a')
     .addOption(jsonOption())
     .action((paths: readonly string[], flags: ImportFlags) => importFiles(paths, flags, io))
 }
@@ -43,7 +43,7 @@ async function importFiles(
     }
     const failed = rows.filter(({ result }) => result === 'failed')
     if (failed.length > 0)
-      throw new Error(`${failed.length} of ${rows.length} rows failed; the first: ${failed[0]?.detail}`)
+      throw new Error(`${failed.length} of ${rows.length} entries failed to import; first error: ${failed[0]?.detail}`)
   })
 }
 

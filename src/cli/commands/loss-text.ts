@@ -1,11 +1,11 @@
-/** What elections may have lost, for people. */
+/** Formats the data loss warnings of `raftmq status`. */
 import { field, integerOf, listOf, parseBody, textOf } from '../../client/core/java-json.ts'
 import { bytesText, counted } from './client-io.ts'
 
 export interface LossStatus {
-  /** The election's. */
+  /** Term of the election that may have lost messages. */
   readonly term: number
-  /** Infinity, in JSON null: nobody knows. */
+  /** Upper bound of the loss. Infinity (null in JSON) if unknown. */
   readonly maxBytes: number
   readonly inDoubt: boolean
   readonly found: (Count & { readonly reports: readonly (Count & ReportOf)[] }) | null
@@ -14,17 +14,17 @@ export interface LossStatus {
 interface Count {
   readonly messages: number
   readonly bytes: number
-  /** Of the log, at most: what could not be set aside, as it had rotted or gone with the power. */
+  /** Upper bound of the log bytes that could not be saved because of corruption or a power loss. */
   readonly unrecoverableBytes: number
 }
 
 interface ReportOf {
   readonly node: string
-  /** Which the node had led. */
+  /** The term in which the node was leader. */
   readonly term: number
 }
 
-/** A queue that ends before what consumers had read of it. */
+/** A queue that was truncated below an offset that consumers had already reached. */
 export interface CutQueueStatus {
   readonly topic: string
   readonly queue: number
@@ -32,7 +32,7 @@ export interface CutQueueStatus {
   readonly maxOffset: number
 }
 
-/** `raftmq.cutQueues` of a node's runtime information. */
+/** Parses `raftmq.cutQueues` from a node's runtime information. */
 export function cutQueuesOf(text: string | null): CutQueueStatus[] {
   return listOf(text === null ? [] : parseBody(Buffer.from(text))).map((row) => ({
     topic: textOf(field(row, 'topic')) ?? '',
@@ -42,27 +42,29 @@ export function cutQueuesOf(text: string | null): CutQueueStatus[] {
   }))
 }
 
-/** In one line. */
+/** Maximum number of queues or topics listed per line. */
 const NAMED = 8
 
-/** A line that names the queues in which messages are gone that consumers have seen; who led then knows them. */
+/**
+ * Lists the queues that lost already consumed messages. Checks all nodes, because the leader at the time records them.
+ */
 export function cutQueuesText(nodes: readonly { readonly truncatedQueues: readonly CutQueueStatus[] }[]): string {
   const queues = nodes.flatMap(({ truncatedQueues }) => truncatedQueues)
   if (queues.length === 0) return ''
   const named = queues
     .slice(0, NAMED)
     .map(({ topic, queue, maxOffset, consumedOffset }) => `${topic}/${queue} ${maxOffset}–${consumedOffset - 1}`)
-  const more = queues.length > NAMED ? ` and ${counted(queues.length - NAMED, 'queue')} more` : ''
-  return `  lost after consumers had seen them, and others get their places: queueOffsets ${named.join(', ')}${more}\n`
+  const more = queues.length > NAMED ? ` and ${queues.length - NAMED} more` : ''
+  return `  lost after delivery to consumers; these queue offsets will be reused: ${named.join(', ')}${more}\n`
 }
 
-/** Messages of a topic that have rotted on a node, and that no other one has. */
+/** The number of corrupt messages in a topic for which no replica has a valid copy. */
 export interface RottenStatus {
   readonly topic: string
   readonly messages: number
 }
 
-/** `raftmq.rottenMessages` of a node's runtime information. */
+/** Parses `raftmq.rottenMessages` from a node's runtime information. */
 export function rottenOf(text: string | null): RottenStatus[] {
   return listOf(text === null ? [] : parseBody(Buffer.from(text))).map((row) => ({
     topic: textOf(field(row, 'topic')) ?? '',
@@ -70,16 +72,16 @@ export function rottenOf(text: string | null): RottenStatus[] {
   }))
 }
 
-/** A line that says how many were passed over since the node was started; its log names each. */
+/** Summarizes the corrupt messages skipped since the nodes started. The node logs list each message. */
 export function rottenText(nodes: readonly { readonly corruptMessages: readonly RottenStatus[] }[]): string {
   const topics = nodes.flatMap(({ corruptMessages }) => corruptMessages)
   if (topics.length === 0) return ''
-  const named = topics.slice(0, NAMED).map(({ topic, messages }) => `${counted(messages, 'message')} of ${topic}`)
-  const more = topics.length > NAMED ? ` and those of ${counted(topics.length - NAMED, 'topic')} more` : ''
-  return `  lost, as they have rotted and no other node has them: ${named.join(', ')}${more}\n`
+  const named = topics.slice(0, NAMED).map(({ topic, messages }) => `${counted(messages, 'message')} in ${topic}`)
+  const more = topics.length > NAMED ? ` and more in ${counted(topics.length - NAMED, 'other topic')}` : ''
+  return `  corrupt messages skipped because no replica has a valid copy: ${named.join(', ')}${more}\n`
 }
 
-/** `raftmq.losses` of a node's runtime information. */
+/** Parses `raftmq.losses` from a node's runtime information. */
 export function lossesOf(text: string | null): LossStatus[] {
   return listOf(text === null ? [] : parseBody(Buffer.from(text))).map((row) => {
     const found = field(row, 'found')
@@ -106,22 +108,22 @@ const reportOf = (row: unknown): Count & ReportOf => ({
   ...countOf(row),
 })
 
-/** A line for every election that may have lost something, or has. */
+/** One line per election that lost, or may have lost, acknowledged messages. */
 export function lossText(leader: { readonly losses: readonly LossStatus[] } | undefined): string {
   return (leader?.losses ?? []).map(lineOf).join('')
 }
 
 function lineOf({ term, maxBytes, inDoubt, found }: LossStatus): string {
-  const bound = `  the election of term ${term} may have lost ${boundText(maxBytes, inDoubt)}\n`
+  const bound = `  the election in term ${term} may have lost ${boundText(maxBytes, inDoubt)}\n`
   if (found === null) return bound
-  // What logs in doubt lost is found by nobody, whatever a former leader tells beside it.
+  // A former leader's report does not cover what incomplete logs lost, so the bound still applies.
   return `${inDoubt ? bound : ''}${foundText(term, found)}`
 }
 
 function boundText(maxBytes: number, inDoubt: boolean): string {
-  if (maxBytes === Infinity) return 'any number of acknowledged messages (one node went on without all others)'
-  const why = inDoubt ? 'logs in doubt elected it' : 'until the old leader is back'
-  return `0 to ${bytesText(maxBytes)} of acknowledged messages (${why})`
+  if (maxBytes === Infinity) return 'an unknown number of acknowledged messages (forced single-node recovery)'
+  const why = inDoubt ? 'the voters had possibly incomplete logs' : 'unconfirmed until the former leader rejoins'
+  return `up to ${bytesText(maxBytes)} of acknowledged messages (${why})`
 }
 
 function foundText(term: number, found: NonNullable<LossStatus['found']>): string {
@@ -131,9 +133,9 @@ function foundText(term: number, found: NonNullable<LossStatus['found']>): strin
   if (found.messages === 0) return rotten
   const where =
     reports.length === 1
-      ? `set aside on ${reports[0]?.node ?? ''}`
-      : reports.map((report) => `${countText(report)} of term ${report.term} set aside on ${report.node}`).join(', ')
-  return `  the election of term ${term} lost ${countText(found)}: ${where} (raftmq lost)\n${rotten}`
+      ? `saved on ${reports[0]?.node ?? ''}`
+      : reports.map((report) => `${countText(report)} from term ${report.term} saved on ${report.node}`).join(', ')
+  return `  the election in term ${term} lost ${countText(found)}: ${where} (see raftmq lost)\n${rotten}`
 }
 
 function countText({ messages, bytes }: Count): string {

@@ -1,11 +1,11 @@
-/** A message that was set aside, as it was meant and as it is sent again. Pure. */
+/** Reconstructs the original send from a message that was truncated from the log. */
 import { restoreBody } from '../../message/compression.ts'
 import { decodeProperties, PropertyName } from '../../message/properties.ts'
 import { type Place, realPlace } from '../../message/real-destination.ts'
 import type { StoredMessage } from '../../message/record.ts'
 import { isClosedForSend } from '../../message/topic-name.ts'
 
-/** Bytes a compressed body may grow to, as for consumers. */
+/** Maximum size of a decompressed body; the same limit as in consumers. */
 const RESTORED_BYTES_MAX = 64 * 1024 * 1024
 
 export interface SentAgain {
@@ -15,20 +15,20 @@ export interface SentAgain {
   readonly properties: Readonly<Record<string, string>>
 }
 
-/** Whether it waited for its time, or for the end of its transaction: under a topic of the broker's. */
+/** Whether the message was stored in a system topic as a delayed, timer or half message. */
 export function isWaiting({ topic }: StoredMessage): boolean {
   return isClosedForSend(topic)
 }
 
-/** Where its producer sent it. */
+/** The topic and queue that the producer sent the message to. */
 export function meantPlace(message: StoredMessage): Place {
   return (isWaiting(message) ? realPlace(message) : undefined) ?? message
 }
 
 /**
- * The message's own id stays, so that consumers can tell it. A time that it waited for is the same, a delay level begins
- * anew, and a half message waits again for its transaction: the broker asks its producers. Throws `MESSAGE_…` for a body
- * that cannot be restored.
+ * Builds the message to resend. It keeps its message ID so that consumers can deduplicate. A timer message keeps its
+ * delivery time, a delay level restarts, and a half message is resolved by a transaction check.
+ * @throws `MESSAGE_*` if the body cannot be decompressed.
  */
 export function sentAgain(message: StoredMessage): SentAgain {
   const properties = decodeProperties(message.properties)
@@ -42,7 +42,7 @@ export function sentAgain(message: StoredMessage): SentAgain {
   return { topic: meantPlace(message).topic, body, flag: message.flag, properties: Object.fromEntries(properties) }
 }
 
-/** What producer and broker add to every message, and what kept the place of one that waited. */
+/** Properties added by the producer or the broker, which are set again on resend. */
 const made = [
   PropertyName.WAIT,
   PropertyName.MSG_REGION,

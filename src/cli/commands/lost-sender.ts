@@ -1,4 +1,3 @@
-/** Sends again what a node had set aside. */
 import { Producer } from '../../client/producer/producer.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { StoredMessage } from '../../message/record.ts'
@@ -7,11 +6,11 @@ import { meantPlace, sentAgain } from './lost-message.ts'
 
 export interface LostSenderDeps {
   readonly namesrv: string
-  /** The broker group that the messages were in, where it is known. */
+  /** The broker group that originally stored the messages, if known. */
   readonly group: string | undefined
 }
 
-/** What is wrong with a message, and not with the group: the next one is tried. */
+/** Errors specific to one message. Resending continues with the next message. */
 const ownFaults: ReadonlySet<string | undefined> = new Set([
   'CLIENT_REFUSED',
   'CLIENT_MESSAGE_ILLEGAL',
@@ -23,7 +22,7 @@ export class LostSender {
   readonly #producer: Producer
   readonly #to: LostSenderDeps
   readonly #io: ClientIo
-  /** Topics that are there: a send would make others anew. */
+  /** Caches whether topics exist. Sending to a deleted topic would auto-create it. */
   readonly #topics = new Map<string, boolean>()
 
   constructor(to: LostSenderDeps, io: ClientIo) {
@@ -40,12 +39,12 @@ export class LostSender {
     return this.#producer.close()
   }
 
-  /** Resolves with why the message cannot be sent; undefined once it is. Throws what may be over soon. */
+  /** Resolves with undefined on success, or with the reason for a permanent rejection. Throws on transient errors. */
   async send(message: StoredMessage): Promise<string | undefined> {
     const { topic, queueId } = meantPlace(message)
-    if (!(await this.#isThere(topic))) return `there is no topic ${topic}`
+    if (!(await this.#isThere(topic))) return `topic ${topic} does not exist`
     try {
-      // Messages of one queue stay in one queue, behind each other.
+      // Use the original queue to preserve message order.
       const queues = await this.#producer.queues(topic)
       const queue = queues.find((each) => each.brokerName === this.#to.group && each.queueId === queueId)
       await this.#producer.send({ ...sentAgain(message), ...(queue && { queue }) })

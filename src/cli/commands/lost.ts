@@ -22,19 +22,19 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .command('lost')
     .summary('list or resend messages that a former leader had to cut off its log')
     .description(
-      'Messages that a node had acknowledged before they were replicated, and that another leader cut off: the node keeps ' +
-        'them in the folder "lost" of its data (docs/concepts/durability.md).',
+      'With async replication, a leader change can truncate acknowledged messages from the log of the former leader. That node saves ' +
+        'them in the "lost" subdirectory of its data directory (docs/concepts/durability.md).',
     )
   lost
     .command('list')
-    .description('list them')
-    .requiredOption('--dir <folder>', 'data folder of the node (storePathRootDir)', folderArgument)
+    .description('list the lost messages saved on a node')
+    .requiredOption('--dir <folder>', 'data directory of the node (storePathRootDir)', folderArgument)
     .addOption(jsonOption())
     .action((flags: LostFlags) => list(flags, io))
   lost
     .command('resend')
-    .description('send them again, and mark them as resent')
-    .requiredOption('--dir <folder>', 'data folder of the node (storePathRootDir)', folderArgument)
+    .description('resend lost messages and mark them as resent')
+    .requiredOption('--dir <folder>', 'data directory of the node (storePathRootDir)', folderArgument)
     .addOption(namesrvOption())
     .addOption(jsonOption())
     .action((flags: ResendFlags) => resend(flags, io))
@@ -46,7 +46,7 @@ async function list(flags: LostFlags, io: ClientIo): Promise<void> {
     messages.map((message) => rowOf(message, resent.has(message.offset))),
   )
   if (flags.json === true) return print(io, `${JSON.stringify(rows)}\n`)
-  if (rows.length === 0) return print(io, 'nothing was cut off here\n')
+  if (rows.length === 0) return print(io, 'no lost messages\n')
   await print(
     io,
     table(
@@ -66,7 +66,7 @@ async function list(flags: LostFlags, io: ClientIo): Promise<void> {
 interface Row {
   readonly topic: string
   readonly queue: number
-  /** Where it was; by now another message may be there. Null: it waited for its time, or its transaction. */
+  /** The original queue offset, which may have been reused. Null for delayed, timer and half messages. */
   readonly queueOffset: number | null
   readonly keys: string
   readonly messageId: string
@@ -98,7 +98,8 @@ async function resend(flags: ResendFlags, io: ClientIo): Promise<void> {
   let count = 0
   await sender.start()
   try {
-    // In the order of the log, and marked one by one: whoever is interrupted here sends one message twice, and none never.
+    // Send in log order and mark each message after sending, so that an interruption duplicates at most one message and
+    // skips none.
     for (const { name, message } of left) {
       const refusal = await sender.send(message)
       if (refusal === undefined) {
@@ -109,12 +110,12 @@ async function resend(flags: ResendFlags, io: ClientIo): Promise<void> {
       }
     }
   } catch (error) {
-    note(io, `${count} of ${counted(left.length, 'message')} sent again; for the others say it again`)
+    note(io, `resent ${count} of ${counted(left.length, 'message')}; repeat the command to resend the rest`)
     throw error
   } finally {
     await sender.close()
   }
-  await tell(io, flags, `${counted(count, 'message')} sent again`, { command: 'lost resend', count })
+  await tell(io, flags, `resent ${counted(count, 'message')}`, { command: 'lost resend', count })
   if (refused.size === 0) return
   const reasons = [...refused].map(([reason, times]) => `${counted(times, 'message')} not sent: ${reason}`)
   throw new Error(reasons.join('; '))

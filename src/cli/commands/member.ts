@@ -22,8 +22,8 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .command('member')
     .summary('list, add, move, promote, remove or replace nodes of a broker group')
     .description(
-      'The nodes that make up a broker group, changed while traffic runs. A new node is added first, which makes it a ' +
-        'learner; started, it is filled; promoted, it votes. An id that was removed is never used again.',
+      'Change the membership of a broker group without downtime. To grow a group, add the node as a ' +
+        'learner, start it so that it syncs the log, then promote it to a voter. The ID of a removed node cannot be reused.',
     )
   const command = (name: string, description: string): Command =>
     member
@@ -31,29 +31,29 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       .description(description)
       .addOption(namesrvOption())
       .requiredOption('--broker <name>', 'broker group, for example broker-a')
-      .option('--json', 'one JSON document: the members after it')
+      .option('--json', 'print the resulting membership as JSON')
   const change = (name: string, description: string): Command =>
-    command(name, description).requiredOption('--id <node>', 'the node, for example n3')
+    command(name, description).requiredOption('--id <node>', 'node ID, for example n3')
 
-  command('list', 'list the members and how far they are').action((flags: MemberFlags) => list(flags, io))
-  change('add', 'add a node as a learner; it is filled once it is started and does not vote')
-    .requiredOption('--address <host:port>', 'where its peers reach it (dLegerPeers)')
+  command('list', 'list the members and their replication progress').action((flags: MemberFlags) => list(flags, io))
+  change('add', 'add a node as a learner (non-voting member)')
+    .requiredOption('--address <host:port>', 'peer address of the node, as in dLegerPeers')
     .action((flags: ChangeFlags & { readonly address: string }) =>
       make({ ...flags, timeout: 0 }, { change: 'add', id: flags.id, place: flags.address }, io),
     )
-  change('move', 'say where a node is reached from now on, as after its machine got another address')
-    .requiredOption('--address <host:port>', 'where its peers reach it (dLegerPeers)')
+  change('move', 'change the peer address of a node')
+    .requiredOption('--address <host:port>', 'peer address of the node, as in dLegerPeers')
     .action((flags: ChangeFlags & { readonly address: string }) =>
       make({ ...flags, timeout: 0 }, { change: 'move', id: flags.id, place: flags.address }, io),
     )
-  withTimeout(change('promote', 'let a learner vote, once it has caught up')).action((flags: ChangeFlags) =>
+  withTimeout(change('promote', 'promote a learner to a voter after it has caught up')).action((flags: ChangeFlags) =>
     make(flags, { change: 'promote', id: flags.id }, io),
   )
-  change('remove', 'take a node out, for good; a leader hands leadership over first').action((flags: ChangeFlags) =>
+  change('remove', 'remove a node permanently; a leader transfers leadership first').action((flags: ChangeFlags) =>
     make({ ...flags, timeout: 0 }, { change: 'remove', id: flags.id }, io),
   )
-  withTimeout(change('replace', 'take a node out, dead or alive, and let a learner vote in its place, in one change'))
-    .requiredOption('--with <node>', 'the learner that takes its place')
+  withTimeout(change('replace', 'atomically replace a voter, running or not, with a learner'))
+    .requiredOption('--with <node>', 'ID of the learner to promote')
     .action((flags: ChangeFlags & { readonly with: string }) =>
       make(flags, { change: 'replace', id: flags.id, by: flags.with }, io),
     )
@@ -62,7 +62,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
 function withTimeout(command: Command): Command {
   return command.option(
     '--timeout <seconds>',
-    'how long it may take to catch up',
+    'maximum time to wait for the learner to catch up',
     integerArgument(0, MAX_TIMEOUT_SECONDS),
     60,
   )
@@ -84,13 +84,14 @@ async function make({ timeout, ...flags }: ChangeFlags, change: GroupChange, io:
 function sentenceOf(change: GroupChange, { broker, members }: GroupMembers): string {
   const { id } = change
   if (change.change === 'add') {
-    if (members.some((row) => row.id === id && row.role === 'voter')) return `${id} votes in ${broker} already`
-    return `${id} is a learner of ${broker}: start it with a file that names the group and itself, then promote it`
+    if (members.some((row) => row.id === id && row.role === 'voter')) return `${id} is already a voter in ${broker}`
+    return `added ${id} to ${broker} as a learner; start it with dLegerSelfId=${id} and all members in dLegerPeers, then promote it`
   }
-  if (change.change === 'move') return `${id} is looked for at ${change.place} by the others of ${broker}`
-  if (change.change === 'promote') return `${id} votes in ${broker}`
-  if (change.change === 'remove') return `${id} is out of ${broker} for good: it stops, and its folder can be deleted`
-  return `${change.by} votes in ${broker} in the place of ${id}, which is out for good`
+  if (change.change === 'move') return `changed the peer address of ${id} in ${broker} to ${change.place}`
+  if (change.change === 'promote') return `promoted ${id} to a voter in ${broker}`
+  if (change.change === 'remove')
+    return `removed ${id} from ${broker}; the node shuts down and its data directory can be deleted`
+  return `replaced ${id} with ${change.by} in ${broker}`
 }
 
 async function show(members: GroupMembers, { json = false }: MemberFlags, io: ClientIo): Promise<void> {
@@ -110,7 +111,7 @@ async function show(members: GroupMembers, { json = false }: MemberFlags, io: Cl
     row.lagEntries,
     row.isLeader ? '–' : `${row.lastContactMs} ms ago`,
   ])
-  await print(io, table(['node', 'role', 'address for peers', 'filled', 'lag entries', 'heard'], rows))
-  if (members.isChanging) note(io, 'a change is under way')
-  if (members.removed.length > 0) note(io, `removed, never used again: ${members.removed.join(', ')}`)
+  await print(io, table(['node', 'role', 'peer address', 'filled', 'lag entries', 'heard'], rows))
+  if (members.isChanging) note(io, 'a membership change is in progress')
+  if (members.removed.length > 0) note(io, `removed (IDs cannot be reused): ${members.removed.join(', ')}`)
 }

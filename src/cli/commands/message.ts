@@ -37,28 +37,28 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   const message = program
     .command('message')
     .summary('find stored messages by id, key, time or place')
-    .description('Stored messages, whoever consumed them.')
+    .description('Look up stored messages without consuming them.')
   const command = (words: string, description: string): Command =>
     message.command(words).description(description).addOption(namesrvOption())
-  command('show <id>', 'show one message with its properties and its body')
-    .option('-t, --topic <topic>', 'its topic; needed for the id that its producer gave it')
+  command('show <id>', 'show the properties and body of a message by ID')
+    .option('-t, --topic <topic>', 'topic of the message; required for a producer-generated message ID')
     .addOption(jsonOption())
     .action((id: string, flags: Flags & { readonly topic?: string }) => showById(id, flags, io))
-  command('get', 'show the message at a place of a queue')
+  command('get', 'show the message at a queue offset')
     .requiredOption('-t, --topic <topic>', 'topic')
     .requiredOption('--broker <name>', 'broker group, for example broker-a')
-    .requiredOption('--queue <n>', 'queue of the topic there', OFFSETS)
+    .requiredOption('--queue <n>', 'queue ID', OFFSETS)
     .requiredOption('--offset <n>', 'queueOffset', OFFSETS)
     .addOption(jsonOption())
     .action((flags: PlaceFlags) => showAt(flags, io))
-  command('trace <id>', 'show who sent a message and who handled it, as clients with trace: true told it')
+  command('trace <id>', 'show the trace of a message; requires clients with trace: true')
     .addOption(jsonOption())
     .action((id: string, flags: Flags) => trace(id, flags, io))
-  span(command('find', 'list the messages with a key, or with a tag'), 64)
-    .option('-k, --key <key>', 'key of the messages')
-    .option('--tag <tag>', 'tag of the messages')
+  span(command('find', 'find messages by key or tag'), 64)
+    .option('-k, --key <key>', 'message key')
+    .option('--tag <tag>', 'message tag')
     .action((flags: FindFlags, self: Command) => find(flags, self, io))
-  span(command('print', 'print the messages of a topic, queue by queue'), 1_000).action((flags: SpanFlags) =>
+  span(command('print', 'print the messages of a topic, one queue at a time'), 1_000).action((flags: SpanFlags) =>
     printAll(flags, io),
   )
 }
@@ -66,18 +66,18 @@ export function register(program: Command, io: ClientIo = processIo()): void {
 function span(command: Command, count: number): Command {
   return command
     .requiredOption('-t, --topic <topic>', 'topic')
-    .option('--from <time>', 'stored at this time or later', timeArgument)
-    .option('--to <time>', 'stored before this time', timeArgument)
-    .option('--count <n>', 'at most so many', integerArgument(1, 1_000_000), count)
-    .option('--json', 'one JSON object per message')
+    .option('--from <time>', 'earliest store time, inclusive (ISO 8601)', timeArgument)
+    .option('--to <time>', 'latest store time, exclusive (ISO 8601)', timeArgument)
+    .option('--count <n>', 'maximum number of messages', integerArgument(1, 1_000_000), count)
+    .option('--json', 'print one JSON object per message')
 }
 
 function showById(id: string, { topic, ...flags }: Flags & { readonly topic?: string }, io: ClientIo): Promise<void> {
   return withConnection(flags, io, async (at) => {
     const found = await new Messages(at).byId(id, topic)
     if (found === undefined) {
-      const hint = topic === undefined ? '; the id that a producer gave is found with --topic' : ` in ${topic}`
-      throw new Error(`there is no message ${id}${hint}`)
+      const hint = topic === undefined ? '; specify --topic to look up a producer-generated ID' : ` in topic ${topic}`
+      throw new Error(`message ${id} not found${hint}`)
     }
     await show(found, flags, io)
   })
@@ -86,20 +86,20 @@ function showById(id: string, { topic, ...flags }: Flags & { readonly topic?: st
 function showAt({ topic, broker, queue, offset, ...flags }: PlaceFlags, io: ClientIo): Promise<void> {
   return withConnection(flags, io, async (at) => {
     const found = await new Messages(at).at({ topic, brokerName: broker, queueId: queue }, offset)
-    if (found === undefined) throw new Error(`there is no message at ${offset} of ${topic}/${queue} at ${broker}`)
+    if (found === undefined) throw new Error(`no message at offset ${offset} of queue ${topic}/${queue} on ${broker}`)
     await show(found, flags, io)
   })
 }
 
 async function find(asked: FindFlags, command: Command, io: ClientIo): Promise<void> {
   const { topic, key, tag, from, to, count, ...flags } = asked
-  if ((key === undefined) === (tag === undefined)) misused(command, 'either --key or --tag is wanted')
+  if ((key === undefined) === (tag === undefined)) misused(command, 'specify exactly one of --key and --tag')
   return withConnection(flags, io, async (at) => {
     const query = { topic, fromMs: from?.getTime(), toMs: to?.getTime(), max: count }
     const messages = new Messages(at)
     const found = key === undefined ? messages.byTag({ ...query, tag: tag ?? '' }) : messages.byKey({ ...query, key })
     if (flags.json !== true && (await found).length === 0) {
-      return note(io, `no message has that ${key === undefined ? 'tag' : 'key'}`)
+      return note(io, `no messages found with that ${key === undefined ? 'tag' : 'key'}`)
     }
     await list(await found, flags, io)
   })
@@ -110,7 +110,7 @@ function printAll({ topic, from, to, count, ...flags }: SpanFlags, io: ClientIo)
     let printed = 0
     const query = { topic, fromMs: from?.getTime(), toMs: to?.getTime() }
     for await (const message of new Messages(at).range(query)) {
-      if (printed === count) return note(io, `there are more than ${count}`)
+      if (printed === count) return note(io, `output limited to ${count} messages; use --count to see more`)
       await print(io, flags.json === true ? `${messageJson(message)}\n` : `${placeOf(message)}  ${textOf(message)}\n`)
       printed += 1
     }
@@ -123,14 +123,15 @@ function trace(id: string, { json = false, ...flags }: Flags, io: ClientIo): Pro
     const events = await traceOf(at, id)
     if (json)
       return print(io, `${JSON.stringify(events.map(({ what: event, ...details }) => ({ event, ...details })))}\n`)
-    if (events.length === 0) return note(io, `nothing is told of ${id}: clients that are made with trace: true tell it`)
+    if (events.length === 0)
+      return note(io, `no trace found for ${id}; only clients created with trace: true record traces`)
     const rows = events.map(({ what, atMs, group, isSuccess, costMs, redeliveries, storeHost }) => [
       new Date(atMs).toISOString(),
       what,
       group,
       isSuccess === undefined ? '–' : isSuccess ? 'well' : 'badly',
       costMs === undefined ? '–' : `${costMs} ms`,
-      storeHost ?? (redeliveries === undefined ? '–' : `${redeliveries} times before`),
+      storeHost ?? (redeliveries === undefined ? '–' : `redeliveries: ${redeliveries}`),
     ])
     await print(io, table(['time', 'what', 'group', 'ended', 'took', 'more'], rows))
   })
@@ -154,7 +155,7 @@ async function show(message: ReceivedMessage, { json = false }: Flags, io: Clien
   if (json) return print(io, `${messageJson(message)}\n`)
   const rows = [
     ['id', message.messageId],
-    ['place', `${message.storedTopic}/${message.queueId} at ${message.brokerName}, ${message.queueOffset}`],
+    ['place', `${message.storedTopic}/${message.queueId} on ${message.brokerName}, offset ${message.queueOffset}`],
     ['offset id', message.offsetMessageId],
     ['born', new Date(message.bornTimestampMs).toISOString()],
     ['stored', new Date(message.storeTimestampMs).toISOString()],
@@ -170,7 +171,7 @@ function placeOf({ brokerName, queueId, queueOffset }: ReceivedMessage): string 
   return `${brokerName}/${queueId}/${queueOffset}`
 }
 
-/** In one line, whatever it holds. */
+/** Escapes the body so that it prints on one line. */
 function textOf(message: ReceivedMessage): string {
   return JSON.stringify(bodyBytes(message).toString()).slice(1, -1)
 }

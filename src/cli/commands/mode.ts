@@ -23,28 +23,36 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .command('mode')
     .summary('show or change when a broker group acknowledges a send')
     .description(
-      'When a broker group acknowledges a send: what counts as held, and by whom (docs/concepts/durability.md).',
+      'The flush and replication modes of a broker group determine when a send is acknowledged (docs/concepts/durability.md).',
     )
   mode
     .command('show')
-    .description('show the mode of every broker group')
+    .description('show the modes of each broker group')
     .addOption(namesrvOption())
-    .option('--broker <name>', 'only this broker group')
+    .option('--broker <name>', 'limit to this broker group')
     .addOption(jsonOption())
     .action((flags: ShowFlags) => withAdmin(flags, io, (admin) => show(admin, flags, io)))
   mode
     .command('set')
-    .description('change the mode of a broker group, on all its nodes at once')
+    .description('change the modes on all nodes of a broker group')
     .addOption(namesrvOption())
     .requiredOption('--broker <name>', 'broker group, for example broker-a')
-    .addOption(new Option('--flush <mode>', 'held: on the medium (sync) or written (async)').choices(['sync', 'async']))
     .addOption(
-      new Option('--replication <mode>', 'by a majority (sync) or the leader (async)').choices(['sync', 'async']),
+      new Option(
+        '--flush <mode>',
+        'acknowledge after fsync (sync) or after the write to the page cache (async)',
+      ).choices(['sync', 'async']),
+    )
+    .addOption(
+      new Option(
+        '--replication <mode>',
+        'wait for a majority of the nodes (sync) or only for the leader (async)',
+      ).choices(['sync', 'async']),
     )
     .addOption(jsonOption())
     .action((flags: SetFlags, command: Command) => {
       if (flags.flush === undefined && flags.replication === undefined) {
-        misused(command, 'nothing to change: give --flush, --replication or both')
+        misused(command, 'specify --flush, --replication or both')
       }
       return withAdmin(flags, io, (admin) => set(admin, flags, io))
     })
@@ -55,7 +63,7 @@ async function show(admin: Admin, { broker, json = false }: ShowFlags, io: Clien
   if (json) return print(io, `${JSON.stringify(modes)}\n`)
   const rows = modes.map(({ brokerName, flush, replication, isFlushing }) => [
     brokerName,
-    `${flush}${flush === 'async' && isFlushing ? ' (flushing: no member can be spared)' : ''}`,
+    `${flush}${flush === 'async' && isFlushing ? ' (temporarily sync: the group cannot tolerate another node failure)' : ''}`,
     replication,
   ])
   await print(io, table(['broker', 'flush', 'replication'], rows))

@@ -21,9 +21,9 @@ export function register(program: Command): void {
   program
     .command('namesrv')
     .summary('start a name server')
-    .description('Starts one name server on port 9876, or as a .properties file with RocketMQ’s keys says.')
-    .option('-c, --configFile <file>', 'the .properties file; default: ~/namesrv/namesrv.properties, if it exists')
-    .option('-p, --printConfigItem', 'print every key with its value and what becomes of it, and start nothing')
+    .description('Start a name server. It listens on port 9876 unless a RocketMQ .properties file sets listenPort.')
+    .option('-c, --configFile <file>', 'configuration file (default: ~/namesrv/namesrv.properties, if it exists)')
+    .option('-p, --printConfigItem', 'print the effective configuration and exit')
     // mqnamesrv accepts and ignores these.
     .addOption(new Option('-n, --namesrvAddr <addresses>').hideHelp())
     .allowExcessArguments()
@@ -62,6 +62,6 @@ async function run(flags: NamesrvFlags, args: readonly string[], verbose: boolea
   await signal.asked
   await namesrv.close()
   log.info({}, 'stopped')
-  // What still holds the event loop (a client's half-open socket) must not hold the process.
+  // Open handles, such as a half-open client socket, must not delay the exit.
   process.exit(0)
 }

@@ -14,8 +14,8 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .command('permission')
     .summary('take a broker group out of the routes of producers, or put it back')
     .description(
-      'Whether name servers tell producers to write to a broker group; consumers go on reading it. It holds until another ' +
-        'node leads the group or a name server is started anew; for longer: raftmq config set --broker NAME brokerPermission=4.',
+      'Control whether name servers route producers to a broker group. Consumers are not affected. The change lasts until the next ' +
+        'leader change or name server restart. To make it permanent, run: raftmq config set --broker NAME brokerPermission=4',
     )
   const command = (name: string, description: string, isAllowed: boolean): Command =>
     permission
@@ -27,10 +27,10 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       .action(({ broker, ...flags }: PermissionFlags) =>
         withConnection(flags, io, async (at) => {
           const topics = await new NameServers(at).allowWrites(broker, isAllowed)
-          const line = `${broker}: ${isAllowed ? 'written to again' : 'not written to any more'}, ${counted(topics, 'topic')}`
+          const line = `${broker}: ${isAllowed ? 'write permission restored' : 'write permission revoked'}, ${counted(topics, 'topic')}`
           await tell(io, flags, line, { command: `permission ${name}`, broker, topics })
         }),
       )
-  command('wipe', 'producers write elsewhere from now on', false)
-  command('restore', 'producers write to it again', true)
+  command('wipe', 'revoke write permission, so that producers use other broker groups', false)
+  command('restore', 'restore write permission', true)
 }

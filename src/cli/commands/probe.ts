@@ -32,16 +32,16 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .command('probe')
     .summary('send messages and say how long each took: to a topic, or to every broker group')
     .description(
-      'Sends messages one after the other and says how long each took: to the queues of --topic in turn, or without it to ' +
-        'the topic that every broker group has under its own name, which nobody consumes. Exit code 1 when one was not ' +
-        'stored: with --count 1 it is a health check.',
+      'Send test messages one at a time and print the latency of each. Messages go round-robin to the queues of --topic or, by default, to ' +
+        'the system topic named after each broker group. Exits with code 1 if any send ' +
+        'fails, so --count 1 can serve as a health check.',
     )
     .addOption(namesrvOption())
-    .option('-t, --topic <topic>', 'topic; the messages stay in it')
-    .option('--broker <name>', 'only this broker group')
-    .option('--cluster <name>', 'only the broker groups of this cluster')
-    .option('--count <n>', 'messages to each broker group', integerArgument(1, 100_000), 10)
-    .option('--size <bytes>', 'body of each', integerArgument(1, 4_194_304), 128)
+    .option('-t, --topic <topic>', 'topic to send to; the test messages remain in it')
+    .option('--broker <name>', 'limit to this broker group')
+    .option('--cluster <name>', 'limit to this cluster')
+    .option('--count <n>', 'messages per broker group', integerArgument(1, 100_000), 10)
+    .option('--size <bytes>', 'message body size', integerArgument(1, 4_194_304), 128)
     .addOption(jsonOption())
     .action((flags: ProbeFlags) => withConnection(flags, io, (at) => probe(at, flags, io)))
 }
@@ -75,10 +75,11 @@ async function probe(at: AdminConnection, flags: ProbeFlags, io: ClientIo): Prom
   const sumMs = stored.reduce((sum, { milliseconds }) => sum + milliseconds, 0)
   const mean = stored.length === 0 ? '' : `, ${(sumMs / stored.length).toFixed(2)} ms on average`
   note(io, `${stored.length} of ${attempts.length} stored${mean}`)
-  if (stored.length < attempts.length) throw new Error(`${attempts.length - stored.length} were not stored`)
+  if (stored.length < attempts.length)
+    throw new Error(`${attempts.length - stored.length} of ${attempts.length} sends failed`)
 }
 
-/** The queues to send to, by broker group. */
+/** The writable queues of each selected broker group. */
 async function queuesOf(
   at: AdminConnection,
   { topic, broker, cluster }: ProbeFlags,
@@ -86,14 +87,16 @@ async function queuesOf(
   const brokers = await at.brokersOf({ broker, cluster })
   const targets: MessageQueue[][] = []
   for (const { brokerName } of brokers) {
-    // RocketMQ's brokers and these have a topic of their own name (TopicConfigManager).
+    // Every broker has a topic named after it (RocketMQ TopicConfigManager).
     const route = await at.existing(topic ?? brokerName)
     const queues = route.writeQueues.filter((queue) => queue.brokerName === brokerName).sort(compareQueues)
     if (queues.length > 0) targets.push(queues)
   }
   if (targets.length > 0) return targets
   throw new Error(
-    topic === undefined ? 'no broker group has a queue to write to' : `${topic} has no queue to write to there`,
+    topic === undefined
+      ? 'no broker group has a writable queue'
+      : `topic ${topic} has no writable queue on the selected broker groups`,
   )
 }
 

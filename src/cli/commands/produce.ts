@@ -12,7 +12,7 @@ interface ProduceFlags {
   readonly key?: string
 }
 
-/** Lines that may wait for their acknowledgement, and their bytes: what a slow disk stores while a send has time. */
+/** Limits unacknowledged sends to what a slow disk can store within the send timeout. */
 const WINDOW = { maxInFlight: 1_000, maxInFlightBytes: 16 * 1024 * 1024 } as const
 
 export function register(program: Command, io: ClientIo = processIo()): void {
@@ -25,8 +25,8 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .argument('[messages...]', 'message bodies')
     .addOption(namesrvOption())
     .requiredOption('-t, --topic <topic>', 'topic')
-    .option('--tag <tag>', 'tag of every message')
-    .option('--key <key>', 'key of every message')
+    .option('--tag <tag>', 'tag to set on every message')
+    .option('--key <key>', 'key to set on every message')
     .action((messages: readonly string[], flags: ProduceFlags) => produce(messages, flags, io))
 }
 
@@ -47,8 +47,8 @@ async function produce(messages: readonly string[], flags: ProduceFlags, io: Cli
       acknowledged += 1
       return
     }
-    // There may be no end, as of `tail -f`.
-    if (failed === 0) note(io, `not acknowledged, and it goes on: ${error.message}`)
+    // Report the first failure immediately, because the input may never end (`tail -f`).
+    if (failed === 0) note(io, `send failed, continuing: ${error.message}`)
     failed += 1
     firstFailure ??= error
   }
@@ -62,7 +62,8 @@ async function produce(messages: readonly string[], flags: ProduceFlags, io: Cli
   const seconds = (io.clock.monotonicMs() - startMs) / 1_000
   const rate = seconds > 0 ? `, ${Math.round(acknowledged / seconds)}/s` : ''
   note(io, `${counted(acknowledged, 'message')} acknowledged in ${seconds.toFixed(1)} s${rate}`)
-  if (failed > 0) throw new Error(`${failed} not acknowledged; the first: ${errorMessage(firstFailure)}`)
+  if (failed > 0)
+    throw new Error(`failed to send ${counted(failed, 'message')}; first error: ${errorMessage(firstFailure)}`)
 }
 
 /** The non-empty lines of standard input, byte for byte. */

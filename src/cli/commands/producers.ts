@@ -13,16 +13,16 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   program
     .command('producers')
     .summary('list the producers that are connected')
-    .description('The producers that are connected, by their groups.')
+    .description('List the connected producers and their producer groups.')
     .addOption(namesrvOption())
-    .option('-g, --group <group>', 'only of this producer group')
+    .option('-g, --group <group>', 'limit to this producer group')
     .addOption(jsonOption())
     .action(({ group, json = false, ...flags }: ProducersFlags) =>
       withConnection(flags, io, async (at) => {
         const all = await new BrokerStats(at).producers()
         const found = all.filter((producer) => group === undefined || producer.group === group)
         if (json) return print(io, `${JSON.stringify(found)}\n`)
-        if (found.length === 0) return note(io, 'no producer is connected')
+        if (found.length === 0) return note(io, 'no connected producers')
         const rows = found.map((row) => [row.group, row.clientId, row.address, row.language, row.brokerName])
         await print(io, table(['group', 'client', 'address', 'language', 'broker'], rows))
       }),

@@ -18,13 +18,15 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   program
     .command('queue')
     .summary('show where in the log the messages of a queue are')
-    .description('The units of a queue as its leader has them: where in the CommitLog each message is, and how long.')
+    .description(
+      'Show the consume queue entries on the leader: the CommitLog offset, size and tag hash of each message.',
+    )
     .addOption(namesrvOption())
     .requiredOption('-t, --topic <topic>', 'topic')
     .requiredOption('--broker <name>', 'broker group, for example broker-a')
-    .requiredOption('--queue <n>', 'queue of the topic there', integerArgument(0, 65_535))
-    .option('--from <n>', 'first queueOffset', integerArgument(0, Number.MAX_SAFE_INTEGER), 0)
-    .option('--count <n>', 'at most so many', integerArgument(1, 10_000), 10)
+    .requiredOption('--queue <n>', 'queue ID', integerArgument(0, 65_535))
+    .option('--from <n>', 'first queue offset', integerArgument(0, Number.MAX_SAFE_INTEGER), 0)
+    .option('--count <n>', 'maximum number of entries', integerArgument(1, 10_000), 10)
     .addOption(jsonOption())
     .action((flags: QueueFlags) => show(flags, io))
 }
@@ -35,8 +37,8 @@ function show({ topic, broker, queue: queueId, from, count, json = false, ...fla
     const found = await queueUnits(at, { queue, from, count })
     if (json) return print(io, `${JSON.stringify({ ...queue, ...found })}\n`)
     const { minQueueOffset, maxQueueOffset, units } = found
-    note(io, `${topic}/${queueId} at ${broker} holds ${minQueueOffset} up to ${maxQueueOffset}`)
-    if (units.length === 0) return note(io, `nothing is at ${from}`)
+    note(io, `${topic}/${queueId} on ${broker}: min offset ${minQueueOffset}, max offset ${maxQueueOffset}`)
+    if (units.length === 0) return note(io, `no entries at offset ${from}`)
     const rows = units.map((unit) => [unit.queueOffset, unit.offset, unit.bytes, unit.tagsCode])
     await print(io, table(['queue offset', 'offset', 'bytes', 'tags code'], rows))
   })

@@ -16,7 +16,7 @@ interface AloneFlags {
   readonly json?: boolean
 }
 
-/** A machine that is there takes a connection at once; one that is not may never refuse it. */
+/** A running host accepts connections quickly; an unreachable one may never respond. */
 const CONNECT_MS = 2_000
 
 export async function recoverAlone(flags: AloneFlags, io: ClientIo): Promise<void> {
@@ -29,17 +29,20 @@ export async function recoverAlone(flags: AloneFlags, io: ClientIo): Promise<voi
     const there = await othersThere(copy, options, io.clock)
     note(io, describe(nodeId, brokerName, copy))
     if (there.length > 0)
-      note(io, `STILL THERE: ${there.join(', ')}. If these are its nodes, start ${nodeId} beside them instead.`)
+      note(
+        io,
+        `WARNING: other nodes are reachable: ${there.join(', ')}. If they belong to this group, start ${nodeId} normally instead.`,
+      )
     const isSafe = copy.flaws.length === 0 && there.length === 0
     const unsaid = [...(unsafe || isSafe ? [] : ['--unsafe']), ...(confirm ? [] : ['--confirm'])]
-    const left = `Nothing was changed. To go on with this copy alone: add ${unsaid.join(' ')}`
+    const left = `Nothing was changed. To recover from this replica, add ${unsaid.join(' ')}`
     if (!confirm) return note(io, left)
     if (unsaid.length > 0) throw new Error(left)
     const { others, isAlone } = copy
     await copy.goOnAlone()
     const line = isAlone
-      ? `${nodeId} goes on without what has rotted: start it`
-      : `${nodeId} is the only voter of ${brokerName} now: start it, then add others (raftmq member add)`
+      ? `discarded the corrupt entries of ${nodeId}; you can now start it`
+      : `${nodeId} is now the only voter in ${brokerName}; start it, then add nodes with raftmq member add`
     await tell(io, flags, line, { command: 'recover', broker: brokerName, nodes: [nodeId], removed: others })
   } finally {
     await copy.close()
@@ -48,30 +51,32 @@ export async function recoverAlone(flags: AloneFlags, io: ClientIo): Promise<voi
 
 function describe(id: string, broker: string, copy: SingleNodeRecovery): string {
   const { end, flaws, membership, others, lacks, lackedBytes, isAlone } = copy
-  const state = flaws.length === 0 ? 'whole' : 'not whole'
+  const state = flaws.length === 0 ? 'whole' : 'incomplete'
   const row = [id, state, end.term, end.index, new Date(end.timestampMs).toISOString()]
   const voters = [...new Set([...membership.voters, ...membership.outgoing])].join(', ')
   const entries = lacks.map(({ first, last }) => (first === last ? String(first) : `${first} to ${last}`)).join(', ')
   return [
     table(['node', 'log', 'term', 'last index', 'stored'], [row]).trimEnd(),
-    ...flaws.map((flaw) => `Not whole: ${flaw}.`),
+    ...flaws.map((flaw) => `The log is incomplete: ${flaw}.`),
     ...(lacks.length === 0
       ? []
       : [
-          `LOST if you go on: entries ${entries} (${bytesText(lackedBytes)}), which ${id} has yet to apply: their messages, and what ` +
-            'they changed of topics, groups and offsets.',
+          `DATA LOSS if you continue: entries ${entries} (${bytesText(lackedBytes)}), which ${id} has not applied, including their messages and ` +
+            'their changes to topics, groups and offsets.',
         ]),
     ...(isAlone
       ? []
       : [
-          `Where a majority of the voters (${voters}) can still be started, start it instead: then nothing is lost.`,
-          `LOST if you go on: whatever ${broker} acknowledged behind that entry; consumers may have seen it already.`,
-          `Out for good if you go on, whatever they have: ${others.join(', ')}.`,
+          `If a majority of the voters (${voters}) can still be started, start them instead to avoid data loss.`,
+          `DATA LOSS if you continue: everything ${broker} acknowledged after the last index above. Consumers may already have received those messages.`,
+          `These nodes will be removed permanently, regardless of their data: ${others.join(', ')}.`,
         ]),
   ].join('\n')
 }
 
-/** Of the others those where something takes connections: their nodes may run, and go on without any loss. */
+/**
+ * The other members whose peer ports accept connections. If they are running, the group may recover without data loss.
+ */
 async function othersThere(
   { membership, others }: SingleNodeRecovery,
   { dialPeers }: BrokerOptions,

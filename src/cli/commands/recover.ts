@@ -26,14 +26,14 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         "Run it on that node's machine while the node is stopped (docs/operations/membership.md).",
     )
     .addOption(namesrvOption())
-    .option('--broker <name>', 'broker group whose majority runs, for example broker-a')
-    .addOption(new Option('--force-single-node', 'go on with one node, which does not run').conflicts('broker'))
+    .option('--broker <name>', 'broker group to recover; a majority of its nodes must be running')
+    .addOption(new Option('--force-single-node', 'rebuild the group from one stopped node').conflicts('broker'))
     .option('-c, --configFile <file>', "with --force-single-node: the node's .properties file")
     .option(
       '--unsafe',
       'accept that acknowledged messages may be lost; always required with --broker, and with --force-single-node if the log is incomplete or other nodes are reachable',
     )
-    .option('--confirm', 'do it; without it, only what would be done is said')
+    .option('--confirm', 'perform the recovery (default: dry run)')
     .addOption(jsonOption())
     .action((flags: RecoverFlags, command: Command) => {
       return flags.forceSingleNode === true ? alone(flags, command, io) : recover(flags, command, io)
@@ -41,8 +41,9 @@ export function register(program: Command, io: ClientIo = processIo()): void {
 }
 
 async function alone({ configFile, ...flags }: RecoverFlags, command: Command, io: ClientIo): Promise<void> {
-  if (configFile === undefined) misused(command, 'say which node: -c with the .properties file that it is started with')
-  // It needs the parts of a node, which none of the others do.
+  if (configFile === undefined)
+    misused(command, '--force-single-node requires -c with the .properties file of the node')
+  // Loaded lazily because it depends on the storage engine.
   const { recoverAlone } = await import('./recover-single-node.ts')
   await recoverAlone({ ...flags, configFile }, io)
 }
@@ -50,44 +51,46 @@ async function alone({ configFile, ...flags }: RecoverFlags, command: Command, i
 async function recover(flags: RecoverFlags, command: Command, io: ClientIo): Promise<void> {
   const { broker, unsafe = false, confirm = false } = flags
   if (broker === undefined) misused(command, 'specify --broker, or --force-single-node if only one node survives')
-  if (!unsafe) misused(command, 'acknowledged messages may be lost: say --unsafe')
+  if (!unsafe) misused(command, 'recovery may lose acknowledged messages; add --unsafe to accept this')
   await withAdmin(flags, io, async (admin) => {
     const nodes = (await admin.nodes()).filter(({ brokerName }) => brokerName === broker)
-    if (nodes.length === 0) command.error(`error: no name server knows a broker group ${broker}`)
+    if (nodes.length === 0) command.error(`error: broker group ${broker} is not registered with any name server`)
     const answering = nodes.filter(({ runtime }) => runtime !== undefined)
     const leader = answering.find((node) => valueOf(node, 'role').startsWith('leader'))
-    if (answering.length === 0) command.error(`error: no node of ${broker} answers`)
-    if (leader !== undefined) command.error(`error: ${valueOf(leader, 'nodeId')} leads ${broker}: nothing to recover`)
-    // An empty disk has no vote until a leader has filled it.
+    if (answering.length === 0) command.error(`error: no node of ${broker} responded`)
+    if (leader !== undefined)
+      command.error(`error: ${broker} already has a leader (${valueOf(leader, 'nodeId')}); no recovery is needed`)
+    // A node with an empty disk cannot vote until it completes its initial sync.
     const voting = answering.filter((node) => !isEmpty(node))
     const voters = valueOf(voting[0] ?? answering[0], 'voters').split(',')
     const missing = voters.filter((id) => !voting.some((node) => valueOf(node, 'nodeId') === id))
     if (2 * missing.length >= voters.length) {
-      // What they are told holds until somebody leads: the next to come back would be one of those who decide, whatever it lacks.
+      // The override stays active until a leader is elected. Without a majority now, the next node to return would help
+      // decide the election, however incomplete its log is.
       const there = voters.filter((id) => !missing.includes(id)).join(', ')
       const empty = answering.filter(isEmpty).map((node) => valueOf(node, 'nodeId'))
-      const voteless = empty.length === 0 ? '' : `. Without a vote, as the disk is empty: ${empty.join(', ')}`
+      const voteless = empty.length === 0 ? '' : `. These nodes have empty disks and cannot vote: ${empty.join(', ')}`
       command.error(
         `error: the available voters (${there}) are not a majority of the voters (${voters.join(', ')}), so no leader can be elected. Nothing was ` +
           `changed. Start more nodes and retry${voteless}. If no other node can be restored, use --force-single-node`,
       )
     }
     note(io, describe(answering, voters, missing))
-    if (!confirm) return note(io, 'Nothing was changed. To go on without what is missing: add --confirm')
+    if (!confirm) return note(io, 'Nothing was changed. To recover and accept the data loss, add --confirm')
     const untold = await tellAll(admin, voting)
     const ids = voting.map((node) => valueOf(node, 'nodeId')).filter((id) => !untold.has(id))
     const line =
       untold.size === 0
-        ? `${ids.join(', ')}: the best of these logs is elected now`
-        : `told: ${ids.length === 0 ? 'nobody' : ids.join(', ')}`
+        ? `${ids.join(', ')} will now elect the node with the most complete log`
+        : `recovery enabled on: ${ids.length === 0 ? 'no nodes' : ids.join(', ')}`
     await tell(io, flags, line, { command: 'recover', broker, nodes: ids })
     if (untold.size === 0) return
-    const reasons = [...untold].map(([id, reason]) => `${id} was not told (${reason})`)
-    command.error(`error: ${reasons.join('; ')}: if nobody leads ${broker} soon, say it again`)
+    const reasons = [...untold].map(([id, reason]) => `the request to ${id} failed (${reason})`)
+    command.error(`error: ${reasons.join('; ')}. If ${broker} does not elect a leader soon, repeat the command`)
   })
 }
 
-/** Tells every one of them, whichever does not answer. Resolves with those that did not: id → why. */
+/** Sends the override to every node, even if some fail. Resolves with the error messages by node ID. */
 async function tellAll(admin: Admin, nodes: readonly BrokerNode[]): Promise<ReadonlyMap<string, string>> {
   const untold = new Map<string, string>()
   const voters = nodes.map((node) => valueOf(node, 'nodeId'))
@@ -105,21 +108,21 @@ async function tellAll(admin: Admin, nodes: readonly BrokerNode[]): Promise<Read
 function describe(answering: readonly BrokerNode[], voters: readonly string[], missing: readonly string[]): string {
   const rows = answering.map((node) => [
     valueOf(node, 'nodeId'),
-    isEmpty(node) ? 'empty' : valueOf(node, 'trusted') === 'true' ? 'whole' : 'in doubt',
+    isEmpty(node) ? 'empty' : valueOf(node, 'trusted') === 'true' ? 'whole' : 'possibly incomplete',
     valueOf(node, 'term'),
     valueOf(node, 'lastIndex'),
   ])
   const text = table(['node', 'log', 'term', 'last index'], rows)
   if (missing.length === 0) {
     return (
-      `${text}All of ${voters.join(', ')} answer: the group elects by itself, unless the end of a log has rotted.\n` +
-      'LOST if you go on then: whatever that log alone has.'
+      `${text}All voters (${voters.join(', ')}) are available. The group elects a leader automatically unless the tail of a log is corrupt.\n` +
+      'DATA LOSS if you continue: entries that exist only in the corrupt log.'
     )
   }
   return (
-    `${text}${missing.join(', ')} of ${voters.join(', ')} ${missing.length === 1 ? 'is' : 'are'} missing.\n` +
-    'LOST if you go on: whatever was acknowledged and is in no log above, up to what maxUnflushedBytes and ' +
-    'maxUnflushedMs allow on each node in doubt; consumers may have seen it already.'
+    `${text}Missing voters: ${missing.join(', ')} (of ${voters.join(', ')}).\n` +
+    'DATA LOSS if you continue: acknowledged messages that are in none of the logs above, bounded by maxUnflushedBytes and ' +
+    'maxUnflushedMs for each incomplete log. Consumers may already have received those messages.'
   )
 }
 

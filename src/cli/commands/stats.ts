@@ -16,7 +16,7 @@ interface StatsFlags {
 
 interface Row {
   readonly topic: string
-  /** Null: nobody consumes it. */
+  /** Null if the topic has no consumer groups. */
   readonly group: string | null
   readonly lag: number
   readonly inPerSecond: number
@@ -30,11 +30,11 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .command('stats')
     .summary('show what goes in and out, topic by topic and group by group')
     .description(
-      'Messages a second over the last minute, messages of the last 24 hours, and how far groups are behind.',
+      'Show message rates over the last minute, totals over the last 24 hours, and consumer lag for each topic and group.',
     )
     .addOption(namesrvOption())
-    .option('-t, --topic <topic>', 'only this topic')
-    .option('--all', "the system's own topics too")
+    .option('-t, --topic <topic>', 'limit to this topic')
+    .option('--all', 'include system topics')
     .addOption(jsonOption())
     .action((flags: StatsFlags) => withConnection(flags, io, (at) => stats(at, flags, io)))
 }

@@ -28,7 +28,10 @@ interface FollowerStatus {
   readonly lagEntries: number
   readonly lagBytes: number
   readonly lastContactMs: number
-  /** `filling`: its disk was empty, or its log is in doubt, and its vote does not count until it has what was committed. */
+  /**
+   * `filling` during the initial sync: the disk was empty or the log may be incomplete, so the node cannot vote until
+   * it has caught up.
+   */
   readonly state: string
 }
 
@@ -38,7 +41,7 @@ interface NodeStatus {
   readonly id: string | null
   readonly brokerId: number
   readonly pid: number | null
-  /** Of the program that the node runs. */
+  /** The RaftMQ version of the node. */
   readonly version: string | null
   readonly address: string
   readonly role: string
@@ -50,9 +53,9 @@ interface NodeStatus {
   readonly stableIndex: number | null
   readonly flushedOffset: number | null
   readonly bytesOnDisk: number | null
-  /** False: the log may lack what the node acknowledged before its machine went down. */
+  /** False if a power loss may have removed entries that the node had acknowledged. */
   readonly trusted: boolean | null
-  /** True: it takes no writes, and does not lead, until there is room. */
+  /** If true, the node rejects writes and cannot be leader until disk space is freed. */
   readonly diskFull: boolean | null
   readonly clusterId: string | null
   readonly followers: readonly FollowerStatus[]
@@ -62,7 +65,7 @@ interface NodeStatus {
   readonly error: string | null
 }
 
-/** What stands where nobody told. */
+/** Placeholder for unavailable values. */
 const UNKNOWN = '–'
 
 export function register(program: Command, io: ClientIo = processIo()): void {
@@ -70,8 +73,8 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .command('status')
     .summary('show broker groups, nodes, roles, terms and lags')
     .description(
-      'Shows every broker group with its nodes: roles, mode, term, log, lag of the followers, disk. Exit code 1 if a group ' +
-        'has no leader or rival masters, if a name server rejects a node, or if no node answers. `raftmq probe` tests sending.',
+      'Show the nodes of each broker group with their role, term, log position, replication lag and disk usage. Exits with code 1 if a group ' +
+        'has no leader or conflicting masters, if a name server rejects a node, or if no node responds. Use `raftmq probe` to test sending.',
     )
     .addOption(namesrvOption())
     .addOption(jsonOption())
@@ -135,7 +138,10 @@ function nodeStatus(node: BrokerNode): NodeStatus {
   }
 }
 
-/** Of a node that does not say it: one of RocketMQ's; one that does not tell whoever asks; or one that is away. */
+/**
+ * The role of a node that reports none: a stock RocketMQ broker, a node that rejected the request, or an unreachable
+ * node.
+ */
 function roleOfSilent({ brokerId, error, refusedWith }: BrokerNode): string {
   if (error === undefined) return brokerId === 0 ? 'master' : 'slave'
   return refusedWith === undefined ? 'unreachable' : 'refused'
@@ -175,7 +181,7 @@ function describe(nodes: readonly NodeStatus[]): string {
       const leader = answers.find((node) => node.role === 'leader' || (node.brokerId === 0 && node.error === null))
       const members = answers.map((node) => ({ ...node, id: node.id ?? silentId(node, answers, leader) }))
       const isRefused = leader === undefined && answers.some(({ role }) => role === 'refused')
-      const head = isRefused ? `${broker}: refused` : heading(broker, leader)
+      const head = isRefused ? `${broker}: status request rejected` : heading(broker, leader)
       const losses = `${lossText(leader)}${cutQueuesText(answers)}${rottenText(answers)}`
       return `${head}\n${nodeTable(members, leader)}${troubles(members)}${losses}`
     })
@@ -189,18 +195,18 @@ function heading(broker: string, leader: NodeStatus | undefined): string {
   return `${broker} (${leader.cluster})${leader.term === null ? '' : `: term ${leader.term}`}${mode}`
 }
 
-/** The id of a node that does not tell it: of the leader's followers the one that nobody else is. */
+/** Infers the ID of a node that did not report one from the leader's list of followers. */
 function silentId(
   { brokerId }: NodeStatus,
   answers: readonly NodeStatus[],
   leader: NodeStatus | undefined,
 ): string | null {
   const free = (leader?.followers ?? []).map(({ id }) => id).filter((id) => !answers.some((node) => node.id === id))
-  // A follower is registered under the number of its id and one more; a former leader still under 0.
+  // A follower `nK` registers as brokerId K + 1; a former leader may still be registered as 0.
   return free.find((id) => Number(id.slice(1)) + 1 === brokerId) ?? (free.length === 1 ? (free[0] ?? null) : null)
 }
 
-/** Why nodes gave no answer, below their table. */
+/** The errors of nodes that did not respond, printed below the table. */
 function troubles(members: readonly NodeStatus[]): string {
   return members.flatMap((node) => (node.error === null ? [] : [`  ${nodeName(node)}: ${node.error}\n`])).join('')
 }
@@ -209,12 +215,12 @@ function nodeName({ id, brokerId }: NodeStatus): string {
   return id ?? `brokerId ${brokerId}`
 }
 
-/** What the table of a group has of each node. */
+/** A column of the node table. */
 interface Column {
   readonly head: string
-  /** `follower`: what the leader knows of it. */
+  /** `follower` is the leader's view of the node. */
   readonly of: (node: NodeStatus, follower: FollowerStatus | undefined) => string
-  /** The same of a node that the leader knows and no name server does; without it, nothing is known. */
+  /** The cell for a follower that is not registered with a name server. Defaults to `UNKNOWN`. */
   readonly ofAbsent?: (follower: FollowerStatus) => string
 }
 
@@ -224,10 +230,10 @@ const columns: readonly Column[] = [
   { head: 'address', of: ({ address }) => address },
   { head: 'role', of: roleText, ofAbsent: (row) => (heard(row) ? 'not registered' : 'down') },
   { head: 'last index', of: ({ lastIndex }) => shown(lastIndex) },
-  { head: 'committed index', of: ({ commitIndex }) => shown(commitIndex) },
+  { head: 'commit index', of: ({ commitIndex }) => shown(commitIndex) },
   { head: 'flushed bytes', of: ({ flushedOffset }) => shown(flushedOffset) },
   { head: 'lag entries', of: (_node, row) => (row === undefined ? UNKNOWN : lagText(row)), ofAbsent: lagText },
-  { head: 'on disk', of: ({ bytesOnDisk: bytes }) => (bytes === null ? UNKNOWN : bytesText(bytes)) },
+  { head: 'disk usage', of: ({ bytesOnDisk: bytes }) => (bytes === null ? UNKNOWN : bytesText(bytes)) },
   { head: 'version', of: ({ version }) => (version === null || version === '' ? UNKNOWN : version) },
 ]
 
@@ -246,15 +252,17 @@ function nodeTable(members: readonly NodeStatus[], leader: NodeStatus | undefine
 
 function roleText(node: NodeStatus, follower: FollowerStatus | undefined): string {
   if (node.role !== 'unreachable') return `${node.role}${ailments(node, follower)}`
-  return heard(follower) ? 'no answer' : 'down'
+  return heard(follower) ? 'no response' : 'down'
 }
 
 function ailments({ trusted, diskFull }: NodeStatus, follower: FollowerStatus | undefined): string {
-  const log = trusted === false ? ' (log in doubt)' : follower?.state === 'filling' ? ' (being filled)' : ''
+  const log = trusted === false ? ' (log possibly incomplete)' : follower?.state === 'filling' ? ' (initial sync)' : ''
   return `${log}${diskFull === true ? ' (disk full)' : ''}`
 }
 
-/** A node the leader has not heard for so long is down, or cut off: heartbeats are answered many times a second. */
+/**
+ * Followers respond to heartbeats many times per second, so one that is silent for this long is down or partitioned.
+ */
 const SILENT_MS = 2_000
 
 function heard(follower: FollowerStatus | undefined): boolean {

@@ -1,4 +1,3 @@
-/** What `raftmq topic` says of the queues of a topic: how a group would share them, and which an ordered topic keeps. */
 import { InvalidArgumentError, Option } from 'commander'
 import type { Command } from 'commander'
 import { OrderedTopics } from '../../client/admin/ordered-topics.ts'
@@ -24,21 +23,24 @@ interface OrderFlags {
 export function addTopicQueues(topic: Command, io: ClientIo): void {
   topic
     .command('allocate <topic>')
-    .description('show how a group of these clients would share the queues')
+    .description('preview how the queues would be allocated to a set of consumers')
     .addOption(namesrvOption())
-    .requiredOption('--clients <ids>', 'client ids, with "," between them', names)
+    .requiredOption('--clients <ids>', 'comma-separated client IDs', names)
     .addOption(new Option('--strategy <name>', 'how').choices(allocateStrategies).default('averagely'))
     .addOption(jsonOption())
     .action((name: string, flags: ShareFlags) => share(name, flags, io))
   topic
     .command('order <topic>')
-    .description('show or change which queues an ordered topic keeps while a broker group is away')
+    .description(
+      'show or change the fixed queue layout of an ordered topic, which is kept while a broker group is down',
+    )
     .addOption(namesrvOption())
-    .option('--set <queues>', 'for example broker-a:4;broker-b:4')
-    .option('--delete', 'let the queues be those of the broker groups that are there')
+    .option('--set <queues>', 'queues per broker group, e.g. "broker-a:4;broker-b:4"')
+    .option('--delete', 'delete the layout and route to the available broker groups')
     .addOption(jsonOption())
     .action((name: string, flags: OrderFlags, command: Command) => {
-      if (flags.set !== undefined && flags.delete === true) misused(command, 'give --set or --delete, not both')
+      if (flags.set !== undefined && flags.delete === true)
+        misused(command, '--set and --delete cannot be used together')
       return order(name, flags, io)
     })
 }
@@ -46,7 +48,7 @@ export function addTopicQueues(topic: Command, io: ClientIo): void {
 function names(text: string): readonly string[] {
   const found = text.split(',').map((name) => name.trim())
   if (found.every((name) => name !== '')) return found
-  throw new InvalidArgumentError('It is a list such as a,b,c.')
+  throw new InvalidArgumentError('It must be a comma-separated list such as a,b,c.')
 }
 
 function share(topic: string, { clients, strategy, json = false, ...flags }: ShareFlags, io: ClientIo): Promise<void> {
@@ -69,12 +71,16 @@ function share(topic: string, { clients, strategy, json = false, ...flags }: Sha
 }
 
 function order(topic: string, { set, delete: isDeleted, json = false, ...flags }: OrderFlags, io: ClientIo) {
-  const none = `${topic} keeps no queues of its own`
+  const none = `${topic} has no fixed queue layout`
   return withConnection(flags, io, async (at) => {
     const ordered = new OrderedTopics(at)
     if (set !== undefined) {
       await ordered.set(topic, set)
-      return tell(io, { json }, `${topic} keeps ${set}`, { command: 'topic order', topic, queues: set })
+      return tell(io, { json }, `set the queue layout of ${topic} to ${set}`, {
+        command: 'topic order',
+        topic,
+        queues: set,
+      })
     }
     if (isDeleted === true) {
       await ordered.delete(topic)

@@ -43,20 +43,17 @@ const QUEUES = integerArgument(1, 1_024)
 const NEW = { queues: 4, permission: 'rw' } as const
 
 export function register(program: Command, io: ClientIo = processIo()): void {
-  const topic = program
-    .command('topic')
-    .summary('create, list, show or delete topics')
-    .description('Topics of the cluster.')
+  const topic = program.command('topic').summary('create, list, show or delete topics').description('Manage topics.')
   topic
     .command('create <topic>')
-    .description('create a topic, or change of one that is there what is said')
+    .description('create a topic, or update the specified settings of an existing topic')
     .addOption(namesrvOption())
-    .option('--queues <n>', `queues per broker group (of a new topic ${NEW.queues})`, QUEUES)
-    .option('--read-queues <n>', 'queues that consumers read, where it is another number', QUEUES)
-    .option('--write-queues <n>', 'queues that producers write, where it is another number', QUEUES)
-    .option('--broker <name>', 'only in this broker group')
+    .option('--queues <n>', `queues per broker group (default for a new topic: ${NEW.queues})`, QUEUES)
+    .option('--read-queues <n>', 'number of read queues; overrides --queues', QUEUES)
+    .option('--write-queues <n>', 'number of write queues; overrides --queues', QUEUES)
+    .option('--broker <name>', 'limit to this broker group')
     .addOption(
-      new Option('--permission <p>', `what clients may do (of a new topic ${NEW.permission})`).choices([
+      new Option('--permission <p>', `client permission (default for a new topic: ${NEW.permission})`).choices([
         'r',
         'w',
         'rw',
@@ -64,9 +61,9 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     )
     .option(
       '--ordered',
-      'its order is kept: name servers with orderMessageEnable keep its queues, so that producers write no other while a group is away',
+      'mark the topic as ordered; name servers with orderMessageEnable keep its queue layout fixed while a broker group is down',
     )
-    .option('--no-ordered', 'it is not kept any more')
+    .option('--no-ordered', 'remove the ordered flag')
     .addOption(
       new Option(
         '--type <type>',
@@ -79,18 +76,18 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .command('list')
     .description('list topics')
     .addOption(namesrvOption())
-    .option('--all', "the system's own topics too")
+    .option('--all', 'include system topics')
     .addOption(jsonOption())
     .action((flags: TopicFlags) => withAdmin(flags, io, (admin) => list(admin, flags, io)))
   topic
     .command('show <topic>')
-    .description('show where a topic lives and how full its queues are')
+    .description('show the broker groups and queue offsets of a topic')
     .addOption(namesrvOption())
     .addOption(jsonOption())
     .action((name: string, flags: TopicFlags) => withAdmin(flags, io, (admin) => show(admin, name, flags, io)))
   topic
     .command('delete <topic>')
-    .description('delete a topic with its messages')
+    .description('delete a topic and its messages')
     .addOption(namesrvOption())
     .addOption(jsonOption())
     .action((name: string, flags: TopicFlags) => withAdmin(flags, io, (admin) => remove(admin, name, flags, io)))
@@ -98,7 +95,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
 }
 
 function queuesText(read: number, write: number): string {
-  return read === write ? counted(read, 'queue') : `${read} queues to read, ${write} to write`
+  return read === write ? counted(read, 'queue') : `${read} read queues, ${write} write queues`
 }
 
 async function create(at: AdminConnection, topic: string, flags: CreateFlags, io: ClientIo): Promise<void> {
@@ -113,20 +110,25 @@ async function create(at: AdminConnection, topic: string, flags: CreateFlags, io
   }
   const brokers = await new Admin(at).createTopic({ topic, ...shape, messageType, ...where })
   if (flags.ordered === false && broker === undefined) await new OrderedTopics(at).delete(topic)
-  const line = `${topic}: ${queuesText(shape.readQueues, shape.writeQueues)} in ${brokers.join(', ')}`
+  const line = `${topic}: ${queuesText(shape.readQueues, shape.writeQueues)} on ${brokers.join(', ')}`
   const readBefore = Math.max(0, ...before.map((old) => old.readQueues))
   if (shape.readQueues < readBefore) {
-    const rest = `nobody reads the queues from ${shape.readQueues} on any more, whatever is left in them`
-    note(io, `${rest}: --read-queues ${readBefore} has them read again`)
+    const rest = `warning: queues ${shape.readQueues} and above are no longer consumed, even if they contain messages`
+    note(io, `${rest}; use --read-queues ${readBefore} to consume them again`)
   }
   await tell(io, flags, line, { command: 'topic create', topic, ...shape, type: messageType ?? null, brokers })
 }
 
-/** What is not said stays: a topic that lost queues with its permission would keep what they hold from its consumers. */
+/**
+ * The current value of a setting that was not specified. Resetting it to the default could, for example, hide queues
+ * that still contain messages.
+ */
 function asBefore<Key extends keyof TopicShape>(shapes: readonly TopicShape[], key: Key): TopicShape[Key] | undefined {
   const [value, ...others] = new Set(shapes.map((shape) => shape[key]))
   if (others.length === 0) return value
-  throw new Error('its broker groups differ: say --queues, --permission and --ordered, or --broker')
+  throw new Error(
+    'the topic is configured differently across broker groups; specify --queues, --permission and --ordered, or select one with --broker',
+  )
 }
 
 async function list(admin: Admin, { json = false, all = false }: TopicFlags, io: ClientIo): Promise<void> {
@@ -163,7 +165,7 @@ async function show(admin: Admin, topic: string, { json = false }: TopicFlags, i
     maxOffset - minOffset,
     lastUpdateMs > 0 ? new Date(lastUpdateMs).toISOString() : '–',
   ])
-  await print(io, `${topic}: ${counted(messages, 'message')} in ${counted(stats.length, 'queue')} at ${where}\n`)
+  await print(io, `${topic}: ${counted(messages, 'message')} in ${counted(stats.length, 'queue')} on ${where}\n`)
   await print(io, table(['broker', 'queue', 'first', 'next', 'messages', 'last stored'], rows))
 }
 

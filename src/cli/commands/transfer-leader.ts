@@ -13,10 +13,10 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   program
     .command('transfer-leader')
     .summary('move the leadership of a broker group to another node')
-    .description('Moves the leadership of a broker group to another of its nodes, without a failed request.')
+    .description('Transfer the leadership of a broker group to another node without failing client requests.')
     .addOption(namesrvOption())
     .requiredOption('--broker <name>', 'broker group, for example broker-a')
-    .requiredOption('--to <node>', 'the node that shall lead, for example n1')
+    .requiredOption('--to <node>', 'ID of the new leader, for example n1')
     .addOption(jsonOption())
     .action((flags: TransferFlags) => transfer(flags, io))
 }
@@ -26,6 +26,11 @@ function transfer({ broker, to, ...flags }: TransferFlags, io: ClientIo): Promis
     const startMs = io.clock.monotonicMs()
     await admin.transferLeader({ broker, to })
     const tookMs = Math.round(io.clock.monotonicMs() - startMs)
-    await tell(io, flags, `${broker}: ${to} leads (${tookMs} ms)`, { command: 'transfer-leader', broker, to, tookMs })
+    await tell(io, flags, `${broker}: leadership transferred to ${to} in ${tookMs} ms`, {
+      command: 'transfer-leader',
+      broker,
+      to,
+      tookMs,
+    })
   })
 }

@@ -24,31 +24,33 @@ export function register(program: Command): void {
     .command('up')
     .summary('start a local cluster: a name server and groups of broker nodes')
     .description(
-      'Starts a cluster on this machine: a name server in this process and every broker node in a process of its own, ' +
-        'on 127.0.0.1. Ctrl-C stops it; started again in the same folder, it has its data. The first client port is ' +
-        '--port, the next node of a group is 10 further, the next group 100; peers connect to the port after it.',
+      'Start a local cluster on 127.0.0.1, with a name server in this process and each broker node in a child process. ' +
+        'Ctrl-C stops the cluster; data is kept in --dir across restarts. Client ports start at ' +
+        '--port and increase by 10 per node and by 100 per group. The peer port of a node is its client port + 1.',
     )
+    .option('--nodes <n>', 'nodes per broker group (default: the existing size, or 3)', integerArgument(1, MAX_NODES))
     .option(
-      '--nodes <n>',
-      'nodes of a group; 1 is a single broker (default: as in the folder, else 3)',
-      integerArgument(1, MAX_NODES),
+      '--brokers <n>',
+      'number of broker groups (default: the existing number, or 1)',
+      integerArgument(1, MAX_BROKERS),
     )
-    .option('--brokers <n>', 'broker groups (default: as in the folder, else 1)', integerArgument(1, MAX_BROKERS))
-    .option('--dir <dir>', 'folder of all data', folderArgument, '.raftmq')
-    .option('--namesrv-port <port>', 'port of the name server', integerArgument(1, 65_535), 9876)
+    .option('--dir <dir>', 'data directory', folderArgument, '.raftmq')
+    .option('--namesrv-port <port>', 'name server port', integerArgument(1, 65_535), 9876)
     .option('--port <port>', 'first client port', integerArgument(1, 65_535), 10_911)
     .addOption(
-      new Option('--flush <mode>', 'of a new group: whether a write counts once it is on disk (default: sync)').choices(
-        ['sync', 'async'],
-      ),
+      new Option('--flush <mode>', 'flush mode of new groups: sync acknowledges after fsync (default: sync)').choices([
+        'sync',
+        'async',
+      ]),
     )
     .addOption(
-      new Option('--replication <mode>', 'of a new group: whether a send waits for a majority (default: sync)').choices(
-        ['sync', 'async'],
-      ),
+      new Option(
+        '--replication <mode>',
+        'replication mode of new groups: sync waits for a majority (default: sync)',
+      ).choices(['sync', 'async']),
     )
-    .option('--no-restart', 'leave a node that dies dead')
-    .option('--json', 'print exactly one line of JSON, when ready for traffic')
+    .option('--no-restart', 'do not restart nodes that exit')
+    .option('--json', 'print one line of JSON when the cluster is ready')
     .action(async (flags: UpFlags) => run(flags, program.opts()['verbose'] === true))
 }
 

@@ -33,16 +33,22 @@ const settings = (one: Command): Command =>
   withWhich(one)
     .option('--password <text>', 'the password; visible in the process list and the shell history')
     .addOption(new Option('--password-file <file>', 'read the password from a file').conflicts('password'))
-    .addOption(new Option('--password-stdin', 'read it from standard input').conflicts(['password', 'passwordFile']))
-    .addOption(new Option('--ask-password', 'prompt for it').conflicts(['password', 'passwordFile', 'passwordStdin']))
-    .option('--super', 'may do everything')
-    .addOption(new Option('--normal', 'may do what it has a right to').conflicts('super'))
+    .addOption(
+      new Option('--password-stdin', 'read the password from standard input').conflicts(['password', 'passwordFile']),
+    )
+    .addOption(
+      new Option('--ask-password', 'prompt for the password').conflicts(['password', 'passwordFile', 'passwordStdin']),
+    )
+    .option('--super', 'make the user a super user, who has all permissions')
+    .addOption(new Option('--normal', 'make the user a normal user, who is subject to ACL rules').conflicts('super'))
 
 export function register(program: Command, io: ClientIo = processIo()): void {
   const user = program
     .command('user')
     .summary('list, show, create, change, delete or copy users of brokers that control access')
-    .description('Users of brokers that control access (docs/operations/security.md). Each broker group has its own.')
+    .description(
+      'Manage the users of brokers that have authentication enabled (docs/operations/security.md). Each broker group stores its users separately.',
+    )
   const command = (words: string, description: string): Command =>
     user.command(words).description(description).addOption(namesrvOption()).addOption(jsonOption())
 
@@ -52,7 +58,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         return { username, userType, userStatus }
       })
       if (json) return print(io, `${JSON.stringify(users)}\n`)
-      if (users.length === 0) return note(io, 'there are no users')
+      if (users.length === 0) return note(io, 'no users found')
       const rows = users.map(({ username, userType, userStatus }) => [username, userType, userStatus])
       await print(io, table(['user', 'type', 'status'], rows))
     }),
@@ -60,7 +66,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   withWhich(command('show <name>', 'show one user')).action((name: string, { json = false, ...flags }: UserFlags) =>
     withConnection(flags, io, async (at) => {
       const found = await new Access(at).user(name, flags)
-      if (found === undefined) throw new Error(`there is no user ${name}`)
+      if (found === undefined) throw new Error(`user ${name} does not exist`)
       const rows = Object.entries(found)
         .filter(([, value]) => value !== undefined)
         .map(([key, value]) => [key, String(value)])
@@ -71,32 +77,31 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     withConnection(flags, io, async (at) => {
       const password = await passwordOf(name, { ...flags, askPassword: true }, io)
       await new Access(at).createUser(name, settingsOf(flags, password), flags)
-      await tell(io, flags, `the user ${name} is there`, { command: 'user create', user: name })
+      await tell(io, flags, `created user ${name}`, { command: 'user create', user: name })
     }),
   )
-  settings(command('set <name>', 'change a user; what is not named stays'))
-    .option('--enable', 'is let in')
-    .addOption(new Option('--disable', 'is not let in any more').conflicts('enable'))
+  settings(command('set <name>', 'update the specified settings of a user'))
+    .option('--enable', 'enable the user')
+    .addOption(new Option('--disable', 'disable the user').conflicts('enable'))
     .action((name: string, flags: SettingFlags) =>
       withConnection(flags, io, async (at) => {
         await new Access(at).updateUser(name, settingsOf(flags, await passwordOf(name, flags, io)), flags)
-        await tell(io, flags, `the user ${name} is changed`, { command: 'user set', user: name })
+        await tell(io, flags, `updated user ${name}`, { command: 'user set', user: name })
       }),
     )
-  withWhich(command('delete <name>', 'delete a user, with all that it may do')).action(
-    (name: string, flags: UserFlags) =>
-      withConnection(flags, io, async (at) => {
-        await new Access(at).deleteUser(name, flags)
-        await tell(io, flags, `the user ${name} is deleted`, { command: 'user delete', user: name })
-      }),
+  withWhich(command('delete <name>', 'delete a user and its ACL rules')).action((name: string, flags: UserFlags) =>
+    withConnection(flags, io, async (at) => {
+      await new Access(at).deleteUser(name, flags)
+      await tell(io, flags, `deleted user ${name}`, { command: 'user delete', user: name })
+    }),
   )
-  command('copy [names...]', 'copy users from one broker group to another, all unless some are named')
-    .requiredOption('--from <broker>', 'the group that has them')
-    .requiredOption('--to <broker>', 'the group that is to have them')
+  command('copy [names...]', 'copy users from one broker group to another (default: all users)')
+    .requiredOption('--from <broker>', 'source broker group')
+    .requiredOption('--to <broker>', 'destination broker group')
     .action((names: readonly string[], { from, to, ...flags }: CopyFlags) =>
       withConnection(flags, io, async (at) => {
         const users = await new Access(at).copyUsers(names, from, to)
-        await tell(io, flags, `${counted(users.length, 'user')} copied to ${to}`, {
+        await tell(io, flags, `copied ${counted(users.length, 'user')} to ${to}`, {
           command: 'user copy',
           users,
           from,
@@ -112,7 +117,7 @@ async function passwordOf(name: string, flags: SettingFlags, io: ClientIo): Prom
   if (flags.password !== undefined || flags.askPassword !== true) return flags.password
   if (!isTerminal(io))
     throw new Error('no terminal to prompt for the password: use --password-file or --password-stdin')
-  const [password, again] = await promptSecrets([`New password for ${name}: `, 'Repeat it: '], io)
+  const [password, again] = await promptSecrets([`New password for ${name}: `, 'Confirm password: '], io)
   if (password !== again) throw new Error('the passwords do not match')
   return password
 }

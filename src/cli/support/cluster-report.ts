@@ -1,11 +1,11 @@
-/** What `raftmq up` says when the cluster is ready. Pure. */
+/** Formats the output of `raftmq up` for a cluster that is ready. */
 import type { Mode } from '../../broker/metadata/group-mode.ts'
 import { HOST } from '../../cluster/cluster-plan.ts'
 import type { LocalCluster } from '../../cluster/local-cluster.ts'
 
 type Described = Pick<LocalCluster, 'namesrv' | 'nodes' | 'dir' | 'shape'>
 
-/** The one line of `--json`. */
+/** The `--json` output. */
 export function describeClusterJson({ namesrv, nodes }: Described): string {
   return JSON.stringify({
     namesrv,
@@ -20,7 +20,7 @@ export function describeClusterJson({ namesrv, nodes }: Described): string {
   })
 }
 
-/** The mode of each group, as the log of its leader says. */
+/** The mode of each group as reported by its leader. */
 function modesOf(nodes: Described['nodes']): readonly { readonly broker: string; readonly mode: Mode }[] {
   return nodes.flatMap(({ plan: { broker }, status }) =>
     status?.role === 'leader' && status.mode !== null ? [{ broker, mode: status.mode }] : [],
@@ -29,7 +29,10 @@ function modesOf(nodes: Described['nodes']): readonly { readonly broker: string;
 
 const modeText = ({ flush, replication }: Mode): string => `${flush} flush, ${replication} replication`
 
-/** One warning for each group whose log says another mode than was asked for: the log wins (docs/concepts/durability.md). */
+/**
+ * One warning for each existing group whose stored mode differs from the requested one. The stored mode takes
+ * precedence (docs/concepts/durability.md).
+ */
 export function overruledBy({ namesrv, nodes }: Described, asked: Partial<Mode>): readonly string[] {
   return modesOf(nodes).flatMap(({ broker, mode }) => {
     const options = (['flush', 'replication'] as const)
@@ -37,7 +40,7 @@ export function overruledBy({ namesrv, nodes }: Described, asked: Partial<Mode>)
       .map((key) => `--${key} ${asked[key]}`)
       .join(' ')
     if (options === '') return []
-    const says = `${options} is for new groups, and the log of ${broker} says ${modeText(mode)}`
+    const says = `${options} applies only to new groups; ${broker} uses ${modeText(mode)}`
     return [`${says}. To change it: npx raftmq mode set -n ${namesrv} --broker ${broker} ${options}`]
   })
 }
@@ -49,31 +52,31 @@ export function describeCluster({ namesrv, nodes, dir, shape }: Described): stri
   })
   const leader = nodes.find(({ status }) => status?.role === 'leader')
   const raftmq = 'npx raftmq'
-  const groups = shape.brokers === 1 ? 'one broker group' : `${shape.brokers} broker groups`
-  // Not as many as were planned: some may have left for good.
+  const groups = shape.brokers === 1 ? '1 broker group' : `${shape.brokers} broker groups`
+  // Count the actual nodes, because some planned ones may have been removed.
   const names = nodes.map(({ plan }) => plan.broker)
   const sizes = [...new Set(names)].map((name) => names.filter((other) => other === name).length)
   const [least, most] = [Math.min(...sizes), Math.max(...sizes)]
-  const each = most === 1 ? 'a single node' : least === most ? `${most} nodes` : `${least} to ${most} nodes`
-  const kill = `  kill -9 ${leader?.pid ?? ''}   # the leader: another node takes over, this one is restarted`
+  const each = most === 1 ? '1 node' : least === most ? `${most} nodes` : `${least} to ${most} nodes`
+  const kill = `  kill -9 ${leader?.pid ?? ''}   # kill the leader to watch a failover and restart`
   const modes = modesOf(nodes)
   const texts = new Set(modes.map(({ mode }) => modeText(mode)))
   const ofEach = modes.map(({ broker, mode }) => `${broker} ${modeText(mode)}`)
   return [
-    `A name server and ${groups} of ${each}: ${(texts.size === 1 ? [...texts] : ofEach).join('; ')}.`,
+    `Cluster ready: ${groups} with ${each} (${(texts.size === 1 ? [...texts] : ofEach).join('; ')})`,
     '',
     `  name server  ${namesrv}`,
     ...rows,
     '',
-    `Data  ${dir}  (what a node says: <broker>/<id>/node.log)`,
+    `Data directory: ${dir} (logs: <broker>/<id>/node.log)`,
     '',
-    'Next, in another terminal in this folder:',
-    `  echo hello | ${raftmq} produce -n ${namesrv} -t demo`,
-    `  ${raftmq} consume -n ${namesrv} -t demo -g demo-readers --from first`,
+    'Try it from this directory in another terminal:',
+    `  ${raftmq} produce -n ${namesrv} -t demo hello`,
+    `  ${raftmq} consume -n ${namesrv} -t demo`,
     `  ${raftmq} status -n ${namesrv}`,
     ...(least > 1 ? [kill] : []),
     '',
-    'Ctrl-C stops it. Started again, it has its data.',
+    'Press Ctrl-C to stop. Data is kept across restarts.',
     '',
   ].join('\n')
 }

@@ -1,4 +1,4 @@
-/** The folder of a comparison: `compare.json` with all results so far, and `compare.html` and `compare.md` made of it. */
+/** The output directory of `raftmq compare`: the results in `compare.json` and the reports generated from them. */
 import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { page } from '../../tools/compare/page.ts'
@@ -9,7 +9,7 @@ import { defineErrors, errorCode } from '../../lib/errors.ts'
 
 export const compareErrors = defineErrors({
   COMPARE_DIRECTORY: {
-    doc: 'The folder holds another comparison: with other parameters, of another version, or not readable.',
+    doc: 'The output directory contains results that are unreadable or were produced with other parameters or by another version.',
     retriable: false,
   },
 })
@@ -26,15 +26,15 @@ export function readComparison(
   const found = parse(path)
   if (found === undefined) return undefined
   if (!sameParameters(found.parameters, asked.parameters)) {
-    throw other(`${path} was made with ${parametersText(found.parameters)}, not ${parametersText(asked.parameters)}`)
+    throw other(`${path} was created with ${parametersText(found.parameters)}, not ${parametersText(asked.parameters)}`)
   }
   if (found.version !== asked.version) {
-    throw other(`${path} was made by version ${found.version}, not ${asked.version}`)
+    throw other(`${path} was created by version ${found.version}, not ${asked.version}`)
   }
   return found
 }
 
-/** Replaces what is in `dir`, so that there is always a whole one. */
+/** Atomically replaces the results and each report in `dir`. */
 export function saveComparison(dir: string, comparison: Comparison): void {
   const files = {
     'compare.json': `${JSON.stringify(comparison)}\n`,
@@ -57,14 +57,18 @@ function parse(path: string): Comparison | undefined {
     throw error
   }
   try {
-    // Written by `saveComparison` from a value of this type; what is not is found by its format.
+    // Written by `saveComparison`; the `format` field identifies other files.
     const comparison: Comparison = JSON.parse(text)
     if (comparison.format === FORMAT) return comparison
   } catch (error) {
-    throw other(`${path} cannot be read`, error)
+    throw other(`cannot parse ${path}`, error)
   }
-  throw other(`${path} is not of this command`)
+  throw other(`${path} is not a raftmq compare result`)
 }
 
 const other = (what: string, cause?: unknown): Error =>
-  compareErrors.create('COMPARE_DIRECTORY', `${what}: --fresh starts anew, --out takes another folder`, cause)
+  compareErrors.create(
+    'COMPARE_DIRECTORY',
+    `${what}; use --fresh to start over or --out to choose another directory`,
+    cause,
+  )

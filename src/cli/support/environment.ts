@@ -1,11 +1,11 @@
-/** How all commands connect, and as whom: by variables of the environment, so that it is said once for all of them. */
+/** The TLS settings and credentials that all client commands read from the environment. */
 import type { ClientOptions } from '../../client/core/options.ts'
 import { environmentCredentials } from '../../host/environment-credentials.ts'
 import { tlsOfEnvironment } from './tls-environment.ts'
 
 export type Connecting = Pick<ClientOptions, 'tls' | 'accessKey' | 'secretKey' | 'securityToken'>
 
-/** Throws what the system says of a file, with its path. */
+/** @throws the file system error if a certificate or key cannot be read. */
 export function connectingOfEnvironment(environment: Readonly<Record<string, string | undefined>>): Connecting {
   return { tls: tlsOfEnvironment(environment), ...environmentCredentials(environment) }
 }

@@ -1,9 +1,9 @@
-/** A message as the commands print it: its body, or all of it as one line of JSON. */
+/** Formats messages for output, as a raw body or as one line of JSON. */
 import { isUtf8 } from 'node:buffer'
 import type { ReceivedMessage } from '../../client/core/received-message.ts'
 import { errorMessage } from '../../lib/errors.ts'
 
-/** Anybody may have sent what is called compressed and is not: the others are listed all the same. */
+/** The body, or the error text if it cannot be decompressed, so that one malformed message does not abort a listing. */
 export function bodyBytes(message: ReceivedMessage): Buffer {
   try {
     return message.body
@@ -28,7 +28,7 @@ export function messageJson(message: ReceivedMessage): string {
     reconsumeTimes: message.reconsumeTimes,
     properties: Object.fromEntries(message.properties),
     body: body.toString(),
-    // Of bytes that are no text the text alone would be a part.
+    // UTF-8 decoding loses information for binary bodies.
     ...(isUtf8(body) ? {} : { bodyBase64: body.toString('base64') }),
   })
 }

@@ -1,17 +1,17 @@
-/** The `-p` of servers: every key with its value, and what becomes of it. Pure. */
+/** Formats the effective configuration that servers print with `-p`. */
 import { maskedIfSecret } from '../../lib/options.ts'
 import type { Properties } from '../../lib/properties.ts'
 import type { ServerKeys } from '../../lib/server-keys.ts'
 
 export interface ReportParts {
-  /** Every honoured key with its effective value. */
+  /** Every supported key with its effective value. */
   readonly effective: readonly (readonly [key: string, value: string])[]
   readonly keys: Pick<ServerKeys, 'of' | 'others'>
-  /** The file. */
+  /** The contents of the configuration file. */
   readonly said: Properties
 }
 
-/** A `.properties` text in sections: honoured keys with their effective values, then the others with the reason. */
+/** Returns `.properties` text in sections: the supported keys, then the ignored keys grouped by reason. */
 export function describeOptions({ effective, keys, said: { entries } }: ReportParts): string {
   const said = new Map(entries.map(({ key, value }) => [key, maskedIfSecret(key, value)]))
   const sections = new Map<string, string[]>()
@@ -26,7 +26,7 @@ export function describeOptions({ effective, keys, said: { entries } }: ReportPa
     if (known.class === 'unknown') add(`unknown: ${known.why}`, key, value)
   }
   for (const [key, known] of keys.others) {
-    const label = known.class === 'unsupported' ? 'unsupported' : 'without meaning here'
+    const label = known.class === 'unsupported' ? 'unsupported' : 'not applicable'
     add(`${label}: ${known.why}`, key, said.get(key) ?? known.default ?? '')
   }
   return [...sections].map(([section, lines]) => `# ${section}\n${lines.join('\n')}\n`).join('\n')

@@ -17,7 +17,7 @@ export async function readSecret(path: string, io: SecretIo): Promise<string> {
   return secret
 }
 
-/** Asks each question in turn, without echo. Throws if an answer is empty or the prompt is cancelled. */
+/** Prompts for each secret in turn without echo. Throws if the input is empty or the prompt is cancelled. */
 export async function promptSecrets(questions: readonly string[], { input, notes }: SecretIo): Promise<string[]> {
   // In terminal mode readline does the echoing, and it has no output to echo to.
   const terminal = createInterface({ input, terminal: true, historySize: 0 })

@@ -1,10 +1,9 @@
-/** How the commands speak TLS: by variables of the environment, so that it is said once for all of them. */
 import { readFileSync } from 'node:fs'
 import type { ClientTls } from '../../client/core/client-tls.ts'
 
 type Environment = Readonly<Record<string, string | undefined>>
 
-/** What each variable says; those that name a file stand for what is in it. */
+/** Maps environment variables to TLS options. Variables that name a file yield its contents. */
 const variables: readonly {
   readonly name: string
   readonly option: keyof ClientTls
@@ -19,9 +18,9 @@ const variables: readonly {
 ]
 
 /**
- * Undefined where nothing is said: commands connect in the clear. `RAFTMQ_TLS=true` alone is for certificates of authorities
- * that Node.js knows, and `RAFTMQ_TLS=false` wins over all others.
- * @throws what the system says of a file, with its path.
+ * Returns undefined (plaintext) if no TLS variable is set. `RAFTMQ_TLS=true` alone uses Node's default trust store;
+ * `RAFTMQ_TLS=false` overrides all other variables.
+ * @throws the file system error if a certificate or key cannot be read.
  */
 export function tlsOfEnvironment(environment: Environment): ClientTls | undefined {
   const said = variables.filter(({ name }) => (environment[name] ?? '') !== '')

@@ -1,32 +1,32 @@
-/** A broker group as the comparison needs it; `src/tools/experiments` makes it of processes. */
+/** The broker group interface that the comparison drives. `src/tools/experiments` implements it with processes. */
 import type { DeclaredLoss } from './results.ts'
 import type { Fault, Setup } from './setups.ts'
 
 export interface Victims {
-  /** Resolves when their processes have ended. */
+  /** Resolves when the processes have exited. */
   kill(): Promise<void>
-  /** Starts them again. */
+  /** Restarts the processes. */
   revive(): void
 }
 
 export interface Group {
   readonly namesrv: string
-  /** Bytes that all its nodes have written since they were started. */
+  /** Total bytes written by all nodes since they started. */
   bytesWritten(): Promise<{ readonly bytes: number; readonly from: 'system' | 'logs' }>
-  /** Whom a fault hits: the node that leads, or all. */
+  /** The nodes that a fault affects: the leader, or all nodes. */
   victims(fault: Fault): Promise<Victims>
-  /** Resolves when every node is up and one leads. */
+  /** Resolves when all nodes are up and the group has a leader. */
   serving(): Promise<void>
-  /** What its leader declares of earlier elections. */
+  /** The losses that the leader reports for past elections. */
   losses(): Promise<readonly DeclaredLoss[]>
-  /** Ends its processes and removes its folder. */
+  /** Stops the processes and deletes their data directory. */
   close(): Promise<void>
 }
 
 export interface Groups {
   /**
-   * Resolves when the group takes traffic. `keepsBack`: on disks that keep back what was not synced, so that whoever is
-   * killed loses it as if the power had gone.
+   * Resolves when the group is ready. With `discardUnsynced`, the nodes buffer unsynced writes in memory, so that
+   * killing them simulates a power loss.
    */
   start(setup: Setup, how: { readonly keepsBack: boolean }): Promise<Group>
 }

@@ -1,4 +1,4 @@
-/** Breaks a group under load, again and again, and finds what that cost. */
+/** Repeatedly injects faults into a group under load and measures downtime and data loss. */
 import { Admin } from '../../client/index.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { checkHistory } from '../load/checkers.ts'
@@ -20,19 +20,19 @@ export interface BreakDeps {
   readonly fault: Fault
   readonly parameters: Pick<Parameters, 'kills' | 'ratePerSecond'>
   readonly signal: AbortSignal
-  /** What is done now, for a person. */
+  /** Reports the current activity. */
   readonly say: (text: string) => void
 }
 
 const TOPIC = 'compare'
 const RUN = 'compare'
-/** Between faults: long enough for the load to catch up, so that every fault meets it at its rate. */
+/** Pause between faults, so that the load returns to its target rate. */
 const CALM_MS = 1_000
 const RECOVER_WITHIN_MS = 60_000
-/** How long a leader that died stays away where the others are a majority. */
+/** How long a killed leader stays down if the remaining nodes form a majority. */
 const AWAY_MS = 1_000
 const POWER_AWAY_MS = 300
-/** How long is waited until a former leader has said what it had to cut off. */
+/** How long to wait for a former leader to report the messages it truncated. */
 const FOUND_WITHIN_MS = 3_000
 const LOOK_EVERY_MS = 50
 
@@ -56,7 +56,7 @@ export async function breakGroup(
       faults.push(await breakOnce(deps, record))
     }
   } catch (error) {
-    // Nobody waits for answers of nodes that are gone.
+    // Do not wait for responses from nodes that are down.
     void load.stop().catch(() => undefined)
     throw error
   }
@@ -68,7 +68,7 @@ export async function breakGroup(
     namesrv,
     topic: TOPIC,
     group: 'compare',
-    onMessage: (message) => reading.received('the reader', message),
+    onMessage: (message) => reading.received('verifier', message),
     signal,
   })
   const { lost, counts, findings, undecided } = await checkHistory(events, { isOrdered: () => false, isComplete: true })
@@ -77,7 +77,7 @@ export async function breakGroup(
     return [`${count} ${kind}: ${findings.find((finding) => finding.kind === kind)?.text ?? ''}`]
   })
   const stray = unexplained({ events, lost, faults })
-  if (stray > 0) violations.push(`${stray} lost that were acknowledged when everything was over`)
+  if (stray > 0) violations.push(`${stray} messages acknowledged after the last recovery were lost`)
   return { outcomes: outcomesOf({ events, lost, faults, windowMs: windowMs(setup, fault) }), undecided, violations }
 }
 
@@ -97,7 +97,7 @@ async function breakOnce(
   if (awayMs > 0) await sleep(clock, awayMs, signal)
   victims.revive()
   await group.serving()
-  // More than may still arrive from who is dead.
+  // Wait for more acknowledgements than could still be in flight from the killed nodes.
   await record.more(Math.ceil(parameters.ratePerSecond / 4), RECOVER_WITHIN_MS, signal)
   const { gap } = record
   const mayLose = windowMs(setup, fault) > 0
@@ -105,7 +105,7 @@ async function breakOnce(
   return { atMs, gap, declared }
 }
 
-/** What leaders declared that is not in `before`; waits a while for what former leaders find. */
+/** The reported losses that are not in `before`. Waits, up to a timeout, for former leaders to confirm them. */
 async function declaredSince(
   before: readonly DeclaredLoss[],
   deps: Pick<BreakDeps, 'clock' | 'group' | 'signal'> & { readonly withinMs: number },

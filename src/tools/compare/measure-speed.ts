@@ -1,4 +1,4 @@
-/** How fast a group acknowledges, how long a message takes at a fixed rate, and what is written for it. */
+/** Measures a group's maximum throughput, its latency at a fixed rate, and the bytes it writes. */
 import { Admin, Producer } from '../../client/index.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { SendLoad } from '../load/send-load.ts'
@@ -11,12 +11,12 @@ export interface SpeedDeps {
   readonly group: Group
   readonly parameters: Pick<Parameters, 'seconds' | 'ratePerSecond'>
   readonly signal: AbortSignal
-  /** What is done now, for a person. */
+  /** Reports the current activity. */
   readonly say: (text: string) => void
 }
 
 const TOPIC = 'compare'
-/** A load runs for this part of its time before it is measured. */
+/** Warm-up time as a fraction of the measurement time. */
 const WARM_UP = 0.4
 
 export async function measureSpeed(deps: SpeedDeps): Promise<Pick<SpeedResult, 'saturated' | 'paced' | 'bytesFrom'>> {
@@ -30,14 +30,14 @@ export async function measureSpeed(deps: SpeedDeps): Promise<Pick<SpeedResult, '
   )
   try {
     await Promise.all(producers.map((producer) => producer.start()))
-    say('as fast as it goes')
+    say('maximum rate')
     const saturated = await measure(deps, producers, undefined)
-    say(`${parameters.ratePerSecond.toLocaleString('en-US')} a second`)
+    say(`${parameters.ratePerSecond.toLocaleString('en-US')} messages/s`)
     const paced = await measure(deps, producers, parameters.ratePerSecond)
     return { saturated, paced, bytesFrom: (await group.bytesWritten()).from }
   } finally {
     const closed = Promise.all(producers.map((producer) => producer.close()))
-    // Who was interrupted does not wait for answers of nodes that are gone.
+    // After an interrupt, do not wait for responses from stopped nodes.
     if (deps.signal.aborted) closed.catch(() => undefined)
     else await closed
   }

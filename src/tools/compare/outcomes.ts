@@ -1,30 +1,30 @@
-/** From what was sent, acknowledged and read to what each fault cost. Pure. */
+/** Derives the downtime and data loss of each fault from the recorded history. */
 import type { Gap } from '../load/gap.ts'
 import type { HistoryEvent } from '../load/history.ts'
 import type { MessageName } from '../load/workload.ts'
 import { type DeclaredLoss, type FaultOutcome, TIMELINE } from './results.ts'
 
 export interface FaultSeen {
-  /** When it happened, on the clock of the history. */
+  /** The time of the fault on the history's clock. */
   readonly atMs: number
-  /** The longest silence from then until the group was whole again. */
+  /** The longest gap between acknowledgements from the fault until recovery. */
   readonly gap: Gap
   readonly declared: readonly DeclaredLoss[]
 }
 
 export interface OutcomesDeps {
   readonly events: readonly HistoryEvent[]
-  /** Acknowledged, and not found in the end. */
+  /** Messages that were acknowledged but not found by the final read. */
   readonly lost: readonly MessageName[]
-  /** In their order. */
+  /** In chronological order. */
   readonly faults: readonly FaultSeen[]
-  /** What the mode may lose: the acknowledgements of so many milliseconds before a fault. */
+  /** The mode may lose messages acknowledged within this time before a fault. */
   readonly windowMs: number
 }
 
 /**
- * A lost message belongs to the first fault that it may have been lost by: one that was not over when it was acknowledged.
- * An acknowledgement may arrive a moment after the fault, from a socket of who is dead; the silence begins behind it.
+ * Attributes each lost message to the first fault after its acknowledgement. Acknowledgements that were in flight can
+ * arrive just after a fault, so the cutoff is the start of the gap.
  */
 export function outcomesOf({ events, lost, faults, windowMs }: OutcomesDeps): readonly FaultOutcome[] {
   const missing = new Set(lost.map(nameOf))
@@ -53,7 +53,7 @@ export function outcomesOf({ events, lost, faults, windowMs }: OutcomesDeps): re
   })
 }
 
-/** Losses that no fault explains: acknowledged after the last one was over. */
+/** Counts lost messages that were acknowledged after the last fault and so cannot be attributed to one. */
 export function unexplained({ events, lost, faults }: Omit<OutcomesDeps, 'windowMs'>): number {
   const last = faults.at(-1)
   const from = last === undefined ? -Infinity : lastBefore(last)

@@ -1,4 +1,4 @@
-/** The comparison as one page that needs no network and no script. Pure. */
+/** Renders the comparison as a self-contained HTML page. */
 import { drawFigure, page as pageOf } from '../report/page.ts'
 import { escape } from '../report/svg.ts'
 import { LOAD } from './plan.ts'
@@ -38,20 +38,20 @@ ${table(lossRows(all))}
 function methodLines({ parameters, results }: Comparison): readonly string[] {
   const { ratePerSecond, kills, rounds, seconds } = parameters
   const isCounted = results.every((result) => result.kind !== 'speed' || result.bytesFrom === 'system')
-  const rate = `${ratePerSecond.toLocaleString('en-US')} messages a second`
+  const rate = `${ratePerSecond.toLocaleString('en-US')} messages/s`
   return [
-    `All nodes, each a process of its own, and the load together on this machine; bodies of ${LOAD.bodyBytes} bytes; ` +
-      `${rounds} ${rounds === 1 ? 'round' : 'rounds'}, in each of which every setup has its turn.`,
+    `All nodes and the load generator run on this machine, each node in a separate process. Message bodies are ${LOAD.bodyBytes} bytes. ` +
+      `Each setup is measured once per round, for ${rounds} ${rounds === 1 ? 'round' : 'rounds'}.`,
     `Throughput: ${LOAD.producers} producers with ${LOAD.inFlight.toLocaleString('en-US')} messages in flight each, for ${seconds} s.`,
-    `Latency: ${rate} for ${seconds} s, each timed from when it was due, so that a stall shows in every message behind it.`,
-    `Failover: kill -9 of the leader under ${rate}, ${kills} times a round: the longest time without an acknowledgement. ` +
-      'A single node is started again at once.',
-    'Lost by kills: acknowledged, and not found by a consumer that reads the topic from its start afterwards.',
-    'Lost by power cuts: the same after all nodes were killed at once that keep back, in their own memory, whatever was ' +
-      'not synced. It shows what depended on unsynced bytes; a write is lost whole, never torn.',
-    'May lose: what the mode allows (maxUnflushedMs, maxUnreplicatedMs), as the acknowledgements of so many ' +
-      'milliseconds before the fault. Declared: the broker told of it (raftmq status, raftmq lost).',
-    `Written: by all nodes together, ${isCounted ? 'as the system counts it for their processes' : 'as their logs grew: the system does not count it'}.`,
+    `Latency: ${rate} for ${seconds} s, measured from the scheduled send time to avoid coordinated omission.`,
+    `Failover: the longest gap between acknowledgements after kill -9 of the leader at ${rate}, ${kills} times per round. ` +
+      'A single node is restarted immediately.',
+    'Lost (leader kill): acknowledged messages that a consumer does not find when it reads the whole topic afterwards.',
+    'Lost (power loss): the same count after killing all nodes, which buffer unsynced writes in memory for this ' +
+      'test. The simulation drops whole writes; it does not produce torn writes.',
+    'Allowed loss: the window that the mode permits (maxUnflushedMs, maxUnreplicatedMs) and the number of messages acknowledged in that ' +
+      'window. Reported: whether the broker reported the loss (raftmq status, raftmq lost).',
+    `Bytes written: the total of all nodes, ${isCounted ? 'from the I/O counters of their processes' : 'from log growth, because process I/O counters are unavailable'}.`,
   ]
 }
 
@@ -61,5 +61,5 @@ function table([head, ...body]: Rows): string {
   return `<div class="wide"><table><thead><tr>${heads}</tr></thead><tbody>${rows.join('\n')}</tbody></table></div>`
 }
 
-/** Text between backticks as code. */
+/** Escapes text and renders backtick spans as `<code>`. */
 const code = (text: string): string => escape(text).replaceAll(/`([^`]*)`/g, '<code>$1</code>')

@@ -1,4 +1,4 @@
-/** The comparison as plots. Pure. */
+/** Builds the charts of a comparison. */
 import type { Plot, Series } from '../report/plot.ts'
 import { median } from '../report/statistics.ts'
 import { figure } from '../report/text.ts'
@@ -9,13 +9,13 @@ import type { LossSummary, SetupSummary } from './summary.ts'
 
 type Values = readonly number[]
 
-const FOOT = { label: 'flush × replication; "1:" is the single node', unit: '' }
+const FOOT = { label: 'flush × replication ("1:" is the single node)', unit: '' }
 
 export function plotsOf(
   all: readonly SetupSummary[],
   { ratePerSecond, nodes }: Pick<Parameters, 'ratePerSecond' | 'nodes'>,
 ): readonly Plot[] {
-  const rate = `${figure(ratePerSecond)} a second`
+  const rate = `${figure(ratePerSecond)} messages/s`
   const categories = all.map(({ setup }) => shortName(setup))
   const bars = (title: string, y: Plot['y'], series: readonly Series[]): Plot => ({
     title,
@@ -25,7 +25,7 @@ export function plotsOf(
     y,
     series,
   })
-  const group = nodes === 1 ? 'a single node' : `${nodes} nodes and a single one`
+  const group = nodes === 1 ? '1 node' : `${nodes} nodes and 1 node`
   return [
     bars(`Throughput, ${group}`, { label: 'acknowledged', unit: 'messages/s' }, [
       middle('', all, ({ acksPerSecond }) => acksPerSecond),
@@ -34,20 +34,20 @@ export function plotsOf(
       middle('p50', all, ({ p50Ms }) => p50Ms),
       middle('p99', all, ({ p99Ms }) => p99Ms),
     ]),
-    bars('Failover: longest silence around a kill of the leader', { label: 'no acknowledgement for', unit: 'ms' }, [
+    bars('Failover time after a leader kill', { label: 'longest acknowledgement gap', unit: 'ms' }, [
       middle('', all, ({ gapsMs }) => gapsMs),
     ]),
     timeline(all, rate),
-    histogram('Lost by one kill of the leader', all, ({ kill }) => kill),
-    histogram('Lost by one power cut of all nodes', all, ({ power }) => power),
-    bars('Written by all nodes for one message', { label: 'written', unit: 'B' }, [
-      middle('as fast as it goes', all, ({ bytesSaturated }) => bytesSaturated),
+    histogram('Messages lost per leader kill', all, ({ kill }) => kill),
+    histogram('Messages lost per power loss', all, ({ power }) => power),
+    bars('Bytes written per message, all nodes', { label: 'written', unit: 'B' }, [
+      middle('maximum rate', all, ({ bytesSaturated }) => bytesSaturated),
       middle(rate, all, ({ bytesPaced }) => bytesPaced),
     ]),
   ].filter(({ series }) => series.some(({ points }) => points.length > 0))
 }
 
-/** Medians as bars, with the lowest and the highest where there are several. */
+/** A bar series of medians, with the minimum and maximum if there are several samples. */
 function middle(name: string, all: readonly SetupSummary[], of: (summary: SetupSummary) => Values): Series {
   const places = all.flatMap((summary, at) => {
     const values = of(summary)
@@ -62,7 +62,7 @@ function middle(name: string, all: readonly SetupSummary[], of: (summary: SetupS
   }
 }
 
-/** Acknowledgements around a kill of the leader, the mean of all kills. */
+/** The acknowledgement rate around a leader kill, averaged over all kills. */
 function timeline(all: readonly SetupSummary[], rate: string): Plot {
   const { fromMs, stepMs } = TIMELINE
   const series = all.flatMap(({ setup, kill }) => {
@@ -71,15 +71,15 @@ function timeline(all: readonly SetupSummary[], rate: string): Plot {
     const slots = Math.min(...outcomes.map((outcome) => outcome.timeline.length))
     const points = Array.from({ length: slots }, (_, slot) => {
       const sum = outcomes.reduce((acks, outcome) => acks + (outcome.timeline[slot] ?? 0), 0)
-      // A point stands where its slot begins; counted from 500 ms before the kill, for an axis begins at 0.
+      // Each point marks the start of its interval; time 0 is `TIMELINE.fromMs`, before the kill.
       return [(slot * stepMs) / 1_000, sum / outcomes.length / (stepMs / 1_000)] as const
     })
     return [{ name: setupName(setup), points }]
   })
   return {
-    title: `Around a kill of the leader, ${rate}; mean of all kills`,
+    title: `Mean throughput around a leader kill at ${rate}`,
     kind: 'lines',
-    x: { label: `time; the kill is at ${-fromMs / 1_000}`, unit: 's' },
+    x: { label: `time (kill at ${-fromMs / 1_000} s)`, unit: 's' },
     y: { label: 'acknowledged', unit: 'messages/s' },
     series,
   }
@@ -93,7 +93,7 @@ const BINS = [
   { name: '1,000 or more', from: 1_000, to: Infinity },
 ] as const
 
-/** How many faults lost how much, by setup. */
+/** A histogram of faults by the number of lost messages, with one series per setup. */
 function histogram(title: string, all: readonly SetupSummary[], of: (summary: SetupSummary) => LossSummary): Plot {
   const inBin = (outcomes: readonly FaultOutcome[], { from, to }: (typeof BINS)[number]): number =>
     outcomes.filter(({ lost }) => lost >= from && lost <= to).length

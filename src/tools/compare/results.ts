@@ -1,56 +1,58 @@
-/** What was measured, as it is kept in `compare.json`. */
+/** The schema of `compare.json`. */
 import type { MachineFacts } from '../report/machine.ts'
 import type { Parameters, Step } from './plan.ts'
 import type { Fault } from './setups.ts'
 
-/** What a group did under a load. */
+/** The measurements of one load run. */
 export interface LoadFigures {
   readonly seconds: number
   readonly acknowledged: number
-  /** Refused or undecided. */
+  /** Sends that were rejected or have an unknown outcome. */
   readonly failed: number
-  /** From when a message was due until its acknowledgement, in milliseconds. */
+  /** Latency from the scheduled send time to the acknowledgement. */
   readonly p50Ms: number
   readonly p99Ms: number
   readonly p999Ms: number
   readonly maxMs: number
-  /** By all nodes together, meanwhile. */
+  /** Total of all nodes during the run. */
   readonly bytesWritten: number
 }
 
 export interface SpeedResult extends Step {
   readonly kind: 'speed'
-  /** As fast as the group takes it. */
+  /** At maximum throughput. */
   readonly saturated: LoadFigures
-  /** At the rate of the parameters. */
+  /** At `Parameters.ratePerSecond`. */
   readonly paced: LoadFigures
-  /** Who counted the bytes: the system (`/proc/PID/io`), or the ends of the nodes' logs where it does not. */
+  /** The source of the byte count: `/proc/PID/io`, or log growth if that is unavailable. */
   readonly bytesFrom: 'system' | 'logs'
 }
 
-/** An interval that a leader told: what its election may have lost. */
+/** A possible loss that a leader reported for its election. */
 export interface DeclaredLoss {
   readonly term: number
   readonly maxBytes: number
   readonly inDoubt: boolean
-  /** What the former leader had to set aside; null: it has not been heard, or never will be. */
+  /** Messages that the former leader truncated and saved; null if it has not reported. */
   readonly foundMessages: number | null
 }
 
 export interface FaultOutcome {
-  /** The longest time without an acknowledgement around the fault. */
+  /** The longest gap between acknowledgements around the fault. */
   readonly gapMs: number
-  /** Acknowledged since the fault before. */
+  /** Messages acknowledged since the previous fault. */
   readonly acknowledged: number
-  /** Of these, what a reader from the start of the topic does not find afterwards. */
+  /** How many of those are missing from the topic afterwards. */
   readonly lost: number
-  /** How long before the fault the oldest of them had been acknowledged; 0: nothing is lost. */
+  /** The time between the oldest lost acknowledgement and the fault; 0 if nothing was lost. */
   readonly oldestLostMs: number
-  /** Acknowledged within the window before the fault: what the mode may lose. */
+  /** Messages acknowledged within the mode's loss window before the fault. */
   readonly atRisk: number
-  /** What leaders declared since the fault. */
+  /** The losses that leaders reported after the fault. */
   readonly declared: readonly DeclaredLoss[]
-  /** Acknowledgements from `TIMELINE.fromMs` on, relative to the fault, in each `TIMELINE.stepMs`; up to the next fault. */
+  /**
+   * Acknowledgements per `TIMELINE.stepMs`, from `TIMELINE.fromMs` relative to the fault until at most the next fault.
+   */
   readonly timeline: readonly number[]
 }
 
@@ -58,7 +60,7 @@ export interface FaultsResult extends Step {
   readonly kind: Fault
   readonly outcomes: readonly FaultOutcome[]
   readonly undecided: number
-  /** What the checkers found beside losses; nothing, if all is well. */
+  /** Checker findings other than lost messages. Empty for a correct run. */
   readonly violations: readonly string[]
 }
 
@@ -66,11 +68,11 @@ export type StepResult = SpeedResult | FaultsResult
 
 export interface Comparison {
   readonly format: typeof FORMAT
-  /** Of the package. */
+  /** The RaftMQ version. */
   readonly version: string
   readonly parameters: Parameters
   readonly machine: MachineFacts
-  /** When it began, in ISO 8601. */
+  /** The start time in ISO 8601. */
   readonly begunAt: string
   readonly results: readonly StepResult[]
 }

@@ -1,4 +1,4 @@
-/** Carries out what is left of the plan, and keeps every result as soon as it is there. */
+/** Runs the remaining steps of a comparison and saves the result of each. */
 import type { Clock } from '../../lib/clock.ts'
 import { breakGroup } from './inject-faults.ts'
 import type { Groups } from './group.ts'
@@ -11,25 +11,25 @@ export interface RunDeps {
   readonly clock: Clock
   readonly groups: Groups
   readonly signal: AbortSignal
-  /** Called after every step; what it was given is what a later run begins with. */
+  /** Called after every step. A later run can resume from the saved value. */
   readonly save: (comparison: Comparison) => void
   readonly look: (progress: Progress) => void
 }
 
 export interface Progress {
-  /** Of the step that runs, from 1. */
+  /** The current step, starting at 1. */
   readonly number: number
   readonly total: number
-  /** What runs: setup, step, what of it. */
+  /** The current setup, step and activity. */
   readonly text: string
-  /** By what the steps of this run took so far; undefined: none is done. */
+  /** Estimated from the steps completed in this run; undefined before the first one completes. */
   readonly secondsLeft: number | undefined
 }
 
-/** Short: with what is said of a step it fits into a line of a terminal. */
-const TITLES = { speed: 'speed', kill: 'kills', power: 'power cuts' } as const
+/** Kept short so that a progress line fits in 80 columns. */
+const TITLES = { speed: 'speed', kill: 'kills', power: 'power losses' } as const
 
-/** Resolves with all results. Rejects with the signal's reason when it aborts, and with what made a step impossible. */
+/** Resolves with all results. Rejects with the abort reason or with the error of a failed step. */
 export async function runComparison(before: Comparison, deps: RunDeps): Promise<Comparison> {
   const { clock, signal, save, look } = deps
   const { parameters } = before

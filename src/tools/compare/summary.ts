@@ -1,4 +1,4 @@
-/** What the results of one setup say together. Pure. */
+/** Aggregates the results of each setup. */
 import type { Comparison, FaultOutcome, FaultsResult, LoadFigures, SpeedResult, StepResult } from './results.ts'
 import { setupName, setupsOf, windowMs, type Fault, type Setup } from './setups.ts'
 
@@ -7,14 +7,14 @@ export interface LossSummary {
   readonly outcomes: readonly FaultOutcome[]
   readonly acknowledged: number
   readonly lost: number
-  /** Faults that lost something. */
+  /** The number of faults that lost messages. */
   readonly losing: number
-  /** Of one fault. */
+  /** The most messages lost by one fault. */
   readonly worst: number
   readonly oldestLostMs: number
-  /** What the mode may have lost, of the fault where that was most. */
+  /** The most messages within the loss window of any one fault. */
   readonly mostAtRisk: number
-  /** Faults that lost something, and no leader said so. */
+  /** The number of faults that lost messages without a leader reporting it. */
   readonly undeclared: number
   readonly isBeyondBound: boolean
   readonly violations: readonly string[]
@@ -22,20 +22,20 @@ export interface LossSummary {
 
 export interface SetupSummary {
   readonly setup: Setup
-  /** Empty where nothing was measured yet; otherwise a value for each round. */
+  /** One value per completed round. */
   readonly acksPerSecond: readonly number[]
   readonly p50Ms: readonly number[]
   readonly p99Ms: readonly number[]
-  /** By all nodes for one message, under the load that is as fast as it goes, and at the fixed rate. */
+  /** Bytes written per message by all nodes, at maximum throughput and at the fixed rate. */
   readonly bytesSaturated: readonly number[]
   readonly bytesPaced: readonly number[]
-  /** Of every kill, in milliseconds. */
+  /** The failover time of each leader kill. */
   readonly gapsMs: readonly number[]
   readonly kill: LossSummary
   readonly power: LossSummary
 }
 
-/** In the order of the setups. */
+/** One summary per setup, in the order of `setupsOf`. */
 export function summaries({
   parameters,
   results,

@@ -1,4 +1,4 @@
-/** The comparison as rows of text: for a terminal, a page, a document. Pure. */
+/** Builds the comparison tables for the terminal, HTML and Markdown reports. */
 import { machineText } from '../report/machine.ts'
 import { spreadOf } from '../report/statistics.ts'
 import { figure, markdownTable, spreadText } from '../report/text.ts'
@@ -11,16 +11,16 @@ export type Rows = readonly [head: readonly string[], ...body: (readonly string[
 
 type Cell = (values: readonly number[], unit: string) => string
 
-/** One row a setup: what an engineer chooses by. `cell`: `spread`, or `middle` where there is little room. */
+/** The summary table, one row per setup. Pass `medianCell` for a narrow table without ranges. */
 export function speedRows(
   all: readonly SetupSummary[],
   { ratePerSecond }: Pick<Parameters, 'ratePerSecond'>,
   cell: Cell = spread,
 ): Rows {
   const rate = `${figure(ratePerSecond)}/s`
-  const head = ['setup', 'acknowledged/s', `p50 at ${rate}`, `p99 at ${rate}`, 'failover', 'written a message']
+  const head = ['setup', 'acknowledged/s', `p50 at ${rate}`, `p99 at ${rate}`, 'failover', 'bytes/message']
   return [
-    [...head, 'lost by kills', 'lost by power cuts'],
+    [...head, 'lost (leader kill)', 'lost (power loss)'],
     ...all.map((one) => [
       setupName(one.setup),
       cell(one.acksPerSecond, ''),
@@ -34,10 +34,21 @@ export function speedRows(
   ]
 }
 
-/** A row for each setup and fault: what was lost, what might have been, and whether it was told. */
+/** One row per setup and fault: the actual loss, the allowed loss, and whether the loss was reported. */
 export function lossRows(all: readonly SetupSummary[]): Rows {
   return [
-    ['setup', 'fault', 'times', 'acknowledged', 'lost', 'by', 'most by one', 'oldest lost', 'may lose', 'declared'],
+    [
+      'setup',
+      'fault',
+      'times',
+      'acknowledged',
+      'lost',
+      'by',
+      'max per fault',
+      'oldest lost',
+      'allowed loss',
+      'declared',
+    ],
     ...all.flatMap(({ setup, kill, power }) =>
       (['kill', 'power'] as const).map((fault) => {
         const loss = fault === 'kill' ? kill : power
@@ -47,10 +58,10 @@ export function lossRows(all: readonly SetupSummary[]): Rows {
   ]
 }
 
-/** What each setup promises. */
+/** The durability guarantees of each setup. */
 export function promiseRows(all: readonly SetupSummary[]): Rows {
   return [
-    ['setup', 'a send is acknowledged when it is', 'a kill of the leader may lose', 'a power cut of all may lose'],
+    ['setup', 'acknowledged when the message is', 'allowed loss on leader kill', 'allowed loss on power loss'],
     ...all.map(({ setup, kill, power }) => [
       setupName(setup),
       acknowledgedWhen(setup),
@@ -60,19 +71,19 @@ export function promiseRows(all: readonly SetupSummary[]): Rows {
   ]
 }
 
-const FAULTS: Readonly<Record<Fault, string>> = { kill: 'kill -9 of the leader', power: 'power cut of all' }
+const FAULTS: Readonly<Record<Fault, string>> = { kill: 'leader kill', power: 'power loss' }
 
-/** Where there are no `troubles`. */
-export const ALL_IS_WELL = 'Nothing was lost that a mode promises to keep, and every loss was declared.'
+/** Printed when there are no violations. */
+export const ALL_IS_WELL = 'All modes met their durability guarantees, and every loss was reported.'
 
-/** What broke its promise, a line each; nothing, if all is well. */
+/** One line per violated guarantee. */
 export function troubles(all: readonly SetupSummary[]): readonly string[] {
   return all.flatMap(({ setup, kill, power }) =>
     [['kill', kill] as const, ['power', power] as const].flatMap(([fault, loss]) => {
       const where = `${setupName(setup)}, ${FAULTS[fault]}`
       return [
-        ...(loss.isBeyondBound ? [`${where}: lost what it may not lose (${mayLoseText(loss)})`] : []),
-        ...(loss.undeclared > 0 ? [`${where}: ${loss.undeclared} losses were not declared`] : []),
+        ...(loss.isBeyondBound ? [`${where}: exceeded the allowed loss (${mayLoseText(loss)})`] : []),
+        ...(loss.undeclared > 0 ? [`${where}: ${loss.undeclared} losses were not reported`] : []),
         ...loss.violations.map((text) => `${where}: ${text}`),
       ]
     }),
@@ -83,22 +94,21 @@ function lossCells(loss: LossSummary): readonly string[] {
   const { outcomes, acknowledged, lost, worst, oldestLostMs, losing, undeclared, mostAtRisk } = loss
   if (outcomes.length === 0) return ['–', '–', '–', '–', '–', mayLoseText(loss), '–']
   const nothing = lost === 0
-  const declared = undeclared === 0 ? 'yes' : `NOT ${undeclared} of ${losing}`
+  const declared = undeclared === 0 ? 'yes' : `NO (${undeclared} of ${losing} unreported)`
   return [
     figure(acknowledged),
     figure(lost),
     nothing ? '' : `${losing} of ${outcomes.length}`,
     nothing ? '' : figure(worst),
-    nothing ? '' : `${figure(Math.round(oldestLostMs))} ms before`,
+    nothing ? '' : `${figure(Math.round(oldestLostMs))} ms`,
     loss.windowMs === 0 ? 'nothing' : `${mayLoseText(loss)}: ${figure(mostAtRisk)}`,
     nothing ? '' : declared,
   ]
 }
 
-const mayLoseText = ({ windowMs }: LossSummary): string =>
-  windowMs === 0 ? 'nothing' : `the last ${figure(windowMs)} ms`
+const mayLoseText = ({ windowMs }: LossSummary): string => (windowMs === 0 ? 'nothing' : `last ${figure(windowMs)} ms`)
 
-/** `0 of 9,000`. */
+/** For example `0 of 9,000`. */
 const lostText = ({ outcomes, acknowledged, lost }: LossSummary): string =>
   outcomes.length === 0 ? '–' : `${figure(lost)} of ${figure(acknowledged)}`
 
@@ -107,17 +117,17 @@ const spread: Cell = (values, unit) => (values.length === 0 ? '–' : spreadText
 export const middle: Cell = (values, unit) =>
   values.length === 0 ? '–' : spreadText({ values: [spreadOf(values).median], unit })
 
-/** Where, how and how much of it was measured. */
+/** Describes the command, version and machine that produced the results. */
 export function sourceText({ version, parameters, machine, begunAt, results }: Comparison): string {
   const total = planOf(parameters).length
-  const part = results.length < total ? `, ${results.length} of ${total} steps so far` : ''
+  const part = results.length < total ? `, ${results.length} of ${total} steps complete` : ''
   return (
     `\`raftmq compare ${parametersText(parameters)}\`${part}; raftmq ${version}, ${begunAt.slice(0, 10)}, ` +
-    `${machineText(machine)}; 4 KiB written and fdatasync ${machine.fsyncMs} ms; load average ${machine.loadBefore} before it began`
+    `${machineText(machine)}; 4 KiB write + fdatasync: ${machine.fsyncMs} ms; load average before the run: ${machine.loadBefore}`
   )
 }
 
-/** For a document: the tables, and where they are from. */
+/** Renders the tables and their provenance as Markdown. */
 export function markdown(comparison: Comparison): string {
   const all = summaries(comparison)
   const found = troubles(all)

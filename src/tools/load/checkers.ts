@@ -1,17 +1,18 @@
 /**
- * Judges over a history. They look at messages as (producer, sequence) and at places as (queue, queueOffset):
+ * Checks a recorded history for consistency. A message is identified by (producer, sequence) and a position by (queue,
+ * queueOffset).
  *
- * | finding | meaning |
+ * | Finding | Meaning |
  * | --- | --- |
- * | lost | acknowledged, and a reader that read everything did not see it |
- * | duplicated | lies in two places although no attempt of its send was undecided |
- * | resurrected | reported as certainly not stored, and yet there |
- * | moved | acknowledged at one place, found at another |
- * | changed | one place held two different messages, at different times or for different readers |
- * | disordered | a queue holds an acknowledged message before one that the same producer had acknowledged earlier there; what is lost it does not hold |
- * | hole | a reader saw queueOffsets on both sides of one it did not see |
+ * | lost | acknowledged, but not received by a reader that read everything |
+ * | duplicated | stored at two positions although no send attempt had an unknown outcome |
+ * | resurrected | stored although the send was reported as definitely failed |
+ * | moved | found at a different position than the acknowledged one |
+ * | changed | one position held different messages, over time or for different readers |
+ * | disordered | stored before a message that the same producer sent earlier to the same queue |
+ * | hole | a reader skipped a queueOffset |
  *
- * Not checked: messages of foreign producers; the content of bodies beyond producer and sequence.
+ * Messages from other producers and the padding of bodies are not checked.
  */
 import type { HistoryEvent } from './history.ts'
 import type { MessageName } from './workload.ts'
@@ -20,41 +21,44 @@ export type FindingKind = 'lost' | 'duplicated' | 'resurrected' | 'moved' | 'cha
 
 export interface Finding {
   readonly kind: FindingKind
-  /** For people: which message, which place. */
+  /** Identifies the message and position. */
   readonly text: string
 }
 
 export interface Report {
-  /** At most `maxFindings` of each kind; `counts` has them all. */
+  /** At most `maxFindings` of each kind; `counts` has the totals. */
   readonly findings: readonly Finding[]
   readonly counts: Readonly<Record<FindingKind, number>>
-  /** Which messages some reader did not find, each once. */
+  /** The distinct messages that at least one reader missed. */
   readonly lost: readonly MessageName[]
   readonly sent: number
   readonly acknowledged: number
   readonly failed: number
   readonly undecided: number
   readonly received: number
-  /** Deliveries of a place that the same reader had seen: allowed, consumption is at least once. */
+  /** Repeated deliveries of a position to the same reader, which at-least-once delivery allows. */
   readonly redelivered: number
-  /** Messages that lie twice because an answer was lost: allowed. */
+  /** Messages stored twice because a send was retried after a lost response, which is allowed. */
   readonly doubled: number
 }
 
 export interface CheckOptions {
   /**
-   * Producers that wait for each acknowledgement before they send the next message to the same queue. Only then is the
-   * order in the queue the order of sending.
+   * Whether a producer waits for each acknowledgement before its next send to the same queue. Order is checked only for
+   * those producers.
    */
   readonly isOrdered: (producer: number) => boolean
-  /** Whether the readers were to see every message. False: `lost` and `hole` are not judged. */
+  /** Whether readers are expected to receive every message. If false, `lost` and `hole` are not checked. */
   readonly isComplete: boolean
-  /** Whether retention dropped what lay in front: no reader is asked for more of a queue than from its first place on. */
+  /**
+   * Whether retention may have deleted old messages. If true, offsets below a reader's first one are not reported as
+   * lost.
+   */
   readonly beginsLate?: boolean
   readonly maxFindings?: number
 }
 
-/** A message as one number: the history of a long run fits into memory. */
+/** Producer and sequence packed into one number, so that long histories fit in memory. */
 type MessageNumber = number
 const SEQUENCES = 2 ** 40
 
@@ -63,7 +67,7 @@ type Fate = 'acknowledged' | 'failed' | 'undecided' | 'doubtful'
 interface Reader {
   /** queue → queueOffset → message. */
   readonly places: Map<string, Map<number, MessageNumber>>
-  /** queue → its lowest queueOffset here. */
+  /** queue → lowest queueOffset received. */
   readonly firsts: Map<string, number>
   redelivered: number
 }
@@ -78,7 +82,7 @@ const noFindings: Readonly<Record<FindingKind, number>> = {
   hole: 0,
 }
 
-/** Reads the history once. */
+/** Checks the history in a single pass over `events`. */
 export async function checkHistory(
   events: AsyncIterable<HistoryEvent> | Iterable<HistoryEvent>,
   options: CheckOptions,
@@ -91,7 +95,7 @@ export async function checkHistory(
 class Book {
   readonly #options: CheckOptions
   readonly #fates = new Map<MessageNumber, Fate>()
-  /** In the order of acknowledgement. */
+  /** In acknowledgement order. */
   readonly #acknowledgedAt = new Map<MessageNumber, string>()
   readonly #readers = new Map<string, Reader>()
   readonly #findings: Finding[] = []
@@ -206,7 +210,7 @@ class Book {
     }
   }
 
-  /** Places of what was lost are given again: they say nothing about the order. */
+  /** Skips lost messages, because their positions are reused. */
   #checkOrder(): void {
     const lasts = new Map<string, { readonly sequence: number; readonly queueOffset: number }>()
     for (const [message, acknowledgedAt] of this.#acknowledgedAt) {
@@ -226,7 +230,7 @@ class Book {
     }
   }
 
-  /** A place holds the same message for everybody. */
+  /** Checks that all readers received the same message at each position. */
   #compareReaders(): void {
     const everybody = new Map<string, Map<number, MessageNumber>>()
     for (const reader of this.#readers.values()) {

@@ -1,4 +1,4 @@
-/** Consumes through several consumers and measures. */
+/** Runs several consumers and measures throughput and latency. */
 import type { Clock } from '../../lib/clock.ts'
 import type { PushConsumer } from '../../client/consumer/push-consumer.ts'
 import type { ReceivedMessage } from '../../client/core/received-message.ts'
@@ -8,7 +8,7 @@ import type { LatencySummary } from './latency.ts'
 
 export interface ConsumeLoadDeps {
   readonly clock: Clock
-  /** Subscribed, not started. */
+  /** Must be subscribed but not started. */
   readonly consumers: readonly PushConsumer[]
   onMessage?(message: ReceivedMessage): void
 }
@@ -19,7 +19,7 @@ export interface ConsumeReport {
   readonly messages: number
   readonly bytes: number
   readonly messagesPerSecond: number
-  /** From store to handler, of messages that were stored after the load began; wall clocks of both sides. */
+  /** Store-to-handler latency of messages stored after the load started. Compares broker and client wall clocks. */
   readonly latencyMs: LatencySummary
   readonly longestGapMs: number
 }
@@ -47,7 +47,7 @@ export class ConsumeLoad {
     return this.#messages
   }
 
-  /** Milliseconds without a message; since the first one. */
+  /** The time since the last message; 0 before the first. */
   get silentMs(): number {
     return this.#firstMs === undefined ? 0 : this.#deps.clock.monotonicMs() - this.#lastMs
   }

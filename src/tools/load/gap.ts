@@ -1,7 +1,7 @@
-/** The longest silence between two marks: how long a failover was felt. */
+/** Measures the longest gap between events, such as the client-visible downtime of a failover. */
 export interface Gap {
   readonly lengthMs: number
-  /** When it began, on the caller's clock. */
+  /** The start of the gap on the caller's clock. */
   readonly startMs: number
 }
 
@@ -9,12 +9,12 @@ export class GapMeter {
   #lastMs: number | undefined
   #longest: Gap = { lengthMs: 0, startMs: 0 }
 
-  /** `startMs`: the silence before the first mark counts, too. Without it measuring begins at the first mark. */
+  /** Measures from `startMs` if it is given, and otherwise from the first mark. */
   constructor(startMs?: number) {
     this.#lastMs = startMs
   }
 
-  /** Something arrived. Times never go back. */
+  /** Records an event. Times must be monotonic. */
   mark(nowMs: number): void {
     if (this.#lastMs !== undefined && nowMs - this.#lastMs > this.#longest.lengthMs) {
       this.#longest = { lengthMs: nowMs - this.#lastMs, startMs: this.#lastMs }
@@ -22,13 +22,13 @@ export class GapMeter {
     this.#lastMs = nowMs
   }
 
-  /** The longest gap so far, an open one up to `nowMs` included. */
+  /** The longest gap so far, including the open gap that ends at `nowMs`. */
   longest(nowMs: number): Gap {
     const open = this.#lastMs === undefined ? 0 : nowMs - this.#lastMs
     return open > this.#longest.lengthMs ? { lengthMs: open, startMs: this.#lastMs ?? nowMs } : this.#longest
   }
 
-  /** Forgets what was measured and begins anew at `nowMs`. */
+  /** Discards the measurement and restarts it at `nowMs`. */
   reset(nowMs: number): void {
     this.#lastMs = nowMs
     this.#longest = { lengthMs: 0, startMs: nowMs }

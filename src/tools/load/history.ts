@@ -1,11 +1,12 @@
 /**
- * What happened in a run, one event per line (ndjson), appended while it happens and read back as a stream: a run of
- * hours needs no more memory than one of seconds.
+ * The event history of a run, written and read as streaming NDJSON so that memory use does not grow with the duration.
  */
 import { closeSync, fdatasyncSync, openSync, writeSync } from 'node:fs'
 import { open } from 'node:fs/promises'
 
-/** `producer` and `sequence` name a message; `queue` is `topic@broker@queueId`. Times are monotonic milliseconds. */
+/**
+ * `producer` and `sequence` identify a message; `queue` is `topic@broker@queueId`. Times are monotonic milliseconds.
+ */
 export type HistoryEvent =
   | { readonly type: 'sent'; readonly atMs: number; readonly producer: number; readonly sequence: number }
   | {
@@ -15,7 +16,7 @@ export type HistoryEvent =
       readonly sequence: number
       readonly queue: string
       readonly queueOffset: number
-      /** An earlier attempt was undecided: the message may lie twice. */
+      /** An earlier attempt had an unknown outcome, so the message may be stored twice. */
       readonly mayBeTwice: boolean
     }
   | {
@@ -35,19 +36,19 @@ export type HistoryEvent =
   | {
       readonly type: 'received'
       readonly atMs: number
-      /** Who received it: each reader is checked on its own. */
+      /** Each reader is checked independently. */
       readonly reader: string
       readonly producer: number
       readonly sequence: number
       readonly queue: string
       readonly queueOffset: number
     }
-  /** Anything else worth a line: a fault injected, a fault healed. */
+  /** An annotation, such as a fault being injected or healed. */
   | { readonly type: 'note'; readonly atMs: number; readonly text: string }
 
 export interface HistoryWriter {
   append(event: HistoryEvent): void
-  /** Everything appended so far is in the file. */
+  /** Writes buffered events to the file. */
   flush(): void
   close(): void
 }
@@ -76,7 +77,7 @@ export function historyWriter(path: string): HistoryWriter {
   }
 }
 
-/** The events of the file, in order. A last line that was cut off by a crash is left out. */
+/** Yields the events in order, skipping a final line that was truncated by a crash. */
 export async function* readHistory(path: string): AsyncGenerator<HistoryEvent> {
   const file = await open(path)
   try {

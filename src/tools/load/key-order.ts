@@ -1,6 +1,6 @@
-/** Messages that follow one another by a key, each sent once the one before it was decided: who comes before whom. */
+/** Checks per-key delivery order for messages that were sent sequentially. */
 export class KeyOrder {
-  /** Of each key: ids in the order of their sends. */
+  /** key → message IDs in send order. */
   readonly #stories = new Map<string, string[]>()
   readonly #keys = new Map<string, string>()
   readonly #had = new Set<string>()
@@ -12,12 +12,12 @@ export class KeyOrder {
     this.#keys.set(id, key)
   }
 
-  /** A consumer had it: what follows may come. */
+  /** Records that a consumer received the message. */
   had(id: string): void {
     this.#had.add(id)
   }
 
-  /** The first that no consumer had, though it comes before `id` and had to be there; undefined: none. */
+  /** The first required predecessor of `id` that has not been received, if any. */
   passedOver(id: string, hadToBeThere: (before: string) => boolean): string | undefined {
     const story = this.#stories.get(this.#keys.get(id) ?? '') ?? []
     return story.slice(0, story.indexOf(id)).find((before) => !this.#had.has(before) && hadToBeThere(before))

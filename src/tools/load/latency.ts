@@ -1,4 +1,4 @@
-/** Latencies in a histogram of fixed size (HDR, three digits), in microseconds inside, milliseconds outside. */
+/** A fixed-size HDR latency histogram with three significant digits. Stores microseconds and reports milliseconds. */
 import { createHistogram } from 'node:perf_hooks'
 
 export interface LatencySummary {
@@ -8,7 +8,7 @@ export interface LatencySummary {
   readonly max: number
 }
 
-/** An hour: what takes longer counts as an hour. */
+/** Latencies are clamped to one hour. */
 const HIGHEST_US = 3_600_000_000
 
 export class LatencyMeter {

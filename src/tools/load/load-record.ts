@@ -1,10 +1,10 @@
-/** What a load that is told apart afterwards left so far: acknowledgements over time, the longest silence, notes. */
+/** Live statistics of a recorded load: acknowledgements over time, the longest gap, and annotations. */
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { type Gap, GapMeter } from './gap.ts'
 import type { HistoryWriter } from './history.ts'
 
 export interface Note {
-  /** Since the record was made. */
+  /** Relative to the creation of the record. */
   readonly atMs: number
   readonly text: string
 }
@@ -13,7 +13,7 @@ const LOOK_EVERY_MS = 10
 const SLOT_MS = 100
 
 export class LoadRecord {
-  /** Acknowledgements in each tenth of a second since the record was made. */
+  /** Acknowledgements per 100 ms since the record was created. */
   readonly timeline: number[] = []
   readonly notes: Note[] = []
   readonly #clock: Clock
@@ -32,7 +32,7 @@ export class LoadRecord {
     return this.#acknowledged
   }
 
-  /** A message was acknowledged at `atMs` of the clock; times never go back. */
+  /** Records an acknowledgement. Times must be monotonic. */
   took(atMs: number): void {
     this.#acknowledged += 1
     this.#gap.mark(atMs)
@@ -41,7 +41,7 @@ export class LoadRecord {
     this.timeline[slot] = (this.timeline[slot] ?? 0) + 1
   }
 
-  /** Something was done: a line in the history, at this moment. */
+  /** Adds a timestamped annotation to the history. */
   note(text: string): void {
     const atMs = this.#clock.monotonicMs()
     this.#history.append({ type: 'note', atMs, text })
@@ -49,29 +49,28 @@ export class LoadRecord {
     this.notes.push({ atMs: atMs - this.#startMs, text })
   }
 
-  /** From now on gaps are measured anew. */
   resetGap(): void {
     this.#gap.reset(this.#clock.monotonicMs())
   }
 
-  /** The longest silence since. */
+  /** The longest acknowledgement gap since the last `resetGap`. */
   get gap(): Gap {
     return this.#gap.longest(this.#clock.monotonicMs())
   }
 
-  /** Resolves once `count` more messages were acknowledged; rejects when that takes longer than `withinMs`, or at `signal`. */
+  /** Resolves after `count` more acknowledgements. Rejects on timeout or abort. */
   more(count: number, withinMs: number, signal?: AbortSignal): Promise<void> {
     const now = (): number => this.#acknowledged
     return soMany({ clock: this.#clock, count, withinMs, done: 'acknowledged', now, signal })
   }
 }
 
-/** Resolves once `now` has risen by `count`; rejects when that takes longer than `withinMs`, or at `signal`. */
+/** Resolves when the counter has increased by `count`. Rejects on timeout or abort. */
 export async function soMany(deps: {
   readonly clock: Clock
   readonly count: number
   readonly withinMs: number
-  /** For people: what is counted. */
+  /** What is being counted, for the error message, e.g. "acknowledged". */
   readonly done: string
   readonly now: () => number
   readonly signal?: AbortSignal | undefined

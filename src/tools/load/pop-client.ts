@@ -1,4 +1,4 @@
-/** Whoever takes messages by POP and knows what was answered to each request, which goes to whichever node. */
+/** A low-level POP client for tests. It exposes the outcome of each request and can target any node. */
 import type { Invoke } from '../../client/core/broker-api.ts'
 import { subscriptionOf } from '../../client/core/subscription.ts'
 import { acknowledge, changeInvisible, pop, type Popped } from '../../client/pop/pop-requests.ts'
@@ -7,9 +7,9 @@ const POLL_MS = 300
 
 export interface PopClientDeps {
   readonly invoke: Invoke
-  /** Of the node that is asked next. */
+  /** The address to send the next request to. */
   readonly address: () => string
-  /** Wall time. */
+  /** Wall-clock time. */
   readonly nowMs: () => number
   readonly brokerName: string
   readonly group: string
@@ -25,7 +25,7 @@ export class PopClient {
     this.#deps = deps
   }
 
-  /** Undefined where there was no answer. */
+  /** Resolves with undefined if the request fails. */
   async pop(): Promise<Popped[] | undefined> {
     const { invoke, address, nowMs, brokerName, group, topic, isOrdered, invisibleMs } = this.#deps
     const request = {
@@ -43,13 +43,13 @@ export class PopClient {
     return known(pop(invoke, address(), request, { timeoutMs: 1000 + POLL_MS }))
   }
 
-  /** Keeps it for the same time once more, from now on; undefined where there was no answer. */
+  /** Restarts the invisibility period. Resolves with undefined if the request fails. */
   async extend(popped: Popped): Promise<Popped | undefined> {
     const { invoke, address, group, invisibleMs } = this.#deps
     return known(changeInvisible(invoke, address(), { group, popped, invisibleMs }))
   }
 
-  /** Whether it was answered. */
+  /** Resolves with whether the request succeeded. */
   async acknowledge(popped: Popped): Promise<boolean> {
     const { invoke, address, group } = this.#deps
     const answer = acknowledge(invoke, address(), group, popped).then(() => true)

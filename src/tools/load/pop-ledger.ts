@@ -1,6 +1,6 @@
-/** Who had a message when, of those that are popped. Times are of one clock, that of brokers and clients. */
+/** Checks POP visibility guarantees. All times come from one clock shared by brokers and clients. */
 
-/** The broker gives the message to nobody else from one time until the other. */
+/** An invisibility period, during which the broker must not redeliver the message. */
 export interface Hold {
   readonly fromMs: number
   readonly untilMs: number
@@ -12,20 +12,20 @@ interface Pop extends Hold {
 
 interface History {
   readonly pops: Pop[]
-  /** Pops, and pops that were held for longer. */
+  /** The invisibility periods of all pops and extensions. */
   readonly holds: Hold[]
-  /** When an acknowledgement was answered while the message was surely held. */
+  /** When an acknowledgement succeeded within the invisibility period. */
   doneMs: number | undefined
   isAsked: boolean
 }
 
-/** Brokers know whole milliseconds. */
+/** Broker timestamps have millisecond resolution. */
 const ROUNDING_MS = 1
 
 export class PopLedger {
   readonly #histories = new Map<string, History>()
 
-  /** Popped by a request of `askedMs`. */
+  /** Records a delivery by a POP request that was sent at `requestedMs`. */
   popped(id: string, askedMs: number, hold: Hold): void {
     const { pops, holds } = this.#of(id)
     pops.push({ askedMs, ...hold })
@@ -33,8 +33,8 @@ export class PopLedger {
   }
 
   /**
-   * Whoever held it by `before` was told at `nowMs` that it is held by `hold`. The hold that counts: where that was too late,
-   * it may have been given to somebody else by then, and what is done with the new receipt is done to nothing.
+   * Records an extension that was confirmed at `nowMs`, and returns the effective invisibility period. An extension
+   * confirmed after `before` expired does not count, because the message may already have been redelivered.
    */
   extended(id: string, before: Hold, hold: Hold, nowMs: number): Hold {
     if (nowMs >= before.untilMs) return before
@@ -42,32 +42,32 @@ export class PopLedger {
     return hold
   }
 
-  /** Whoever held it by `hold` was answered at `nowMs` that it is done. */
+  /** Records an acknowledgement that was confirmed at `nowMs`. */
   acknowledged(id: string, hold: Hold, nowMs: number): void {
     if (nowMs < hold.untilMs) this.#of(id).doneMs ??= nowMs
   }
 
-  /** Whoever holds it says that it is done; where the answer is lost, it may be so. */
+  /** Records an acknowledgement attempt, which may take effect even if its response is lost. */
   acknowledging(id: string): void {
     this.#of(id).isAsked = true
   }
 
-  /** Whether it may never come again. */
+  /** Whether the message may have been acknowledged. */
   mayBeDone(id: string): boolean {
     return this.#histories.get(id)?.isAsked === true
   }
 
-  /** What was broken, of messages that were surely stored once; undefined: nothing. */
+  /** The first violation among the messages known to be stored exactly once, if any. */
   broken(isOnce: (id: string) => boolean): string | undefined {
     for (const [id, { pops, holds, doneMs }] of this.#histories) {
       if (!isOnce(id)) continue
       for (const { askedMs, fromMs } of pops) {
         if (doneMs !== undefined && askedMs > doneMs) {
-          return `${id} is popped at ${fromMs}, and was acknowledged at ${doneMs}`
+          return `${id} was popped at ${fromMs} after it was acknowledged at ${doneMs}`
         }
         const held = holds.find((hold) => hold.fromMs < fromMs && fromMs + ROUNDING_MS < hold.untilMs)
         if (held !== undefined)
-          return `${id} is popped at ${fromMs}, and is held from ${held.fromMs} to ${held.untilMs}`
+          return `${id} was popped at ${fromMs} while invisible from ${held.fromMs} to ${held.untilMs}`
       }
     }
     return undefined

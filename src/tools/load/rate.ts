@@ -1,15 +1,14 @@
 /**
- * How fast work is started. A *closed loop* keeps N pieces in flight: it measures what the system can do. An *open loop*
- * starts pieces at fixed times, whether the system keeps up or not, and measures each from the time it should have been
- * started: a stall then shows in every piece that was due in it (no coordinated omission).
+ * Load generation loops. A *closed loop* keeps N operations in flight and measures capacity. An *open loop* starts
+ * operations on a fixed schedule and measures latency from the scheduled time, which avoids coordinated omission.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 
-/** Starts piece number `sequence`; must call `done` exactly once, in any later turn or in this one. */
+/** Starts operation number `sequence`. Must call `done` exactly once, synchronously or later. */
 export type Start = (sequence: number, dueMs: number, done: () => void) => void
 
 export interface Loop {
-  /** Starts nothing more. Resolves when nothing is in flight. */
+  /** Stops starting operations and resolves when none are in flight. */
   stop(): Promise<void>
   readonly started: number
   readonly inFlight: number
@@ -19,14 +18,14 @@ export function closedLoop(options: {
   readonly clock: Clock
   readonly inFlight: number
   readonly start: Start
-  /** Pieces to start altogether. Default: until stopped. */
+  /** The total number of operations. Default: unlimited. */
   readonly total?: number
 }): Loop {
   const { clock, start, total = Number.POSITIVE_INFINITY } = options
   const state = new LoopState()
   let isRunning = false
 
-  /** One piece that ends in its own call must not recurse: the loop below goes on instead. */
+  /** `isRunning` prevents recursion when an operation completes synchronously. */
   const fill = (): void => {
     if (isRunning) return
     isRunning = true
@@ -47,7 +46,7 @@ export function closedLoop(options: {
 export function openLoop(options: {
   readonly clock: Clock
   readonly ratePerSecond: number
-  /** Pieces in flight at most. What is due beyond that waits, and its waiting counts. */
+  /** Operations beyond this limit are delayed, and the delay counts towards their latency. */
   readonly maxInFlight: number
   readonly start: Start
 }): Loop {

@@ -1,4 +1,4 @@
-/** Reads a topic from its start to its end. */
+/** Reads a topic from beginning to end. */
 import { Admin, PushConsumer, type ReceivedMessage } from '../../client/index.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { untilAnswered } from './retry-until.ts'
@@ -7,10 +7,10 @@ export interface ReadTopicDeps {
   readonly clock: Clock
   readonly namesrv: string
   readonly topic: string
-  /** A group that has read nothing yet. */
+  /** A consumer group without committed offsets. */
   readonly group: string
   onMessage(message: ReceivedMessage): void
-  /** Reading is given up when nothing comes for so long. Default 30,000. */
+  /** Fail if no message arrives for this long. Default 30,000. */
   readonly silenceMs?: number
   readonly signal?: AbortSignal
 }
@@ -19,12 +19,12 @@ const LOOK_EVERY_MS = 10
 const SILENCE_MS = 30_000
 
 /**
- * Resolves with the number of messages once every queue was read up to what its leader says is its end. Rejects where a
- * queue cannot be read so far.
+ * Resolves with the message count when every queue has been read up to the leader's max offset. Rejects if reading
+ * stalls.
  */
 export async function readTopic(deps: ReadTopicDeps): Promise<number> {
   const { clock, namesrv, topic, group, silenceMs = SILENCE_MS, signal } = deps
-  /** By `placeOf`: the next offset to be read. */
+  /** queue → next offset to read. */
   const reached = new Map<string, number>()
   let count = 0
   let lastMs = clock.monotonicMs()
@@ -42,11 +42,11 @@ export async function readTopic(deps: ReadTopicDeps): Promise<number> {
       const ends = await untilAnswered(clock, () => admin.topicStats(topic), signal)
       const unread = (): boolean =>
         ends.some((end) => end.maxOffset > (reached.get(placeOf(end.queue)) ?? end.minOffset))
-      // The ends are those of a moment ago: what was committed since is read, too.
+      // Fetch the max offsets again after catching up, to include messages committed in the meantime.
       if (!unread()) return count
       while (unread()) {
         if (clock.monotonicMs() - lastMs > silenceMs) {
-          throw new Error(`${topic} could not be read to its end: nothing came for ${silenceMs} ms`)
+          throw new Error(`failed to read ${topic} to the end: no messages for ${silenceMs} ms`)
         }
         await sleep(clock, LOOK_EVERY_MS, signal)
       }

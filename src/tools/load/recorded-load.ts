@@ -1,6 +1,6 @@
 /**
- * A steady load that is told apart afterwards: every outcome goes to a history, and acknowledgements to a record. For
- * whoever breaks something under load.
+ * A steady send load for fault injection. Writes every outcome to a history and every acknowledgement to a
+ * `LoadRecord`.
  */
 import { type MessageQueue, Producer } from '../../client/index.ts'
 import { present } from '../../lib/assert.ts'
@@ -14,26 +14,25 @@ import { Workload } from './workload.ts'
 export interface RecordedLoadDeps {
   readonly clock: Clock
   readonly namesrv: string
-  /** It exists. */
+  /** Must already exist. */
   readonly topic: string
-  /** Sets this run's messages apart from those of others. */
+  /** Distinguishes this run's messages from those of other runs. */
   readonly run: string
   readonly ratePerSecond: number
-  /** Each gets a producer of its own too, which sends a message when the one before was decided. */
+  /** Each of these queues gets an additional producer that sends one message at a time. */
   readonly orderedQueues?: readonly MessageQueue[]
   readonly history: Pick<HistoryWriter, 'append'>
   readonly record: LoadRecord
 }
 
-/** Of every message. */
 export const BODY_BYTES = 128
 const PRODUCERS = 2
 const IN_FLIGHT = 1024
-/** Numbers of the producers that send in order, for the queues as they were given. */
+/** Ordered producers are numbered from here, in the order of `orderedQueues`. */
 const FIRST_ORDERED = 100
 const ORDERED_PER_SECOND = 100
 
-/** Which producers send in order, for `checkHistory`. */
+/** Whether a producer sends sequentially; the `isOrdered` option of `checkHistory`. */
 export const wasOrdered = (producer: number): boolean => producer >= FIRST_ORDERED
 
 export class RecordedLoad {
@@ -44,7 +43,7 @@ export class RecordedLoad {
   constructor(deps: RecordedLoadDeps) {
     const { clock, namesrv } = deps
     this.#deps = deps
-    // What becomes of each send is recorded: nobody need be warned beside it.
+    // The history records every outcome, so client warnings are redundant.
     const options = { namesrv, group: 'recorded', clock, log: silentLog }
     this.#producers = Array.from({ length: PRODUCERS }, () => new Producer(options))
   }
@@ -73,7 +72,7 @@ export class RecordedLoad {
     ]
   }
 
-  /** Stops sending, and waits until what is in flight is decided. Undefined: it never started. */
+  /** Stops sending and waits for the sends in flight. Resolves with undefined if the load never started. */
   async stop(): Promise<Pick<SendReport, 'acknowledged' | 'failed' | 'undecided'> | undefined> {
     await Promise.all(this.#loads.map((load) => load.stop()))
     const reports = this.#loads.map((load) => load.report())

@@ -1,11 +1,11 @@
-/** Questions to a group in which nobody may lead for a while. */
+/** Retries requests while a group has no leader. */
 import { type Clock, sleep } from '../../lib/clock.ts'
 
 const LOOK_EVERY_MS = 50
-/** An election that nobody meant ends within this. */
+/** Long enough to outlast an unplanned election. */
 const ANSWERED_WITHIN_MS = 10_000
 
-/** Asks until there is an answer; rejects with the last refusal when none comes in time, or at `signal`. */
+/** Retries until the request succeeds. Rejects with the last error on timeout, or on abort. */
 export async function untilAnswered<T>(clock: Clock, question: () => Promise<T>, signal?: AbortSignal): Promise<T> {
   const endMs = clock.monotonicMs() + ANSWERED_WITHIN_MS
   for (;;) {

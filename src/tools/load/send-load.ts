@@ -1,4 +1,4 @@
-/** Sends as fast as told to, through several producers, and measures. */
+/** Sends through several producers, at a fixed or maximum rate, and measures throughput and latency. */
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { mayBeStored } from '../../client/core/errors.ts'
@@ -15,14 +15,14 @@ type Sending = Pick<Producer, 'sendCallback'>
 
 export interface SendLoadDeps {
   readonly clock: Clock
-  /** Started already. Each keeps its own connections. */
+  /** Must already be started. Each producer has separate connections. */
   readonly producers: readonly Sending[]
   /** Messages in flight per producer. */
   readonly inFlight: number
-  /** All producers together; undefined: as fast as `inFlight` allows. */
+  /** The total rate of all producers. If undefined, only `inFlight` limits the rate. */
   readonly ratePerSecond?: number | undefined
   message(producer: number, sequence: number): OutgoingMessage
-  /** What became of each message; exactly one of the two. */
+  /** Called once per message, with either an error or a result. */
   onOutcome?(producer: number, sequence: number, error: Error | undefined, result: SendResult | undefined): void
 }
 
@@ -64,7 +64,6 @@ export class SendLoad {
     })
   }
 
-  /** What was measured so far. */
   report(): SendReport {
     const nowMs = this.#deps.clock.monotonicMs()
     const seconds = (nowMs - this.#startMs) / 1_000
@@ -80,7 +79,7 @@ export class SendLoad {
     }
   }
 
-  /** Forgets what was measured, while the load goes on: what is in flight counts when it ends. */
+  /** Resets the statistics without stopping the load. Sends in flight are counted when they complete. */
   measureAnew(): void {
     this.#startMs = this.#deps.clock.monotonicMs()
     this.#gap.reset(this.#startMs)
@@ -91,7 +90,7 @@ export class SendLoad {
     this.#undecided = 0
   }
 
-  /** Starts no more sends and waits for those in flight. */
+  /** Stops sending and waits for the sends in flight. */
   async stop(): Promise<void> {
     await Promise.all(this.#loops.map((loop) => loop.stop()))
   }
@@ -106,7 +105,7 @@ export class SendLoad {
         this.#gap.mark(nowMs)
       } else this.#countError(error)
       this.#deps.onOutcome?.(n, sequence, error, result)
-      // A refusal comes in the same turn: without a pause the loop would spin, and leave no time to read answers.
+      // Overload is reported synchronously. Without a pause the loop would spin and starve response handling.
       if (errorCode(error) === 'CLIENT_OVERLOADED') clock.after(REFUSED_PAUSE_MS, done)
       else done()
     })

@@ -1,29 +1,29 @@
-/** How often a message may lie in its topic: what lasts once at least, nothing twice but what was sent again. */
+/** Checks that durable messages are stored at least once, and that only retried sends cause duplicates. */
 
 export interface SentMessage {
-  /** It was acknowledged, and stays. */
+  /** The message was acknowledged and must not be lost. */
   readonly isLasting: boolean
-  /** It may be stored more than once: an answer was lost. */
+  /** A response was lost, so the message may be stored more than once. */
   readonly mayBeTwice: boolean
 }
 
 export interface StoredOnceDeps {
-  /** How often each lies in the topic. */
+  /** message ID → number of copies in the topic. */
   readonly times: ReadonlyMap<string, number>
   readonly sent: ReadonlyMap<string, SentMessage>
-  /** Whether the message is to be there. */
+  /** Whether the message is expected in the topic. */
   readonly isWanted: (id: string) => boolean
-  /** Whether the message may be missing though it lasts. */
+  /** Whether the message may be missing although it is durable. */
   readonly isOptional: (id: string) => boolean
 }
 
 export interface StoredFault {
   readonly rule: 'loss' | 'unwanted' | 'twice'
-  /** For people: what the topic has, or has not. */
+  /** Describes the missing or unexpected message. */
   readonly text: string
 }
 
-/** The first thing that is wrong, if anything is. */
+/** The first violation, if any. */
 export function storedFault({ times, sent, isWanted, isOptional }: StoredOnceDeps): StoredFault | undefined {
   for (const [id, { isLasting }] of sent) {
     if (isLasting && isWanted(id) && !times.has(id) && !isOptional(id)) return { rule: 'loss', text: `no ${id}` }

@@ -1,7 +1,7 @@
 /**
- * Messages that can be told apart, and a record of what became of each: what the checkers judge by. A body is
+ * Generates uniquely identifiable messages and records their outcomes for `checkHistory`. The body format is
  *
- *     <run>/<producer>/<sequence>/ followed by filling up to the wanted size
+ *     <run>/<producer>/<sequence>/ followed by padding up to the requested size
  */
 import { queueKey } from '../../client/core/message-queue.ts'
 import type { MessageQueue } from '../../client/core/message-queue.ts'
@@ -15,12 +15,12 @@ import type { HistoryEvent } from './history.ts'
 
 export interface WorkloadDeps {
   readonly clock: Clock
-  /** Sets this run's messages apart from those of earlier ones in the same topic. */
+  /** Distinguishes this run's messages from earlier ones in the same topic. */
   readonly run: string
   readonly topic: string
   readonly bodyBytes: number
   readonly history: { append(event: HistoryEvent): void }
-  /** The producer sends to this queue alone, one message after the other: its order can then be judged. */
+  /** Pins a sequential producer to one queue, so that its order can be checked. */
   queueOf?(producer: number): MessageQueue | undefined
 }
 
@@ -36,7 +36,7 @@ export class Workload {
     this.#deps = deps
   }
 
-  /** The next message of a producer, recorded as sent. For `SendLoad`. */
+  /** Creates a message and records it as sent. Used as `SendLoad`'s `message`. */
   message(producer: number, sequence: number): OutgoingMessage {
     const { run, topic, bodyBytes, history, clock } = this.#deps
     history.append({ type: 'sent', atMs: clock.monotonicMs(), producer, sequence })
@@ -46,7 +46,7 @@ export class Workload {
     return queue === undefined ? message : { ...message, queue }
   }
 
-  /** Records how a send ended. For `SendLoad`. */
+  /** Records the outcome of a send. Used as `SendLoad`'s `onOutcome`. */
   outcome(producer: number, sequence: number, error: Error | undefined, result: SendResult | undefined): void {
     const { clock, history } = this.#deps
     const named = { atMs: clock.monotonicMs(), producer, sequence }
@@ -59,7 +59,7 @@ export class Workload {
     history.append({ type: 'acknowledged', queue: queueKey(result.queue), queueOffset, mayBeTwice, ...named })
   }
 
-  /** Records a delivery; false for a message of another run. `reader`: each is judged on its own. */
+  /** Records a delivery to `reader`. Returns false for a message from another run. */
   received(reader: string, message: ReceivedMessage): boolean {
     const { run, clock, history } = this.#deps
     const name = parseWorkloadBody(run, message.body)
@@ -78,7 +78,7 @@ export function workloadBody(run: string, { producer, sequence }: MessageName, b
   return body
 }
 
-/** Undefined for a body of another run, or of nobody we know. */
+/** Returns undefined for a body from another run or in another format. */
 export function parseWorkloadBody(run: string, body: Buffer): MessageName | undefined {
   const text = body.toString('latin1', 0, run.length + 40)
   if (!text.startsWith(`${run}/`)) return undefined

@@ -1,4 +1,4 @@
-/** On what a figure was measured: none is given without it. Pure. */
+/** The description of the machine that accompanies every benchmark result. */
 
 export interface MachineFacts {
   readonly machine: {
@@ -8,9 +8,9 @@ export interface MachineFacts {
     readonly system: string
   }
   readonly node: string
-  /** 4 KiB written and fdatasync, the median of 200. */
+  /** The median of 200 writes of 4 KiB, each followed by fdatasync. */
   readonly fsyncMs: number
-  /** Load average of the last minute before the measurement began: what else the machine was doing. */
+  /** The one-minute load average before the measurement. */
   readonly loadBefore: number
 }
 

@@ -1,4 +1,4 @@
-/** A page with plots that stands by itself: one file, no script, nothing from elsewhere, light and dark. Pure. */
+/** Renders self-contained HTML reports: one file with no scripts or external resources, in light and dark themes. */
 import type { Plot } from './plot.ts'
 import { COLOURS, drawPlot, escape } from './svg.ts'
 
@@ -33,9 +33,9 @@ th, td { text-align: left; padding: 0.25rem 0.6rem 0.25rem 0; border-bottom: 1px
 
 export interface PageContent {
   readonly title: string
-  /** CSS beside what every page has. */
+  /** Additional CSS. */
   readonly style: string
-  /** HTML behind the title; whoever made it has escaped what came from elsewhere. */
+  /** The HTML after the title. The caller must escape untrusted text. */
   readonly body: string
 }
 
@@ -56,7 +56,7 @@ ${body}
 `
 }
 
-/** A plot with its title and the colours of its series. */
+/** Renders a chart with its caption and legend. */
 export function drawFigure(plot: Plot): string {
   const legend = plot.series.map(
     ({ name }, at) => `<span><i style="background:${COLOURS[at % COLOURS.length] ?? ''}"></i>${escape(name)}</span>`,

@@ -1,35 +1,35 @@
-/** A plot as data; `svg.ts` draws it. */
+/** Chart definitions, which `page.ts` renders, and helpers for data series. */
 
 export interface Axis {
   readonly label: string
   readonly unit: string
-  /** Decades instead of equal steps; all values are above 0. */
+  /** Use a logarithmic scale. All values must be positive. */
   readonly isLog?: boolean
-  /** Of counts: no steps between whole numbers. */
+  /** Show only integer ticks. */
   readonly isWhole?: boolean
 }
 
 export interface Series {
   readonly name: string
-  /** In the order of x. */
+  /** Sorted by x. */
   readonly points: readonly (readonly [x: number, y: number])[]
-  /** Bars: the lowest and the highest of what the bar is the middle of, drawn as a line over it. */
+  /** For bar charts: the minimum and maximum of each bar, drawn as an error bar. */
   readonly spreads?: readonly (readonly [x: number, low: number, high: number])[]
 }
 
 export interface Plot {
   readonly title: string
-  /** Bars: x of a point is the place of its category. */
+  /** In a bar chart, the x value of a point is an index into `categories`. */
   readonly kind: 'lines' | 'bars'
   readonly x: Axis
   readonly y: Axis
   readonly categories?: readonly string[]
   readonly series: readonly Series[]
-  /** A line across: what is to be reached. */
+  /** A horizontal reference line, such as a target. */
   readonly bar?: { readonly value: number; readonly text: string }
 }
 
-/** The slope of the least-squares line through the points, y for each x; 0 of fewer than two. Pure. */
+/** The slope of the least-squares line through the points; 0 for fewer than two points. */
 export function slopeOf(points: Series['points']): number {
   if (points.length < 2) return 0
   const mean = (at: 0 | 1): number => points.reduce((sum, point) => sum + point[at], 0) / points.length
@@ -42,7 +42,7 @@ export function slopeOf(points: Series['points']): number {
   return below === 0 ? 0 : above / below
 }
 
-/** At most `most` points, each the mean of its neighbours, so that a long run stays small in a file. Pure. */
+/** Downsamples to at most `maxPoints` points by averaging adjacent ones. */
 export function thinned(points: Series['points'], most: number): Series['points'] {
   const each = Math.ceil(points.length / most)
   if (each <= 1) return points

@@ -1,4 +1,4 @@
-/** Order statistics of few samples. */
+/** Order statistics for small samples. */
 
 export interface Spread {
   readonly median: number
@@ -6,7 +6,7 @@ export interface Spread {
   readonly max: number
 }
 
-/** The middle one, or the mean of the two in the middle. NaN of nothing. */
+/** Returns NaN for an empty array. */
 export function median(values: readonly number[]): number {
   const sorted = values.toSorted((a, b) => a - b)
   const upper = sorted[sorted.length >> 1] ?? Number.NaN
@@ -14,7 +14,7 @@ export function median(values: readonly number[]): number {
   return (lower + upper) / 2
 }
 
-/** The smallest value that at least `share` (0 to 1) of all values do not exceed (nearest rank). NaN of nothing. */
+/** The nearest-rank percentile for a fraction from 0 to 1. Returns NaN for an empty array. */
 export function percentile(values: readonly number[], share: number): number {
   const sorted = values.toSorted((a, b) => a - b)
   return sorted[Math.max(0, Math.ceil(share * sorted.length) - 1)] ?? Number.NaN

@@ -1,14 +1,14 @@
-/** Figures as text, for terminals and pages. Pure. */
+/** Formats numbers and tables for reports. */
 import { spreadOf } from './statistics.ts'
 
-/** A figure with as many digits as it deserves. */
+/** Formats a number with thousands separators and a precision that suits its magnitude. */
 export function figure(value: number): string {
   const size = Math.abs(value)
   if (Number.isInteger(value) || size >= 1000) return Math.round(value).toLocaleString('en-US')
   return value.toFixed(size >= 100 ? 0 : size >= 10 ? 1 : 2)
 }
 
-/** `median (min–max)`, or the only value there is. */
+/** Formats samples as `median (min–max)`, or as the value if there is only one. */
 export function spreadText({ values, unit }: { readonly values: readonly number[]; readonly unit: string }): string {
   const { median, min, max } = spreadOf(values)
   const spread = values.length === 1 ? figure(median) : `${figure(median)} (${figure(min)}–${figure(max)})`

@@ -25,13 +25,13 @@ function comparison(): Comparison {
   return found
 }
 
-test('a comparison on real processes is interrupted, gone on with, and then only shown', async () => {
+test('resumes an interrupted comparison and does not repeat a completed one', async () => {
   const first = processes.raftmq(dir, TINY)
   await first.said('step 2 of 6')
   first.child.kill('SIGINT')
   expect(await first.exit).toBe(130)
   expect(first.errors()).toMatch(
-    /stopped after 1 of 6 steps, which are kept in raftmq-compare: the same command goes on from there\n$/,
+    /interrupted after 1 of 6 steps; results are saved in raftmq-compare\. Repeat the command to resume\n$/,
   )
   expect(readdirSync(join(dir, 'raftmq-compare')).toSorted()).toEqual([
     'compare.html',
@@ -44,12 +44,12 @@ test('a comparison on real processes is interrupted, gone on with, and then only
 
   const second = processes.raftmq(dir, TINY)
   expect(await second.exit, second.errors()).toBe(0)
-  expect(second.errors()).toContain('raftmq-compare has the results of 1 of 6 steps: going on (--fresh starts anew)\n')
+  expect(second.errors()).toContain('resuming from raftmq-compare: 1 of 6 steps complete (use --fresh to start over)\n')
   expect(second.output()).toMatch(/^1 node, async {2,}[\d,]+ {2,}/m)
   const done = comparison()
   expect(done.results.slice(0, 1)).toEqual(kept.results)
   expect(done.results.map(({ kind }) => kind)).toEqual(planOf(done.parameters).map(({ kind }) => kind))
-  // With sync flush nothing depends on unsynced bytes.
+  // With sync flush, a power loss must not lose acknowledged messages.
   const cuts = done.results.flatMap((result) => (result.kind === 'power' ? [result] : []))
   expect(cuts.map(({ outcomes, violations }) => [outcomes.length, violations])).toEqual([
     [1, []],
@@ -61,12 +61,12 @@ test('a comparison on real processes is interrupted, gone on with, and then only
 
   const third = processes.raftmq(dir, [...TINY, '--json'])
   expect(await third.exit).toBe(0)
-  expect(third.errors()).toContain('has the results of all 6 steps: nothing is measured (--fresh does)\n')
+  expect(third.errors()).toContain('already contains all 6 steps; use --fresh to measure again\n')
   expect(JSON.parse(third.output())).toEqual(done)
 
   const other = processes.raftmq(dir, [...TINY, '--rate', '400'])
   expect(await other.exit).toBe(1)
   expect(other.errors()).toMatch(
-    /^raftmq: .*compare\.json was made with --nodes 1 .* --rate 300, not .* --rate 400: --fresh starts anew, --out takes another folder\n$/,
+    /^raftmq: .*compare\.json was created with --nodes 1 .* --rate 300, not .* --rate 400; use --fresh to start over or --out to choose another directory\n$/,
   )
 }, 120_000)

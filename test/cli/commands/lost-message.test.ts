@@ -34,7 +34,7 @@ const stored = (draft: RecordDraft): StoredMessage => ({
   bodyCrc: 0,
 })
 
-test('a message is sent again as its producer sent it, under its own id', () => {
+test('restores the original message and keeps its ID', () => {
   const made = { WAIT: 'false', MSG_REGION: 'DefaultRegion', TRACE_ON: 'true', CLUSTER: 'C' }
   expect(sentAgain(stored(sent({ KEYS: 'k', colour: 'red', ...made })))).toEqual({
     topic: 'demo',
@@ -44,19 +44,19 @@ test('a message is sent again as its producer sent it, under its own id', () => 
   })
 })
 
-test('a compressed body is sent again as it was before', () => {
+test('decompresses the body', () => {
   const body = compressBody(Buffer.from('hello'), 'zlib')
   const message = stored({ ...sent({}), body, sysFlag: compressionSysFlag('zlib') })
   expect(sentAgain(message).body.toString()).toBe('hello')
 })
 
-test('a message that waits for a time goes to its own topic, for the same time', () => {
+test('resends a timer message to its original topic with the same delivery time', () => {
   const message = stored(timerDraft(sent({ TIMER_DELAY_MS: '3000' }), 5_000))
   expect(sentAgain(message)).toMatchObject({ topic: 'demo', properties: { UNIQ_KEY: 'id', TIMER_DELIVER_MS: '5000' } })
   expect(Object.keys(sentAgain(message).properties)).toEqual(['UNIQ_KEY', 'TIMER_DELIVER_MS'])
 })
 
-test('a message with a delay level waits anew, and a half message for its transaction', () => {
+test('keeps the delay level of a delayed message and the transaction flag of a half message', () => {
   expect(sentAgain(stored(delayedDraft(sent({ DELAY: '2' }), 2)))).toMatchObject({
     topic: 'demo',
     properties: { UNIQ_KEY: 'id', DELAY: '2' },

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { tlsOfEnvironment } from '../../../src/cli/support/tls-environment.ts'
 import { certificatePath, pem } from '../../support/certificates.ts'
 
-test('commands connect in the clear unless the environment says otherwise', () => {
+test('uses plaintext unless a TLS variable is set', () => {
   const file = certificatePath('authority.pem')
   expect(tlsOfEnvironment({})).toBeUndefined()
   expect(tlsOfEnvironment({ RAFTMQ_TLS_CA: '' })).toBeUndefined()
@@ -12,7 +12,7 @@ test('commands connect in the clear unless the environment says otherwise', () =
   expect(tlsOfEnvironment({ RAFTMQ_TLS_CA: file })).toEqual({ ca: pem('authority.pem') })
 })
 
-test('all that a client may say of TLS can be said there', () => {
+test('maps every TLS variable to its client option', () => {
   expect(
     tlsOfEnvironment({
       RAFTMQ_TLS_CA: certificatePath('authority.pem'),
@@ -32,12 +32,12 @@ test('all that a client may say of TLS can be said there', () => {
   })
 })
 
-test('what is neither true nor false, and a file that is not there, is said', () => {
+test('rejects an invalid boolean and a missing file', () => {
   expect(() => tlsOfEnvironment({ RAFTMQ_TLS: 'yes' })).toThrow('RAFTMQ_TLS is "yes", it must be true or false')
   expect(() => tlsOfEnvironment({ RAFTMQ_TLS_CA: 'no/such/file' })).toThrow('no/such/file')
 })
 
-test('every client that a command makes connects as the environment says', () => {
+test('every client created by a command uses the connection settings from the environment', () => {
   const folder = new URL('../../../src/cli/commands/', import.meta.url)
   const made = readdirSync(folder).flatMap((file) => {
     const code = readFileSync(new URL(file, folder), 'utf8')
@@ -45,7 +45,7 @@ test('every client that a command makes connects as the environment says', () =>
       ([client]) => client,
     )
   })
-  // Most go by the one connection of `client-io.ts`.
+  // Most commands share the connection created in `client-io.ts`.
   expect(made.length).toBeGreaterThan(5)
   expect(made.filter((client) => !client.includes('...io.connecting'))).toEqual([])
 })

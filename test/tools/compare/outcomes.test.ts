@@ -19,9 +19,9 @@ const fault = (atMs: number, startMs: number, lengthMs: number): FaultSeen => ({
   declared: [],
 })
 
-test('a lost message belongs to the fault that it may have been lost by', () => {
+test('attributes each lost message to the fault that followed its acknowledgement', () => {
   const events = [100, 900, 990, 1_010, 1_400, 2_600, 2_990, 3_500].map((atMs, at) => acknowledged(at, atMs))
-  // The acknowledgement at 1,010 was on its way when the leader died at 1,000: the silence begins behind it.
+  // The acknowledgement at 1,010 was in flight when the leader was killed at 1,000, so the gap starts after it.
   const faults = [fault(1_000, 1_010, 390), fault(3_000, 2_990, 510)]
   const lost = [2, 3, 6].map(named)
   const [first, second] = outcomesOf({ events, lost, faults, windowMs: 500 })
@@ -30,20 +30,20 @@ test('a lost message belongs to the fault that it may have been lost by', () => 
   expect(unexplained({ events, lost, faults })).toBe(0)
 })
 
-test('what was lost long before a fault shows how old it was', () => {
+test('reports the age of the oldest lost message', () => {
   const events = [acknowledged(0, 100), acknowledged(1, 2_000)]
   const [only] = outcomesOf({ events, lost: [named(0)], faults: [fault(2_100, 2_000, 300)], windowMs: 1_000 })
   expect(only).toMatchObject({ lost: 1, oldestLostMs: 2_000, atRisk: 1 })
 })
 
-test('a loss that no fault explains is counted by itself', () => {
+test('counts losses that cannot be attributed to a fault', () => {
   const events = [acknowledged(0, 100), acknowledged(1, 2_000)]
   const faults = [fault(500, 500, 300)]
   expect(unexplained({ events, lost: [named(1)], faults })).toBe(1)
   expect(unexplained({ events, lost: [named(1)], faults: [] })).toBe(1)
 })
 
-test('the timeline has the acknowledgements around the fault, up to the next one', () => {
+test('the timeline covers the acknowledgements around a fault and ends at the next fault', () => {
   const { fromMs, stepMs } = TIMELINE
   const events = [1_000 + fromMs - 1, 1_000 + fromMs, 1_000, 1_000 + stepMs - 1, 90_000].map((atMs, at) =>
     acknowledged(at, atMs),

@@ -3,7 +3,7 @@ import { durability } from '../../../src/broker/config/options-durability.ts'
 import { FULL, planOf, QUICK, remaining, sameParameters, stepKey } from '../../../src/tools/compare/plan.ts'
 import { acknowledgedWhen, BOUNDS, setupName, setupsOf, windowMs } from '../../../src/tools/compare/setups.ts'
 
-test('every mode of a group is compared, and a single node beside it', () => {
+test('the setups cover every mode of a group and a single node', () => {
   expect(setupsOf(3).map(setupName)).toEqual([
     '3 nodes, sync × sync',
     '3 nodes, async × sync',
@@ -15,14 +15,14 @@ test('every mode of a group is compared, and a single node beside it', () => {
   expect(setupsOf(1).map(setupName)).toEqual(['1 node, sync', '1 node, async'])
 })
 
-test('every setup has its turn in every round, with each step once', () => {
+test('every round runs each step of each setup once', () => {
   const steps = planOf({ ...FULL, rounds: 2 })
   expect(steps).toHaveLength(2 * 6 * 3)
   expect(new Set(steps.map(stepKey)).size).toBe(steps.length)
   expect(steps.map(({ round }) => round)).toEqual(steps.map(({ round }) => round).toSorted((a, b) => a - b))
 })
 
-test('what has a result is not done again, whatever the order of the results', () => {
+test('skips completed steps regardless of result order', () => {
   const steps = planOf(QUICK)
   const [first, second, third, ...rest] = steps
   expect(
@@ -34,14 +34,14 @@ test('what has a result is not done again, whatever the order of the results', (
   expect(remaining(QUICK, steps)).toEqual([])
 })
 
-test('a comparison is the same when all its parameters are', () => {
+test('comparisons match only if all parameters are equal', () => {
   expect(sameParameters(QUICK, { ...QUICK })).toBe(true)
   for (const other of [{ nodes: 5 }, { rounds: 9 }, { kills: 9 }, { seconds: 9 }, { ratePerSecond: 9 }]) {
     expect(sameParameters(QUICK, { ...QUICK, ...other })).toBe(false)
   }
 })
 
-test('what a mode may lose is what the bounds of the nodes say', () => {
+test('the loss windows follow the broker defaults', () => {
   expect(BOUNDS).toEqual({
     maxUnflushedMs: durability.maxUnflushedMs.default,
     maxUnreplicatedMs: durability.maxUnreplicatedMs.default,

@@ -1,4 +1,4 @@
-/** A comparison as it might have been measured. */
+/** Fixtures for comparison results. */
 import { planOf, type Parameters, type Step } from '../../../src/tools/compare/plan.ts'
 import type { Comparison, FaultOutcome, StepResult } from '../../../src/tools/compare/results.ts'
 import { setupName, type Fault } from '../../../src/tools/compare/setups.ts'
@@ -26,7 +26,7 @@ const load = (acknowledged: number) => ({
   bytesWritten: acknowledged * 900,
 })
 
-/** `lossesOf`: what the faults of a step lost. */
+/** `lossesOf` returns the outcome overrides for the faults of a step. */
 export function comparisonOf(
   lossesOf: (setup: string, fault: Fault) => readonly Partial<FaultOutcome>[] = () => [],
   steps: readonly Step[] = planOf(parameters),

@@ -11,7 +11,7 @@ import { comparisonOf } from './results.ts'
 
 const parameters: Parameters = { nodes: 1, rounds: 1, kills: 1, seconds: 0.2, ratePerSecond: 400 }
 const begun: Comparison = { ...comparisonOf(() => [], []), parameters }
-/** All but the steps at these places are done. */
+/** A comparison in which all steps except those at the given indexes are complete. */
 const allBut = (...places: readonly number[]): Comparison => ({
   ...comparisonOf(
     () => [],
@@ -26,13 +26,13 @@ afterEach(async () => {
   open.clear()
 })
 
-/** Groups of one node that answers as a broker does; `onKill` is done to it instead of a kill. */
+/** Single-node groups backed by a fake broker. `onKill` runs instead of a real kill. */
 function fakeGroups(onKill: (fake: FakeCluster) => void = () => {}): Groups & { readonly started: string[] } {
   const started: string[] = []
   return {
     started,
     async start(setup, { keepsBack }): Promise<Group> {
-      started.push(`${setupName(setup)}${keepsBack ? ', keeping back' : ''}`)
+      started.push(`${setupName(setup)}${keepsBack ? ', discarding unsynced writes' : ''}`)
       const fake = await FakeCluster.start()
       open.add(fake)
       let bytes = 0
@@ -77,14 +77,18 @@ async function run(
 }
 
 describe('a comparison', () => {
-  test('does every step of its plan and keeps each result as soon as it is there', async () => {
+  test('runs every step and saves each result immediately', async () => {
     const groups = fakeGroups()
     const { saved, lines, comparison } = await run(begun, groups)
     expect(comparison.results.map(stepKey)).toEqual(planOf(parameters).map(stepKey))
     expect(saved.map(({ results }) => results.length)).toEqual([1, 2, 3, 4, 5, 6])
-    expect(groups.started.slice(0, 3)).toEqual(['1 node, sync', '1 node, sync', '1 node, sync, keeping back'])
+    expect(groups.started.slice(0, 3)).toEqual([
+      '1 node, sync',
+      '1 node, sync',
+      '1 node, sync, discarding unsynced writes',
+    ])
     expect(lines[0]).toBe('1/6 1 node, sync, speed: starting')
-    // Behind "step 10 of 54, 16 min left: 3 nodes, async × async, " there is so much room on a terminal.
+    // The space left in 80 columns after "step 10 of 54, 16 min left: 3 nodes, async × async, ".
     for (const line of lines) expect(line.replace(/^.*sync, /, '').length).toBeLessThan(28)
     const [sync] = summaries(comparison)
     expect(sync?.acksPerSecond).toHaveLength(1)
@@ -92,7 +96,7 @@ describe('a comparison', () => {
     expect(sync?.kill.acknowledged).toBeGreaterThan(0)
   })
 
-  test('goes on after an interruption with the step that was not finished', async () => {
+  test('resumes with the unfinished step after an interrupt', async () => {
     const controller = new AbortController()
     const saved: Comparison[] = []
     const before = allBut(1, 2, 4)
@@ -107,12 +111,12 @@ describe('a comparison', () => {
     const [kept = before] = saved.slice(-1)
     expect(kept.results).toHaveLength(4)
     const again = await run(kept, fakeGroups())
-    expect(again.lines[0]).toBe('5/6 1 node, sync, power cuts: starting')
+    expect(again.lines[0]).toBe('5/6 1 node, sync, power losses: starting')
     expect(again.comparison.results.slice(0, 4)).toEqual(kept.results)
     expect(remaining(parameters, again.comparison.results)).toEqual([])
   })
 
-  test('finds what was acknowledged and is gone after a fault, and that nobody declared it', async () => {
+  test('detects an unreported loss of acknowledged messages', async () => {
     const groups = fakeGroups((fake) => {
       for (const queue of fake.topics.get('compare')?.queues ?? []) queue.splice(-2)
     })

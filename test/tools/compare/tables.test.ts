@@ -10,13 +10,13 @@ const declared: DeclaredLoss = { term: 3, maxBytes: 67_108_864, inDoubt: false, 
 const rowsOf = (comparison: ReturnType<typeof comparisonOf>) => speedRows(summaries(comparison), parameters)
 const troublesOf = (comparison: ReturnType<typeof comparisonOf>) => troubles(summaries(comparison))
 
-/** Loses 7 messages in async replication by its first kill in each round, told. */
+/** With async flush and replication, the first kill of each round causes a reported loss of 7 messages. */
 const told = comparisonOf((setup, fault) =>
   setup === '3 nodes, async × async' && fault === 'kill' ? [{ lost: 7, oldestLostMs: 12.4, declared: [declared] }] : [],
 )
 
-describe('the table', () => {
-  test('has a row for every setup, with the spread of its rounds', () => {
+describe('the tables', () => {
+  test('have one row per setup with the range over all rounds', () => {
     const [head, first, ...rest] = rowsOf(told)
     expect(head).toContain('p99 at 2,000/s')
     expect(first?.slice(0, 6)).toEqual([
@@ -32,87 +32,87 @@ describe('the table', () => {
     expect(rest[2]?.slice(6)).toEqual(['14 of 12,000', '0 of 12,000'])
   })
 
-  test('has medians alone where there is little room', () => {
+  test('show only medians in the narrow form', () => {
     const [, first] = speedRows(summaries(told), parameters, middle)
     expect(first?.slice(0, 6)).toEqual(['3 nodes, sync × sync', '50,300', '1.50 ms', '4 ms', '400 ms', '900 B'])
   })
 
-  test('of losses says how old the oldest was, what the mode may lose, and that it was declared', () => {
+  test('show the oldest loss, the allowed loss and whether it was reported', () => {
     const rows = lossRows(summaries(told))
     expect(rows).toHaveLength(1 + 2 * 6)
     expect(rows.find(([setup, fault]) => setup === '3 nodes, async × async' && fault?.startsWith('kill'))).toEqual([
       '3 nodes, async × async',
-      'kill -9 of the leader',
+      'leader kill',
       '4',
       '12,000',
       '14',
       '2 of 4',
       '7',
-      '12 ms before',
-      'the last 1,000 ms: 100',
+      '12 ms',
+      'last 1,000 ms: 100',
       'yes',
     ])
   })
 
-  test('has dashes for what was not measured yet', () => {
+  test('show dashes for missing measurements', () => {
     const begun = comparisonOf(() => [], planOf(parameters).slice(0, 1))
     const [, first, second] = rowsOf(begun)
     expect(first?.slice(4)).toEqual(['–', '900 B', '–', '–'])
     expect(second?.slice(1)).toEqual(['–', '–', '–', '–', '–', '–', '–'])
-    expect(markdown(begun)).toContain('1 of 36 steps so far')
+    expect(markdown(begun)).toContain('1 of 36 steps complete')
     expect(markdown(begun).match(/^\| setup \|/gm)).toHaveLength(2)
   })
 })
 
-describe('a promise that was broken is said', () => {
-  test('not of a loss within the bound that was declared', () => {
+describe('guarantee violations', () => {
+  test('exclude a reported loss within the window', () => {
     expect(troublesOf(told)).toEqual([])
   })
 
-  test('where a mode lost that may lose nothing', () => {
+  test('include any loss in a lossless mode', () => {
     const broken = comparisonOf((setup, fault) =>
       setup === '1 node, sync' && fault === 'power' ? [{ lost: 1, oldestLostMs: 0, declared: [declared] }] : [],
     )
-    expect(troublesOf(broken)).toEqual(['1 node, sync, power cut of all: lost what it may not lose (nothing)'])
+    expect(troublesOf(broken)).toEqual(['1 node, sync, power loss: exceeded the allowed loss (none)'])
   })
 
-  test('where what was lost is older than the bound, or nobody declared it', () => {
+  test('include a loss outside the window and an unreported loss', () => {
     const old = comparisonOf((setup, fault) =>
       setup === '3 nodes, sync × async' && fault === 'kill' ? [{ lost: 1, oldestLostMs: 1_001 }] : [],
     )
     expect(troublesOf(old)).toEqual([
-      '3 nodes, sync × async, kill -9 of the leader: lost what it may not lose (the last 1,000 ms)',
-      '3 nodes, sync × async, kill -9 of the leader: 2 losses were not declared',
+      '3 nodes, sync × async, leader kill: exceeded the allowed loss (last 1,000 ms)',
+      '3 nodes, sync × async, leader kill: 2 losses were not reported',
     ])
   })
 
-  test('where the checkers found more than losses', () => {
+  test('include other checker findings', () => {
     const { results, ...rest } = comparisonOf()
     const spoilt = results.map((result, at) =>
       at === 1 && result.kind === 'kill' ? { ...result, violations: ['1 hole: x'] } : result,
     )
-    expect(troublesOf({ ...rest, results: spoilt })).toEqual(['3 nodes, sync × sync, kill -9 of the leader: 1 hole: x'])
+    expect(troublesOf({ ...rest, results: spoilt })).toEqual(['3 nodes, sync × sync, leader kill: 1 hole: x'])
   })
 })
 
-describe('the page', () => {
-  test('stands by itself: no script, nothing from elsewhere, nothing that was not escaped', () => {
+describe('the HTML report', () => {
+  test('is self-contained and escapes text', () => {
     const html = page(told)
     expect(html).not.toMatch(/<script|https?:\/\/|url\(|NaN|undefined|Infinity/)
     expect(html).toContain('Some &lt;CPU&gt;')
     expect(html).toContain('<code>raftmq compare --nodes 3 --rounds 2 --kills 2 --seconds 5 --rate 2000</code>')
   })
 
-  test('has a plot of throughput, latency, failover, its timeline, losses and bytes', () => {
+  test('has charts for throughput, latency, failover, losses and bytes written', () => {
     const html = page(told)
     expect(html.match(/<svg /g)).toHaveLength(7)
     for (const title of [
       'Throughput',
-      'Latency at 2,000 a second',
+      'Latency at 2,000 messages/s',
       'Failover',
-      'Around a kill',
-      'Lost by one kill',
-      'Lost by one power cut',
+      'Mean throughput around a leader kill',
+      'Messages lost per leader kill',
+      'Messages lost per power loss',
       'Written',
     ]) {
       expect(html).toContain(`<figcaption>${title}`)
@@ -120,15 +120,13 @@ describe('the page', () => {
     expect(html).toContain('3 nodes, async × async, 1–9: 2')
   })
 
-  test('says in words whether the promises held', () => {
-    expect(page(told)).toContain('Nothing was lost that a mode promises to keep')
+  test('states whether the guarantees were met', () => {
+    expect(page(told)).toContain('All modes met their durability guarantees')
     const broken = comparisonOf((_, fault) => (fault === 'power' ? [{ lost: 1, oldestLostMs: 1 }] : []))
-    expect(page(broken)).toContain(
-      '<li>3 nodes, sync × sync, power cut of all: lost what it may not lose (nothing)</li>',
-    )
+    expect(page(broken)).toContain('<li>3 nodes, sync × sync, power loss: exceeded the allowed loss (none)</li>')
   })
 
-  test('of a comparison that has just begun is a page, too', () => {
+  test('renders a comparison without results', () => {
     expect(page(comparisonOf(() => [], []))).not.toMatch(/NaN|undefined|Infinity/)
   })
 })

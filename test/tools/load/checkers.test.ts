@@ -49,13 +49,13 @@ describe('a clean history', () => {
     expect(report).toMatchObject({ sent: 2, acknowledged: 2, received: 2, redelivered: 0, doubled: 0 })
   })
 
-  test('may deliver a place again and may hold an undecided message twice', async () => {
+  test('may contain redeliveries and duplicates of a retried send', async () => {
     const report = await check([acknowledged(0, 1, true), received(0, 0), received(0, 1), received(0, 1)])
     expect(report.findings).toEqual([])
     expect(report).toMatchObject({ redelivered: 1, doubled: 1 })
   })
 
-  test('may or may not hold an undecided message', async () => {
+  test('may or may not contain a message whose send had an unknown outcome', async () => {
     expect((await check([ended('undecided', 0), acknowledged(1, 0), received(1, 0)])).findings).toEqual([])
     expect((await check([ended('undecided', 0), received(0, 0)])).findings).toEqual([])
   })
@@ -64,14 +64,14 @@ describe('a clean history', () => {
 const checkLate = (events: readonly HistoryEvent[]): Promise<Report> =>
   checkHistory(events, { isOrdered: () => true, isComplete: true, beginsLate: true })
 
-describe('where retention drops what lies in front', () => {
+describe('with retention enabled', () => {
   const late = [sent(1), acknowledged(1, 0), sent(2), acknowledged(2, 1), sent(3), acknowledged(3, 2)]
 
-  test('a reader is asked for nothing below its first place', async () => {
+  test('messages below the first offset received are not lost', async () => {
     expect((await checkLate([...late, received(2, 1), received(3, 2)])).findings).toEqual([])
   })
 
-  test('but for everything behind it, and for a queue of which it saw nothing', async () => {
+  test('later messages, and messages in a queue that was never read, are lost', async () => {
     expect(found(await checkLate([...late, received(2, 1)]))).toEqual(['lost'])
     const elsewhere: HistoryEvent = {
       type: 'received',
@@ -86,7 +86,7 @@ describe('where retention drops what lies in front', () => {
   })
 })
 
-describe('each breach is found', () => {
+describe('detects the violation', () => {
   const breaches: [FindingKind, HistoryEvent[]][] = [
     ['lost', [acknowledged(0, 0), acknowledged(1, 1), received(0, 0)]],
     ['duplicated', [acknowledged(0, 0), received(0, 0), received(0, 1)]],
@@ -102,13 +102,13 @@ describe('each breach is found', () => {
     expect(report.counts[kind]).toBe(1)
   })
 
-  test('lost, by name, once however many readers miss it', async () => {
+  test('lost, listing each message once even if several readers miss it', async () => {
     const report = await check([acknowledged(0, 0), acknowledged(1, 1), received(0, 0), received(0, 0, 's')])
     expect(report.lost).toEqual([{ producer: 1, sequence: 1 }])
     expect(report.counts.lost).toBe(2)
   })
 
-  test('changed, when two readers saw different messages at one place', async () => {
+  test('changed, when two readers receive different messages at one position', async () => {
     const report = await checkHistory([received(0, 0, 'a'), received(1, 0, 'b')], {
       isOrdered: () => false,
       isComplete: false,
@@ -116,7 +116,7 @@ describe('each breach is found', () => {
     expect(found(report)).toEqual(['changed'])
   })
 
-  test('disordered only among what is there: the places of what was lost are given again', async () => {
+  test('disordered, ignoring lost messages whose positions were reused', async () => {
     const again = [acknowledged(0, 0), acknowledged(1, 1), acknowledged(2, 2), acknowledged(3, 1), acknowledged(4, 2)]
     const kept = [received(0, 0), received(3, 1), received(4, 2)]
     expect(new Set(found(await check([...again, ...kept])))).toEqual(new Set(['lost']))
@@ -125,13 +125,13 @@ describe('each breach is found', () => {
     expect(report.counts).toMatchObject({ lost: 2, disordered: 1 })
   })
 
-  test('each kind by a text of its own, however many there are of another', async () => {
+  test('of one kind even if another kind exceeds maxFindings', async () => {
     const lost = Array.from({ length: 500 }, (_, n) => acknowledged(n + 10, n + 10))
     const report = await check([...lost, acknowledged(0, 5), received(0, 5), acknowledged(1, 4), received(1, 4)])
     expect(found(report)).toContain('disordered')
   })
 
-  test('the list of findings is bounded, the counts are not', async () => {
+  test('and limits the list of findings but not the counts', async () => {
     const events = Array.from({ length: 50 }, (_, n) => acknowledged(n, n))
     const report = await checkHistory([...events, received(0, 0)], {
       isOrdered: () => true,

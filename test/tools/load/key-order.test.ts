@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { KeyOrder } from '../../../src/tools/load/key-order.ts'
 
-test('within a key a message is passed over where nobody had it before those behind it, and it had to be there', () => {
+test('finds a required predecessor with the same key that was not received', () => {
   const order = new KeyOrder()
   for (const id of ['a1', 'a2', 'a3']) order.sent('a', id)
   order.sent('b', 'b1')

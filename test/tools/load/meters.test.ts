@@ -9,17 +9,17 @@ import { ManualClock } from '../../support/manual-clock.ts'
 import { temporaryFolder } from '../../support/temporary-folder.ts'
 
 describe('GapMeter', () => {
-  test('knows the longest silence and when it began', () => {
+  test('reports the longest gap and its start', () => {
     const meter = new GapMeter()
     for (const at of [10, 20, 120, 130]) meter.mark(at)
     expect(meter.longest(140)).toEqual({ lengthMs: 100, startMs: 20 })
   })
-  test('counts a silence that has not ended', () => {
+  test('includes the open gap', () => {
     const meter = new GapMeter(0)
     meter.mark(5)
     expect(meter.longest(2_000)).toEqual({ lengthMs: 1_995, startMs: 5 })
   })
-  test('starts anew when it is reset', () => {
+  test('restarts after a reset', () => {
     const meter = new GapMeter(0)
     meter.mark(500)
     meter.reset(600)
@@ -29,7 +29,7 @@ describe('GapMeter', () => {
 })
 
 describe('LatencyMeter', () => {
-  test('sums up in milliseconds', () => {
+  test('reports percentiles in milliseconds', () => {
     const meter = new LatencyMeter()
     for (let n = 1; n <= 1_000; n++) meter.record(n)
     const { p50, p99, p999, max } = meter.summary()
@@ -44,7 +44,7 @@ describe('LatencyMeter', () => {
 })
 
 describe('closedLoop', () => {
-  test('keeps as many in flight as asked for and starts the next when one ends', async () => {
+  test('keeps inFlight operations running and starts one when another completes', async () => {
     const clock = new ManualClock()
     const open: (() => void)[] = []
     const loop = closedLoop({ clock, inFlight: 3, start: (_sequence, _dueMs, done) => open.push(done) })
@@ -58,7 +58,7 @@ describe('closedLoop', () => {
     expect(loop).toMatchObject({ started: 4, inFlight: 0 })
   })
 
-  test('does not recurse when pieces end in their own call, and ends after its total', async () => {
+  test('does not recurse on synchronous completion and stops at the total', async () => {
     const clock = new ManualClock()
     const loop = closedLoop({ clock, inFlight: 2, total: 100_000, start: (_sequence, _dueMs, done) => done() })
     clock.turn()
@@ -68,7 +68,7 @@ describe('closedLoop', () => {
 })
 
 describe('openLoop', () => {
-  test('starts pieces at their times, whether earlier ones ended or not', () => {
+  test('starts operations on schedule even if earlier ones are still running', () => {
     const clock = new ManualClock()
     const dueTimes: number[] = []
     openLoop({ clock, ratePerSecond: 1_000, maxInFlight: 100, start: (_sequence, dueMs) => dueTimes.push(dueMs) })
@@ -76,7 +76,7 @@ describe('openLoop', () => {
     expect(dueTimes).toEqual([0, 1, 2, 3, 4, 5])
   })
 
-  test('counts the time a piece waited for its turn, so that a stall is not omitted', () => {
+  test('includes queueing delay in the latency (no coordinated omission)', () => {
     const clock = new ManualClock()
     const meter = new LatencyMeter()
     const open: (() => void)[] = []
@@ -100,7 +100,7 @@ describe('openLoop', () => {
 })
 
 describe('a history', () => {
-  test('is read back as it was written, without the line a crash cut off', async () => {
+  test('round-trips events and skips a truncated last line', async () => {
     const folder = temporaryFolder()
     const path = join(folder, 'run.ndjson')
     const writer = historyWriter(path)

@@ -26,7 +26,7 @@ test('a recorded load and a reader to the end of the topic account for every mes
   await load.start()
   await record.more(200, 20_000)
   record.resetGap()
-  record.note('nothing is broken')
+  record.note('no fault injected')
   await record.more(100, 20_000)
   expect(record.gap.lengthMs).toBeGreaterThan(0)
   const sent = await load.stop()
@@ -38,10 +38,10 @@ test('a recorded load and a reader to the end of the topic account for every mes
   expect(report.acknowledged).toBe(sent?.acknowledged)
   expect(count).toBe(report.received)
   expect(record.timeline.reduce((sum, acks) => sum + acks, 0)).toBe(report.acknowledged)
-  expect(record.notes.map(({ text }) => text)).toEqual(['nothing is broken'])
+  expect(record.notes.map(({ text }) => text)).toEqual(['no fault injected'])
 })
 
-test('a reader gives up, and says so, when a queue cannot be read to its end', async () => {
+test('readTopic fails if a queue cannot be read to the end', async () => {
   fake = await FakeCluster.start()
   fake.createTopic('T', 1)
   const { namesrv } = fake
@@ -54,5 +54,5 @@ test('a reader gives up, and says so, when a queue cannot be read to its end', a
   await load.stop()
   fake.fault = (call) => (call.code === 11 ? { code: 1, remark: 'not now' } : undefined)
   const reading = readTopic({ clock, namesrv, topic: 'T', group: 'G', onMessage: () => {}, silenceMs: 200 })
-  await expect(reading).rejects.toThrow('T could not be read to its end: nothing came for 200 ms')
+  await expect(reading).rejects.toThrow('failed to read T to the end: no messages for 200 ms')
 })

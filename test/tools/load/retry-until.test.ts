@@ -3,7 +3,7 @@ import type { Timer } from '../../../src/lib/clock.ts'
 import { untilAnswered } from '../../../src/tools/load/retry-until.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 
-/** Whoever waits by it has waited. */
+/** A clock whose timers fire immediately. */
 class HastyClock extends ManualClock {
   override after(delayMs: number, run: () => void): Timer {
     const timer = super.after(delayMs, run)
@@ -12,12 +12,12 @@ class HastyClock extends ManualClock {
   }
 }
 
-test('a question is asked again while nobody leads, and for ten seconds at most', async () => {
+test('retries for at most ten seconds while there is no leader', async () => {
   const clock = new HastyClock()
   const leadsFromMs = (fromMs: number) => (): Promise<string> =>
-    clock.monotonicMs() < fromMs ? Promise.reject(new Error('nobody leads')) : Promise.resolve('n1')
+    clock.monotonicMs() < fromMs ? Promise.reject(new Error('no leader')) : Promise.resolve('n1')
   expect(await untilAnswered(clock, leadsFromMs(3_000))).toBe('n1')
-  await expect(untilAnswered(clock, leadsFromMs(Infinity))).rejects.toThrow('nobody leads')
+  await expect(untilAnswered(clock, leadsFromMs(Infinity))).rejects.toThrow('no leader')
   expect(clock.monotonicMs()).toBeGreaterThan(13_000)
   expect(clock.monotonicMs()).toBeLessThan(14_000)
 })

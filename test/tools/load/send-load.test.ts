@@ -4,7 +4,7 @@ import type { SendCallback } from '../../../src/client/producer/producer.ts'
 import { SendLoad } from '../../../src/tools/load/send-load.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 
-test('a load that is measured anew forgets what has ended, and counts what was in flight with all of its time', () => {
+test('resetting the statistics discards completed sends and keeps the full latency of those in flight', () => {
   const clock = new ManualClock()
   const waiting: SendCallback[] = []
   const producer = { sendCallback: (_message: unknown, done: SendCallback): void => void waiting.push(done) }
@@ -14,7 +14,7 @@ test('a load that is measured anew forgets what has ended, and counts what was i
   const [stored, refused, undecided] = waiting.splice(0)
   stored?.(undefined, undefined)
   refused?.(clientErrors.create('CLIENT_BUSY', 'busy'), undefined)
-  undecided?.(clientErrors.create('CLIENT_UNDECIDED', 'no answer'), undefined)
+  undecided?.(clientErrors.create('CLIENT_UNDECIDED', 'no response'), undefined)
   expect(load.report()).toMatchObject({ acknowledged: 1, failed: 1, undecided: 1, longestGapMs: 900 })
 
   clock.advance(1)

@@ -17,14 +17,14 @@ function fault(times: Readonly<Record<string, number>>, but: Partial<StoredOnceD
   return storedFault({ times: found, sent, isWanted: () => true, isOptional: () => false, ...but })
 }
 
-test('what was acknowledged lies in its topic, and once unless an answer was lost', () => {
+test('an acknowledged message must be stored, and only once unless a response was lost', () => {
   expect(fault({ a: 1, b: 2 })).toBeUndefined()
   expect(fault({ a: 1, b: 1, c: 2 })).toBeUndefined()
   expect(fault({ b: 1 })).toEqual({ rule: 'loss', text: 'no a' })
   expect(fault({ a: 2, b: 1 })).toEqual({ rule: 'twice', text: 'a 2 times' })
 })
 
-test('what is not wanted must not be there, and what is optional may be missing', () => {
+test('an unexpected message must be absent, and an optional one may be missing', () => {
   expect(fault({ a: 1, b: 1 }, { isWanted: (id) => id !== 'b' })).toEqual({ rule: 'unwanted', text: 'b' })
   expect(fault({ b: 1 }, { isWanted: (id) => id !== 'a' })).toBeUndefined()
   expect(fault({ b: 1 }, { isOptional: (id) => id === 'a' })).toBeUndefined()

@@ -14,7 +14,7 @@ import { FakeCluster } from '../../support/fake-broker.ts'
 import type { Fault } from '../../support/fake-broker.ts'
 import { opened } from '../../support/open.ts'
 
-/** Sends 400 messages through two producers under a fault, reads everything back, and judges. */
+/** Sends 400 messages through two producers under `fault`, reads them back and checks the history. */
 async function judged(fault: Fault | undefined): Promise<Report> {
   const fake = opened(await FakeCluster.start())
   fake.createTopic('T', 2)
@@ -58,7 +58,7 @@ async function judged(fault: Fault | undefined): Promise<Report> {
 const isSend = (code: number): boolean => code === RequestCode.SEND_MESSAGE_V2
 
 describe('a workload', () => {
-  test('against a broker that cuts connections, is busy and does not answer has no findings', async () => {
+  test('has no findings when the broker drops connections or returns errors', async () => {
     const random = seededRandom(7)
     const report = await judged((call) => {
       if (!isSend(call.code) || random.next() > 0.04) return undefined
@@ -68,7 +68,7 @@ describe('a workload', () => {
     expect(report.acknowledged).toBeGreaterThanOrEqual(400)
   })
 
-  test('finds a message that was acknowledged and not stored', async () => {
+  test('detects a message that was acknowledged but not stored', async () => {
     let sends = 0
     const report = await judged((call) => {
       if (!isSend(call.code)) return undefined
@@ -80,7 +80,7 @@ describe('a workload', () => {
   })
 })
 
-test('the name in a body is read back, and bodies of others are not', () => {
+test('parses the ID from a workload body and rejects foreign bodies', () => {
   const body = workloadBody('run', { producer: 3, sequence: 12_345 }, 128)
   expect(body).toHaveLength(128)
   expect(parseWorkloadBody('run', body)).toEqual({ producer: 3, sequence: 12_345 })

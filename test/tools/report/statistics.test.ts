@@ -2,25 +2,25 @@ import { fc, test } from '@fast-check/vitest'
 import { describe, expect } from 'vitest'
 import { median, percentile, spreadOf } from '../../../src/tools/report/statistics.ts'
 
-/** Without -0, which is no other measurement than 0. */
+/** Adding 0 normalizes -0. */
 const sample = fc.double({ noNaN: true, min: -1e9, max: 1e9 }).map((value) => value + 0)
 const samples = fc.array(sample, { minLength: 1, maxLength: 50 })
 
 describe('order statistics', () => {
-  test('the median is the one in the middle, or the mean of two', () => {
+  test('the median is the middle value, or the mean of the two middle values', () => {
     expect(median([5, 1, 3])).toBe(3)
     expect(median([4, 1, 3, 2])).toBe(2.5)
     expect(median([7])).toBe(7)
     expect(median([])).toBeNaN()
   })
 
-  test('numbers are sorted as numbers, and the caller keeps his order', () => {
+  test('sorts numerically without modifying the input', () => {
     const given = [100, 9, 20]
     expect(median(given)).toBe(20)
     expect(given).toEqual([100, 9, 20])
   })
 
-  test('a percentile is a value that was measured: the smallest that so many do not exceed', () => {
+  test('percentiles use the nearest-rank method', () => {
     const hundred = Array.from({ length: 100 }, (_, at) => at + 1)
     expect(percentile(hundred, 0.99)).toBe(99)
     expect(percentile(hundred, 1)).toBe(100)

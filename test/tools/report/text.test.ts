@@ -8,16 +8,16 @@ test.each([
   [123.4, '123'],
   [20, '20'],
   [0, '0'],
-])('%d is written %s', (value, text) => {
+])('formats %d as %s', (value, text) => {
   expect(figure(value)).toBe(text)
 })
 
-test('a spread is given where there is more than one sample', () => {
+test('shows a range only for multiple samples', () => {
   expect(spreadText({ values: [80_000, 70_000, 90_000], unit: '/s' })).toBe('80,000 (70,000–90,000) /s')
   expect(spreadText({ values: [3], unit: '' })).toBe('3')
 })
 
-test('a page gets a table whose cells cannot break it', () => {
+test('escapes pipes in Markdown table cells', () => {
   expect(
     markdownTable([
       ['a', 'b'],
