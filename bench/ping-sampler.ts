@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { systemClock } from '../src/lib/clock.ts'
 import { silentLog } from '../src/lib/log.ts'
 import { RemotingClient } from '../src/remoting/client.ts'
-import type { Series } from '../src/tools/report/plot.ts'
+import type { Series } from '../src/tools/report/chart.ts'
 
 export interface Pinged {
   readonly name: string

@@ -1,6 +1,5 @@
 /** Renders the results of a run as a self-contained HTML page. */
-import { drawFigure, page } from '../src/tools/report/page.ts'
-import { escape } from '../src/tools/report/svg.ts'
+import { drawFigure, page, escape } from '../src/tools/report/page.ts'
 import { spreadText } from '../src/tools/report/text.ts'
 import { environmentText, type Result } from './results.ts'
 

@@ -1,5 +1,5 @@
 /** The interface between the benchmark runner and its scenarios. */
-import type { Plot } from '../src/tools/report/plot.ts'
+import type { Plot } from '../src/tools/report/chart.ts'
 import type { Children } from './children.ts'
 
 export interface Metric {

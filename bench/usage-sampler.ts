@@ -1,8 +1,8 @@
 /** Processor share, memory and open files of processes over time. */
 import { readdirSync } from 'node:fs'
 import { performance } from 'node:perf_hooks'
+import type { Series } from '../src/tools/report/chart.ts'
 import { cpuMicrosOf, rssMegabytesOf } from './process-usage.ts'
-import type { Series } from '../src/tools/report/plot.ts'
 
 export interface Watched {
   readonly name: string

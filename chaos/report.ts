@@ -1,7 +1,6 @@
 /** What a run found, as one page that needs nothing but itself. Pure. */
-import { drawFigure, page as pageOf } from '../src/tools/report/page.ts'
-import type { Plot } from '../src/tools/report/plot.ts'
-import { escape } from '../src/tools/report/svg.ts'
+import { drawFigure, page as pageOf, escape } from '../src/tools/report/page.ts'
+import type { Plot } from '../src/tools/report/chart.ts'
 import { gapText } from './gap-text.ts'
 import type { Result } from './run-scenario.ts'
 

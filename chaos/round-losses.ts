@@ -3,7 +3,7 @@
  * leader's log that nobody else had. A round in which several leaders die may lose several, each up to the bound. Pure.
  */
 import { durability } from '../src/broker/config/options-durability.ts'
-import type { LossStatus } from '../src/cli/commands/loss-text.ts'
+import type { LossStatus } from '../src/client/admin/loss-status.ts'
 import type { HistoryEvent } from '../src/tools/load/history.ts'
 import { BODY_BYTES } from '../src/tools/load/recorded-load.ts'
 import type { MessageName } from '../src/tools/load/workload.ts'

@@ -1,5 +1,5 @@
 /** The load of a scenario: recorded sends, a consumer, and what must never go back: offsets and topics. */
-import { lossesOf, type LossStatus } from '../src/cli/commands/loss-text.ts'
+import { lossesOf, type LossStatus } from '../src/client/admin/loss-status.ts'
 import { Admin } from '../src/client/index.ts'
 import { queueKey } from '../src/client/core/message-queue.ts'
 import { sleep, systemClock } from '../src/lib/clock.ts'

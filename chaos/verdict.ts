@@ -1,5 +1,5 @@
 /** What became of everything, from the history, what was read in the end, and the logs of the nodes. */
-import type { LossStatus } from '../src/cli/commands/loss-text.ts'
+import type { LossStatus } from '../src/client/admin/loss-status.ts'
 import type { FaultyCluster } from '../src/tools/experiments/faulty-cluster.ts'
 import { checkHistory, type FindingKind, type Report } from '../src/tools/load/checkers.ts'
 import { readHistory, type HistoryEvent } from '../src/tools/load/history.ts'

@@ -260,5 +260,5 @@ function checkNodeVersion() {
   const [oldest] = /\d[\d.]*/.exec(readJson(join(root, 'package.json')).engines.node)
   const running = process.versions.node
   if (running.localeCompare(oldest, 'en', { numeric: true }) >= 0) return
-  throw new Error(`Node.js ${oldest} or later is required, but this is ${running}`)
+  throw new Error(`Node.js ${oldest} or later is required, found ${running}`)
 }

@@ -1,5 +1,5 @@
 /** Turns the rounds of a comparison into metrics. */
-import type { Plot } from '../../src/tools/report/plot.ts'
+import type { Plot } from '../../src/tools/report/chart.ts'
 import { median } from '../../src/tools/report/statistics.ts'
 import { meanOfRole } from '../load/cpu-per-message.ts'
 import type { LoadFigures, Workload } from '../load/workload.ts'

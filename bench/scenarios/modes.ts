@@ -1,5 +1,5 @@
 /** The cost of each combination of flush and replication mode. */
-import type { Plot } from '../../src/tools/report/plot.ts'
+import type { Plot } from '../../src/tools/report/chart.ts'
 import { median } from '../../src/tools/report/statistics.ts'
 import { maxOfNodes, processesOf, runWorkloads, withGroup } from '../group.ts'
 import { CpuPerMessage, meanOfRole } from '../load/cpu-per-message.ts'

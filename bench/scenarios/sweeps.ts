@@ -1,6 +1,6 @@
 /** Scenarios that vary one parameter: offered rate, body size, topic count or connection count. */
 import { Admin } from '../../src/client/index.ts'
-import type { Axis, Plot } from '../../src/tools/report/plot.ts'
+import type { Axis, Plot } from '../../src/tools/report/chart.ts'
 import { median } from '../../src/tools/report/statistics.ts'
 import { maxOfNodes, runWorkload, timeRestart, TOPIC, withGroup } from '../group.ts'
 import { IN_FLIGHT, paced, saturating } from '../load/loads.ts'

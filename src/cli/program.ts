@@ -127,7 +127,8 @@ export async function buildProgram(argv: readonly string[], version: string): Pr
   const asked = askedCommand(argv)
   for (const [name, { summary, load }] of Object.entries(entries)) {
     if (name === asked) (await load()).register(program)
-    else program.command(name).summary(summary).description(summary)
+    else program.command(name).description(summary)
+    program.commands.at(-1)?.summary(summary)
   }
   for (const command of program.commands) if (command.name() === asked) hint(command, `raftmq ${asked}`)
   if (asked !== undefined && asked !== 'help' && !Object.hasOwn(entries, asked) && isHelp(argv)) {

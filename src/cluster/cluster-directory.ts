@@ -1,12 +1,14 @@
 /** The folder of a local cluster: `cluster.json` says what it holds; each node has `<broker>/<id>/`. */
-import { chmodSync, existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { chmodSync, existsSync, readFileSync, writeFileSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
+import { randomBytes } from 'node:crypto'
 import { errorCode } from '../lib/errors.ts'
-import { formatProperties, parseProperties } from '../lib/properties.ts'
+import { formatProperties, parseProperties, propertiesOf } from '../lib/properties.ts'
 import { PRIVATE_FILE } from '../lib/private-files.ts'
 import { nodeTextFiles } from '../namesrv/text-files.ts'
 import { makeFolder } from '../host/make-directory.ts'
-import { planErrors, plannedKeys, type ClusterShape, type NodePlan } from './cluster-plan.ts'
+import { readNamesrvOptions, type NamesrvOptions } from '../namesrv/options.ts'
+import { planErrors, plannedKeys, type ClusterShape, type NodePlan, HOST } from './cluster-plan.ts'
 
 const SHAPE_FILE = 'cluster.json'
 
@@ -71,3 +73,28 @@ export function withOwnSettings(node: NodePlan): NodePlan {
 }
 
 const fileOf = (node: NodePlan): string => join(node.dir, 'broker.properties')
+
+/** Options for the name server of the local cluster in `dir`. Port 0 selects a free port. */
+export function localNamesrvOptions(dir: string, port: number, clusterSecretFile = ''): NamesrvOptions {
+  const folder = join(dir, 'namesrv')
+  const values = { listenPort: port, bindAddress: HOST, kvConfigPath: join(folder, 'kvConfig.json'), clusterSecretFile }
+  // Preserve settings changed at runtime with UPDATE_NAMESRV_CONFIG.
+  const configFile = join(folder, 'namesrv.properties')
+  const { entries } = parseProperties(nodeTextFiles.read(configFile) ?? '', configFile)
+  const own = entries.filter(({ key }) => !Object.hasOwn(values, key))
+  const planned = propertiesOf(values, configFile)
+  const properties = { source: configFile, entries: [...own, ...planned.entries] }
+  return readNamesrvOptions(properties, { homeFolder: folder, configFile }).options
+}
+
+/** The secret file of the local cluster in `dir`. */
+export const localSecretFile = (dir: string): string => join(dir, 'cluster.secret')
+
+/** Generates the secret of the local cluster in `dir`, unless it has one. */
+export function ensureLocalSecret(dir: string): void {
+  const path = localSecretFile(dir)
+  if (existsSync(path)) return
+  // Renamed into place: a crash must not leave an empty file, which would stop every later start.
+  writeFileSync(`${path}.tmp`, `${randomBytes(32).toString('hex')}\n`, { mode: 0o600, flush: true })
+  renameSync(`${path}.tmp`, path)
+}

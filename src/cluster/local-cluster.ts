@@ -6,7 +6,19 @@ import type { Clock } from '../lib/clock.ts'
 import { silentLog } from '../lib/log.ts'
 import type { Namesrv } from '../namesrv/namesrv.ts'
 import { formatNamesrvOptions } from '../namesrv/options.ts'
-import { makeClusterFolder, readShape, withOwnSettings, writeNodeProperties, writeShape } from './cluster-directory.ts'
+import type { FolderLock } from '../store/fs/file-system.ts'
+import { nodeFileSystem } from '../store/fs/node-file-system.ts'
+import { startNamesrv } from '../host/start-namesrv.ts'
+import {
+  ensureLocalSecret,
+  localSecretFile,
+  makeClusterFolder,
+  readShape,
+  withOwnSettings,
+  writeNodeProperties,
+  writeShape,
+  localNamesrvOptions,
+} from './cluster-directory.ts'
 import { Joining } from './join-members.ts'
 import {
   checkNamesrvPort,
@@ -18,11 +30,7 @@ import {
   type ClusterShape,
   type NodePlan,
 } from './cluster-plan.ts'
-import { ensureLocalSecret, localSecretFile } from '../host/cluster-secret-file.ts'
 import { checkPortsAreFree } from './free-ports.ts'
-import type { FolderLock } from '../store/fs/file-system.ts'
-import { nodeFileSystem } from '../store/fs/node-file-system.ts'
-import { localNamesrvOptions, startNamesrv } from '../host/start-namesrv.ts'
 import { tlsAmongOwn } from './internal-tls.ts'
 import { supervise, type SupervisedNode, type Supervisor } from './supervisor.ts'
 

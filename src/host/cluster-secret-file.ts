@@ -1,7 +1,5 @@
-/** Loads and generates the cluster secret on this machine. */
-import { randomBytes } from 'node:crypto'
-import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+/** Loads the cluster secret from a file or the environment. */
+import { readFileSync } from 'node:fs'
 import { CLUSTER_SECRET_VARIABLE, ClusterSecret } from '../lib/cluster-secret.ts'
 import { errorMessage } from '../lib/errors.ts'
 import { invalidOptions } from '../lib/options.ts'
@@ -25,16 +23,4 @@ function read(path: string): string {
   } catch (error) {
     throw invalidOptions([`clusterSecretFile ${path} cannot be read: ${errorMessage(error)}`], error)
   }
-}
-
-/** The secret file of the local cluster in `dir`. */
-export const localSecretFile = (dir: string): string => join(dir, 'cluster.secret')
-
-/** Generates the secret of the local cluster in `dir`, unless it has one. */
-export function ensureLocalSecret(dir: string): void {
-  const path = localSecretFile(dir)
-  if (existsSync(path)) return
-  // Renamed into place: a crash must not leave an empty file, which would stop every later start.
-  writeFileSync(`${path}.tmp`, `${randomBytes(32).toString('hex')}\n`, { mode: 0o600, flush: true })
-  renameSync(`${path}.tmp`, path)
 }

@@ -1,13 +1,10 @@
 /** Starts a name server with the real file system, clock and network. */
-import { join } from 'node:path'
 import { systemClock } from '../lib/clock.ts'
 import type { Log } from '../lib/log.ts'
 import { Namesrv } from '../namesrv/namesrv.ts'
-import { parseProperties, propertiesOf } from '../lib/properties.ts'
-import { readNamesrvOptions, type NamesrvOptions } from '../namesrv/options.ts'
+import type { NamesrvOptions } from '../namesrv/options.ts'
 import { nodeTextFiles } from '../namesrv/text-files.ts'
 import { nodeSockets, type Sockets } from '../net/sockets.ts'
-import { HOST } from '../cluster/cluster-plan.ts'
 import { loadClusterSecret } from './cluster-secret-file.ts'
 import { openFilesMax } from './open-files.ts'
 
@@ -23,17 +20,4 @@ export async function startNamesrv(options: NamesrvOptions, log: Log): Promise<N
 async function speakingTls(options: NamesrvOptions, log: Log): Promise<Sockets> {
   const { serverSockets } = await import('../net/tls/server-sockets.ts')
   return serverSockets({ options, isDialling: false, sockets: nodeSockets, clock: systemClock, log }).clientsAndNodes
-}
-
-/** Options for the name server of the local cluster in `dir`. Port 0 selects a free port. */
-export function localNamesrvOptions(dir: string, port: number, clusterSecretFile = ''): NamesrvOptions {
-  const folder = join(dir, 'namesrv')
-  const values = { listenPort: port, bindAddress: HOST, kvConfigPath: join(folder, 'kvConfig.json'), clusterSecretFile }
-  // Preserve settings changed at runtime with UPDATE_NAMESRV_CONFIG.
-  const configFile = join(folder, 'namesrv.properties')
-  const { entries } = parseProperties(nodeTextFiles.read(configFile) ?? '', configFile)
-  const own = entries.filter(({ key }) => !Object.hasOwn(values, key))
-  const planned = propertiesOf(values, configFile)
-  const properties = { source: configFile, entries: [...own, ...planned.entries] }
-  return readNamesrvOptions(properties, { homeFolder: folder, configFile }).options
 }

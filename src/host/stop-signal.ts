@@ -1,7 +1,6 @@
 /** Handles SIGINT, SIGTERM and SIGHUP. The first signal requests a graceful shutdown; a second one forces the exit. */
 import { type Clock, systemClock } from '../lib/clock.ts'
 import { deferred } from '../lib/deferred.ts'
-import { whenNpxEnds } from './npx-exit.ts'
 
 export interface StopSignal {
   /** Resolves with the reason on the first signal or call to `request`. */
@@ -47,4 +46,30 @@ export function stopSignal({
   process.on('SIGHUP', isOnTerminal && !ignoreInterrupt ? onSignal : () => {})
   whenNpxEnds({ environment: process.env, parent: () => process.ppid, clock }, () => asked.resolve('npx exited'))
   return { asked: asked.promise, request: (reason) => asked.resolve(reason) }
+}
+
+/**
+ * How often to check whether npx has exited. npx runs the program in a shell and forwards SIGTERM only to that shell.
+ * Some shells (dash on Debian) exit without forwarding it, which would leave the server running.
+ */
+const LOOK_MS = 500
+
+export interface EndOfNpxDeps {
+  readonly environment: Readonly<Record<string, string | undefined>>
+  /** The parent process ID. It changes when the parent exits, except on Windows. */
+  readonly parent: () => number
+  readonly clock: Pick<Clock, 'every'>
+}
+
+/** Calls `onEnd` when the shell that npx started this program in exits. Does nothing if npx did not start it. */
+export function whenNpxEnds({ environment, parent, clock }: EndOfNpxDeps, onEnd: () => void): void {
+  // If npx started another program that spawned this one, that program controls the lifetime.
+  const isByNpx = environment['npm_lifecycle_event'] === 'npx'
+  if (!isByNpx || !/^['"]?raftmq\b/.test(environment['npm_lifecycle_script'] ?? '')) return
+  const first = parent()
+  const look = clock.every(LOOK_MS, () => {
+    if (parent() === first) return
+    look.cancel()
+    onEnd()
+  })
 }

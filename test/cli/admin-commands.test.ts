@@ -113,7 +113,7 @@ describe('group', () => {
     expect(await json('group', 'reset', 'mover', '-t', 'G', '--to', 'last')).toEqual([
       { topic: 'G', brokerName: 'broker-a', queueId: 0, queueOffset: 5 },
     ])
-    expect((await run('group', 'reset', 'mover', '-t', 'G', '--to', 'first')).out).toContain('broker-a      0     0')
+    expect((await run('group', 'reset', 'mover', '-t', 'G', '--to', 'first')).out).toContain('broker-a      0       0')
     const queue = ['--broker', 'broker-a', '--queue', '0']
     expect(await json('group', 'reset', 'mover', '-t', 'G', '--to', '3', ...queue)).toMatchObject([{ queueOffset: 3 }])
     expect(await json('group', 'reset', 'mover', '-t', 'G', '--to', '2001-01-01')).toMatchObject([{ queueOffset: 0 }])
@@ -136,8 +136,8 @@ describe('group', () => {
 
   test('rejects invalid requests with a one-line error', async () => {
     expect((await run('group', 'create', 'a b')).error).toContain('illegal characters')
-    expect((await run('group', 'delete', 'nobody')).error).toBe('consumer group unknown does not exist')
-    expect((await run('group', 'clone', 'nobody', 'mover')).error).toBe('consumer group unknown does not exist')
+    expect((await run('group', 'delete', 'unknown')).error).toBe('consumer group unknown does not exist')
+    expect((await run('group', 'clone', 'unknown', 'mover')).error).toBe('consumer group unknown does not exist')
     expect((await run('group', 'reset', 'mover', '-t', 'G', '--to', '3')).error).toContain(
       'resetting to a queue offset requires --broker and --queue',
     )
@@ -173,7 +173,7 @@ describe('dlq', () => {
       return rows.length === 1 && rows
     })
     expect(dead).toMatchObject({ topic: 'D', keys: ['k'], isResent: false })
-    expect((await run('dlq', 'list', '-g', 'failing')).out).toContain('dead')
+    expect((await run('dlq', 'list', '-g', 'failing')).out).toContain('pending')
     isFailing = false
     expect((await run('dlq', 'resend', '-g', 'failing')).notes).toBe('resent 1 message to group failing\n')
     await until('the first redelivery', () => handled.length === 1)
@@ -406,7 +406,7 @@ describe('producers and stats', () => {
       return Array.isArray(found) && found.length > 0 && found
     })
     expect(rows).toMatchObject([{ group: 'p', clientId: producer.clientId, brokerName: 'broker-a' }])
-    expect((await run('producers', '-g', 'nobody')).notes).toBe('no connected producers\n')
+    expect((await run('producers', '-g', 'unknown')).notes).toBe('no connected producers\n')
     await consumer.close()
   })
 })

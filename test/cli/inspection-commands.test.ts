@@ -71,7 +71,7 @@ describe('group clients', () => {
   })
 
   test('reports a group or client that is not connected', async () => {
-    expect((await run('group', 'clients', 'nobody')).notes).toBe('group idle has no connected clients\n')
+    expect((await run('group', 'clients', 'idle')).notes).toBe('group idle has no connected clients\n')
     expect((await run('group', 'clients', 'nobody', '--client', 'c')).error).toBe('c is not connected as nobody')
   })
 })
@@ -211,7 +211,7 @@ describe('topic create for an existing topic', () => {
     expect((await run('topic', 'create', 'Shrunk', '--queues', '2')).notes).toContain(
       'queues 2 and above are no longer consumed',
     )
-    expect((await run('topic', 'create', 'Shrunk', '--read-queues', '6')).notes).not.toContain('nobody')
+    expect((await run('topic', 'create', 'Shrunk', '--read-queues', '6')).notes).not.toContain('warning')
   })
 })
 
@@ -305,8 +305,8 @@ describe('clean', () => {
   test('runs each kind of cleanup and rejects invalid arguments', async () => {
     const told = { command: 'clean', brokers: ['broker-a'] }
     expect((await run('clean', 'log')).notes).toBe('broker-a: expired CommitLog segments deleted\n')
-    expect(await json('clean', 'queues', '--broker', 'broker-a')).toEqual({ ...told, what: 'queues' })
-    expect(await json('clean', 'topics')).toEqual({ ...told, what: 'topics' })
+    expect(await json('clean', 'queues', '--broker', 'broker-a')).toEqual({ ...told, target: 'queues' })
+    expect(await json('clean', 'topics')).toEqual({ ...told, target: 'topics' })
     expect((await run('clean', 'all')).error).toContain("'all' is invalid")
     expect((await run('clean', 'log', '--cluster', 'nope')).error).toBe('there is no cluster nope')
   })

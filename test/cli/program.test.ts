@@ -101,7 +101,7 @@ test('all other commands support --json', async () => {
 test('the help marks required options', async () => {
   const program = await buildProgram(['consume'], '1')
   const help = program.commands.find((command) => command.name() === 'consume')?.helpInformation() ?? ''
-  expect(help.match(/^.*\(required\)$/gm)?.map((line) => line.trim().slice(0, 9))).toEqual(['-t, --top', '-g, --gro'])
+  expect(help.match(/^.*\(required\)$/gm)?.map((line) => line.trim().slice(0, 9))).toEqual(['-t, --top'])
 })
 
 test('-p prints every key once, grouped by support status', () => {
@@ -116,6 +116,6 @@ test('-p prints every key once, grouped by support status', () => {
     said: parseProperties('threads=4\nstrange=x', 'f'),
   })
   expect(text).toBe(
-    '# honoured\nlistenPort=1\n\n# unknown: unknown to both RocketMQ and this toy\nstrange=x\n\n# without meaning here: no threads\nthreads=4\n\n# unsupported: no TLS\ntls=false\n',
+    '# supported\nlistenPort=1\n\n# unknown: unknown to both RocketMQ and this toy\nstrange=x\n\n# not applicable: no threads\nthreads=4\n\n# unsupported: no TLS\ntls=false\n',
   )
 })

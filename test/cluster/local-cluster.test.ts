@@ -7,6 +7,7 @@ import {
   readShape,
   withOwnSettings,
   writeNodeProperties,
+  localNamesrvOptions,
 } from '../../src/cluster/cluster-directory.ts'
 import { describeCluster, describeClusterJson, overruledBy } from '../../src/cli/support/cluster-report.ts'
 import {
@@ -22,7 +23,6 @@ import {
 import { newsOf } from '../../src/cluster/node-events.ts'
 import { isServing } from '../../src/cluster/readiness.ts'
 import { nextDelayMs } from '../../src/cluster/restart-delay.ts'
-import { localNamesrvOptions } from '../../src/host/start-namesrv.ts'
 import { formatProperties, parseProperties } from '../../src/lib/properties.ts'
 import { LiveOptions } from '../../src/namesrv/live-options.ts'
 import { nodeTextFiles } from '../../src/namesrv/text-files.ts'

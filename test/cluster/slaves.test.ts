@@ -5,7 +5,8 @@ import { startBroker } from '../../src/server/main.ts'
 import { readBrokerOptions } from '../../src/broker/config/options.ts'
 import type { RunningBroker } from '../../src/server/running-broker.ts'
 import { thisMachine } from '../../src/host/machine.ts'
-import { localNamesrvOptions, startNamesrv } from '../../src/host/start-namesrv.ts'
+import { startNamesrv } from '../../src/host/start-namesrv.ts'
+import { localNamesrvOptions } from '../../src/cluster/cluster-directory.ts'
 import { unusedPorts } from '../../src/cluster/free-ports.ts'
 import { Admin, AdminConnection, Messages, Producer, PushConsumer, type SendResult } from '../../src/client/index.ts'
 import type { FaultyDisk } from '../../src/tools/faults/faulty-disk.ts'
@@ -21,8 +22,8 @@ import { RaftmqCode, RequestCode, ResponseCode } from '../../src/remoting/codes.
 import type { Namesrv } from '../../src/namesrv/namesrv.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { until } from '../support/until.ts'
-import { runtime, tablesState, withRemoting } from './admin-calls.ts'
 import { unpadded } from '../../sim/node/unpadded.ts'
+import { runtime, tablesState, withRemoting } from './admin-calls.ts'
 
 /** RocketMQ's conf/2m-2s-sync example, without ports and directories. */
 function sample(role: 'SYNC_MASTER' | 'ASYNC_MASTER' | 'SLAVE'): Readonly<Record<string, string>> {

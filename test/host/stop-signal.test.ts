@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { stopSignal } from '../../src/host/stop-signal.ts'
+import { stopSignal, whenNpxEnds } from '../../src/host/stop-signal.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 
 const names = ['SIGTERM', 'SIGINT', 'SIGHUP'] as const
@@ -39,4 +39,24 @@ test.each([
   expect(process.emit('SIGHUP', 'SIGHUP')).toBe(true)
   process.emit('SIGTERM', 'SIGTERM')
   expect(await signal.asked).toBe(endedBy)
+})
+
+function begun(script: string | undefined, event = 'npx') {
+  const clock = new ManualClock()
+  const child = { parent: 7, ends: 0 }
+  const environment = { npm_lifecycle_event: event, npm_lifecycle_script: script }
+  whenNpxEnds({ environment, parent: () => child.parent, clock }, () => child.ends++)
+  clock.advance(5_000)
+  expect(child.ends).toBe(0)
+  child.parent = 1
+  clock.advance(5_000)
+  return child.ends
+}
+
+test('a server started by npx stops once when the npx shell exits', () => {
+  expect([begun("'raftmq'"), begun('raftmq')]).toEqual([1, 1])
+})
+
+test('a server not started by npx outlives its parent', () => {
+  expect([begun(undefined), begun('my-launcher'), begun('raftmq', 'start')]).toEqual([0, 0, 0])
 })

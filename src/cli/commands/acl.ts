@@ -2,9 +2,19 @@ import type { Command } from 'commander'
 import { Access, nameOf } from '../../client/admin/access.ts'
 import type { Which } from '../../client/admin/connection.ts'
 import type { AclInfo } from '../../remoting/bodies/auth.ts'
-import { counted, jsonOption, namesrvOption, note, print, processIo, table, tell, withConnection } from './client-io.ts'
+import {
+  counted,
+  jsonOption,
+  namesrvOption,
+  note,
+  print,
+  processIo,
+  table,
+  tell,
+  withConnection,
+  withWhich,
+} from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
-import { withWhich } from './broker-selection.ts'
 
 interface AclFlags extends Which {
   readonly namesrv: string
@@ -25,7 +35,6 @@ interface CopyFlags extends AclFlags {
 export function register(program: Command, io: ClientIo = processIo()): void {
   const acl = program
     .command('acl')
-    .summary('list, show, set, delete or copy what users may do')
     .description(
       'Manage the permissions of users on brokers that have authorization enabled (docs/operations/security.md).',
     )
@@ -62,7 +71,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         const decision = deny ? 'Deny' : 'Allow'
         const rights = resources.map((resource) => ({ resource, actions, sourceIps, decision }) as const)
         await new Access(at).setRights(user, rights, flags)
-        const line = `${user} ${deny ? 'denied' : 'may'} ${actions.join(', ')}: ${resources.join(', ')}`
+        const line = `${user} ${deny ? 'denied' : 'allowed'} ${actions.join(', ')}: ${resources.join(', ')}`
         await tell(io, flags, line, { command: 'acl set', user, rights })
       }),
     )
@@ -98,7 +107,7 @@ async function show(io: ClientIo, { json = false }: AclFlags, acls: readonly Acl
   if (json) return print(io, `${JSON.stringify(rights)}\n`)
   if (rights.length === 0) return note(io, 'no ACL rules found')
   const rows = rights.map(({ user, policyType = '', resource = '', actions, sourceIps, decision = '' }) => {
-    return [user, resource, actions.join(','), sourceIps.join(',') || 'anywhere', decision, policyType]
+    return [user, resource, actions.join(','), sourceIps.join(',') || 'any', decision, policyType]
   })
-  await print(io, table(['user', 'resource', 'actions', 'from', 'decision', 'policy'], rows))
+  await print(io, table(['user', 'resource', 'actions', 'source', 'decision', 'policy'], rows))
 }

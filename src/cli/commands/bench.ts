@@ -36,15 +36,14 @@ const CAUGHT_UP_MS = 2_000
 export function register(program: Command, io: ClientIo = processIo()): void {
   const bench = program
     .command('bench')
-    .summary('measure sends or deliveries')
     .description('Measure the throughput and latency of a running cluster from this machine.')
   bench
     .command('send')
     .description('measure send throughput and acknowledgement latency')
     .addOption(namesrvOption())
-    .option('-t, --topic <topic>', 'topic', TOPIC)
+    .option('-t, --topic <topic>', 'topic name', TOPIC)
     .option('--size <bytes>', 'message body size', integerArgument(1, 4 * 1_024 * 1_024), 128)
-    .option('--connections <n>', 'connections', integerArgument(1, 1_000), 1)
+    .option('--connections <n>', 'number of producer connections', integerArgument(1, 1_000), 1)
     .option('--in-flight <n>', 'maximum unacknowledged messages per connection', integerArgument(1, 100_000), 2_048)
     .option(
       '--rate <n>',
@@ -58,7 +57,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .command('consume')
     .description('measure consume throughput, starting at the beginning of the topic')
     .addOption(namesrvOption())
-    .option('-t, --topic <topic>', 'topic', TOPIC)
+    .option('-t, --topic <topic>', 'topic name', TOPIC)
     .option('-g, --group <group>', 'consumer group (default: a new group)')
     .option('--connections <n>', 'number of consumers, each with separate connections', integerArgument(1, 1_000), 1)
     .option('--seconds <s>', 'maximum duration; stops earlier at the end of the topic', positive, 30)

@@ -14,7 +14,6 @@ interface BrokerFlags extends BrokerSources {
 export function register(program: Command): void {
   program
     .command('broker')
-    .summary('start a broker node from a RocketMQ .properties file')
     .description(
       'Start one broker node from a RocketMQ .properties file. With enableDLegerCommitLog=true the node is a member of a Raft group; ' +
         'otherwise it is a master or a slave, depending on brokerRole. Ctrl-C or SIGTERM shuts it down gracefully.',

@@ -21,12 +21,11 @@ const done: Readonly<Record<Cleaned, string>> = {
 export function register(program: Command, io: ClientIo = processIo()): void {
   program
     .command('clean')
-    .summary('have broker groups drop now what has expired')
     .description(
       'Run retention now instead of waiting for deleteWhen. "log" deletes expired CommitLog segments. "queues" and "topics" only affect ' +
         'stock RocketMQ brokers in the same cluster, because RaftMQ removes that data automatically.',
     )
-    .addArgument(new Argument('<what>', 'data to clean up').choices(cleanable))
+    .addArgument(new Argument('<target>', 'data to clean up').choices(cleanable))
     .addOption(namesrvOption())
     .option('--broker <name>', 'limit to this broker group')
     .option('--cluster <name>', 'limit to this cluster')
@@ -34,7 +33,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .action((what: Cleaned, { broker, cluster, ...flags }: CleanFlags) =>
       withConnection(flags, io, async (at) => {
         const brokers = await clean(at, what, { broker, cluster })
-        await tell(io, flags, `${brokers.join(', ')}: ${done[what]}`, { command: 'clean', what, brokers })
+        await tell(io, flags, `${brokers.join(', ')}: ${done[what]}`, { command: 'clean', target: what, brokers })
       }),
     )
 }

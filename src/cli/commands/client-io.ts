@@ -4,6 +4,8 @@
  */
 import { once } from 'node:events'
 import { InvalidArgumentError, Option } from 'commander'
+import type { Command } from 'commander'
+import stringWidth from 'string-width'
 import { Admin } from '../../client/admin/admin.ts'
 import { AdminConnection } from '../../client/admin/connection.ts'
 import { checkTopicName } from '../../client/core/names.ts'
@@ -129,20 +131,20 @@ export function positive(text: string): number {
  * two cells.
  */
 export function table(head: readonly string[], rows: readonly (readonly (string | number)[])[]): string {
-  const cells = [head, ...rows.map((row) => row.map(String))]
-  const widths = head.map((_, column) => Math.max(...cells.map((row) => (row[column] ?? '').length)))
-  const isNumber = head.map((_, column) => rows.length > 0 && rows.every((row) => typeof row[column] === 'number'))
-  return cells
-    .map((row) =>
-      row
-        .map((cell, column) =>
-          isNumber[column] === true ? cell.padStart(widths[column] ?? 0) : cell.padEnd(widths[column] ?? 0),
-        )
-        .join('  ')
-        .trimEnd(),
-    )
-    .join('\n')
-    .concat('\n')
+  const cells = [head, ...rows].map((row) => row.map(String).map((text) => ({ text, width: stringWidth(text) })))
+  const columns = head.map((_, column) => ({
+    width: cells.reduce((widest, row) => Math.max(widest, row[column]?.width ?? 0), 0),
+    isNumeric: rows.length > 0 && rows.every((row) => typeof row[column] === 'number'),
+  }))
+  const lines = cells.map((row) => {
+    const padded = columns.map(({ width, isNumeric }, column) => {
+      const cell = row[column] ?? { text: '', width: 0 }
+      const padding = ' '.repeat(width - cell.width)
+      return isNumeric ? padding + cell.text : cell.text + padding
+    })
+    return `${padded.join('  ').trimEnd()}\n`
+  })
+  return lines.join('')
 }
 
 /** `1 message`, `2 messages`. */
@@ -160,4 +162,11 @@ export function bytesText(bytes: number): string {
     unit += 1
   }
   return `${unit === 0 ? value : value.toFixed(value < 10 ? 1 : 0)} ${units[unit] ?? ''}`
+}
+
+/** Adds `--broker` and `--cluster` to a command that applies to all broker groups by default. */
+export function withWhich(command: Command): Command {
+  return command
+    .option('--broker <name>', 'limit to this broker group')
+    .option('--cluster <name>', 'limit to this cluster')
 }

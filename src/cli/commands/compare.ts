@@ -7,7 +7,7 @@ import { summaries } from '../../tools/compare/summary.ts'
 import { ALL_IS_WELL, middle, speedRows, troubles } from '../../tools/compare/tables.ts'
 import { folderArgument, integerArgument } from '../support/arguments.ts'
 import { MAX_NODES } from '../../cluster/cluster-plan.ts'
-import { readComparison, saveComparison } from '../support/compare-directory.ts'
+import { comparisonWriter, readComparison } from '../support/compare-directory.ts'
 import { ComparedGroups } from '../../tools/experiments/compared-groups.ts'
 import { nodeFileSystem } from '../../store/fs/node-file-system.ts'
 import { machineFacts } from '../../host/machine-facts.ts'
@@ -32,7 +32,6 @@ const INTERRUPTED_EXIT_CODE = 130
 export function register(program: Command, io: ClientIo = processIo()): void {
   program
     .command('compare')
-    .summary('compare the flush and replication modes on this machine: how fast, how safe')
     .description(
       'Benchmark every combination of flush and replication mode, and a single node, as local processes on ' +
         '127.0.0.1. Measures throughput, latency and bytes written, then counts the acknowledged messages lost by leader kills and by ' +
@@ -68,10 +67,10 @@ async function compare(flags: CompareFlags, io: ClientIo, version: string): Prom
     const total = planOf(parameters).length
     if (found !== undefined) note(io, foundText(found, flags.out))
     const begun = found ?? begin(dir, { parameters, version, clock: io.clock })
-    const comparison = await run(begun, dir, io)
+    const write = await comparisonWriter(dir)
+    write(begun)
+    const comparison = await run(begun, dir, write, io)
     if (comparison.results.length < total) return interrupted(comparison, flags.out, io)
-    // Regenerate the reports even if all results came from an earlier run.
-    saveComparison(dir, comparison)
     const isSound = troubles(summaries(comparison)).length === 0
     await print(io, flags.json === true ? `${JSON.stringify(comparison)}\n` : report(comparison))
     note(io, `report: ${join(flags.out, 'compare.html')}`)
@@ -97,9 +96,7 @@ function begin(
   { parameters, version, clock }: Pick<Comparison, 'parameters' | 'version'> & Pick<ClientIo, 'clock'>,
 ): Comparison {
   const begunAt = new Date(clock.nowMs()).toISOString()
-  const begun = { format: FORMAT, version, parameters, machine: machineFacts(dir), begunAt, results: [] } as const
-  saveComparison(dir, begun)
-  return begun
+  return { format: FORMAT, version, parameters, machine: machineFacts(dir), begunAt, results: [] }
 }
 
 function foundText({ parameters, results }: Comparison, out: string): string {
@@ -109,7 +106,12 @@ function foundText({ parameters, results }: Comparison, out: string): string {
 }
 
 /** Resolves with all results, or with the completed ones if interrupted. All child processes have exited by then. */
-async function run(begun: Comparison, dir: string, io: ClientIo): Promise<Comparison> {
+async function run(
+  begun: Comparison,
+  dir: string,
+  write: (comparison: Comparison) => void,
+  io: ClientIo,
+): Promise<Comparison> {
   const { clock } = io
   if (remaining(begun.parameters, begun.results).length === 0) return begun
   const signal = io.interrupted()
@@ -118,7 +120,7 @@ async function run(begun: Comparison, dir: string, io: ClientIo): Promise<Compar
   let kept = begun
   const save = (comparison: Comparison): void => {
     kept = comparison
-    saveComparison(dir, comparison)
+    write(comparison)
   }
   const aborted = new Promise<undefined>((done) =>
     signal.addEventListener('abort', () => done(undefined), { once: true }),

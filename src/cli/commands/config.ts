@@ -19,7 +19,6 @@ type Pair = readonly [key: string, value: string]
 export function register(program: Command, io: ClientIo = processIo()): void {
   const config = program
     .command('config')
-    .summary('show or change the configuration of a broker group or of the name servers')
     .description(
       'Show or change the configuration of a broker group or, without --broker, of the name servers (docs/reference/options.md).',
     )

@@ -28,20 +28,19 @@ const LINE_END = Buffer.from('\n')
 export function register(program: Command, io: ClientIo = processIo()): void {
   program
     .command('consume')
-    .summary('print messages of a topic')
     .description(
       'Print the messages of a topic, one per line, until Ctrl-C or --count is reached. With --group, the next run resumes from the committed offsets. Without it, no offsets are committed.',
     )
     .addOption(namesrvOption())
-    .requiredOption('-t, --topic <topic>', 'topic')
+    .requiredOption('-t, --topic <topic>', 'topic name')
     .option('-g, --group <group>', 'consumer group to join and commit offsets for')
     .option(
-      '--from <place>',
+      '--from <position>',
       'start position if there are no committed offsets: first, last, or an ISO 8601 time',
       place,
       'first',
     )
-    .option('--filter <tags>', "tags: 'A || B'", '*')
+    .option('--filter <tags>', "tag expression, e.g. 'A || B'", '*')
     .option('--count <n>', 'exit after this many messages', integerArgument(1, Number.MAX_SAFE_INTEGER))
     .option('--json', 'print one JSON object per message')
     .action((flags: ConsumeFlags) => consume(flags, io))

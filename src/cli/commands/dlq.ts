@@ -25,7 +25,6 @@ interface ResendFlags extends DlqFlags {
 export function register(program: Command, io: ClientIo = processIo()): void {
   const dlq = program
     .command('dlq')
-    .summary('list or resend messages that a group failed at too often')
     .description(
       'Manage the dead-letter queue of a consumer group (%DLQ%<group>), which holds messages that exceeded the retry limit.',
     )
@@ -64,7 +63,7 @@ function list({ group, count, json = false, ...flags }: ListFlags, io: ClientIo)
       row.keys.join(' '),
       row.reconsumeTimes,
       row.stored,
-      row.isResent ? 'resent' : 'dead',
+      row.isResent ? 'resent' : 'pending',
     ])
     await print(io, table(['id', 'topic', 'keys', 'retries', 'stored', 'state'], cells))
   })

@@ -17,13 +17,12 @@ interface ExportFlags {
 export function register(program: Command, io: ClientIo = processIo()): void {
   program
     .command('export')
-    .summary('write topics, groups and offsets of a broker group to the files of RocketMQ')
     .description(
       "Export topics.json, subscriptionGroup.json and consumerOffset.json in the format of RocketMQ's store/config directory.",
     )
     .addOption(namesrvOption())
     .requiredOption('--broker <name>', 'broker group, for example broker-a')
-    .requiredOption('--dir <folder>', 'output directory; created if it does not exist', folderArgument)
+    .requiredOption('--dir <dir>', 'output directory; created if it does not exist', folderArgument)
     .action(({ broker, dir, ...flags }: ExportFlags) =>
       withConnection(flags, io, async (at) => {
         const files = await exportTables(at, broker)

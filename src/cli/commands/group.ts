@@ -1,4 +1,4 @@
-import { InvalidArgumentError } from 'commander'
+import { InvalidArgumentError, Option } from 'commander'
 import type { Command } from 'commander'
 import { Admin } from '../../client/admin/admin.ts'
 import { groupMembers } from '../../client/admin/group-members.ts'
@@ -7,6 +7,11 @@ import { GroupOffsets } from '../../client/admin/group-offsets.ts'
 import type { ResetTo } from '../../client/admin/group-offsets.ts'
 import { GroupSettings } from '../../client/admin/group-settings.ts'
 import { integerArgument, misused, parseTime } from '../support/arguments.ts'
+import { brokerLags } from '../../client/admin/broker-lags.ts'
+import type { QueueLag } from '../../client/admin/broker-lags.ts'
+import { groupClients, subscribeAlike } from '../../client/admin/group-clients.ts'
+import type { ClientState } from '../../client/admin/group-clients.ts'
+import { setRequestMode } from '../../client/admin/request-modes.ts'
 import {
   counted,
   jsonOption,
@@ -17,10 +22,9 @@ import {
   tell,
   withAdmin,
   withConnection,
+  note,
 } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
-import { addGroupInspection } from './group-inspection.ts'
-import { addGroupSettings } from './group-settings.ts'
 
 interface GroupFlags {
   readonly namesrv: string
@@ -42,10 +46,7 @@ const systemNames =
   /^(?:TOOLS_CONSUMER|raftmq_dlq|raftmq_consume|FILTERSRV_CONSUMER|SELF_TEST_.*|CID_ONS.*|CID_RMQ_SYS_.*|CID_SYS_RMQ_TRANS|CLIENT_INNER_PRODUCER)$/
 
 export function register(program: Command, io: ClientIo = processIo()): void {
-  const group = program
-    .command('group')
-    .summary('list, show, create, change, delete or move consumer groups')
-    .description('Manage consumer groups and their offsets.')
+  const group = program.command('group').description('Manage consumer groups and their offsets.')
   group
     .command('list')
     .description('list consumer groups')
@@ -75,9 +76,9 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .command('reset <group>')
     .description('reset the offsets of a group for a topic; applies to running consumers too')
     .addOption(namesrvOption())
-    .requiredOption('-t, --topic <topic>', 'topic')
+    .requiredOption('-t, --topic <topic>', 'topic name')
     .requiredOption(
-      '--to <place>',
+      '--to <position>',
       'first, last (skips the backlog), an ISO 8601 time, or a queue offset (requires --broker and --queue)',
       place,
     )
@@ -142,7 +143,7 @@ async function reset(offsets: GroupOffsets, group: string, flags: ResetFlags, io
     return print(io, `${JSON.stringify(rows)}\n`)
   }
   const rows = places.map(({ queue: of, queueOffset }) => [of.brokerName, of.queueId, queueOffset])
-  await print(io, table(['broker', 'queue', 'next'], rows))
+  await print(io, table(['broker', 'queue', 'offset'], rows))
 }
 
 async function existing(admin: Admin, group: string): Promise<void> {
@@ -176,5 +177,234 @@ async function show(at: AdminConnection, group: string, { json = false }: GroupF
     brokerOffset,
     lag,
   ])
-  await print(io, table(['topic', 'broker', 'queue', 'consumed', 'stored', 'behind'], rows))
+  await print(io, table(['topic', 'broker', 'queue', 'consumer offset', 'broker offset', 'lag'], rows))
+}
+
+interface ClientsFlags {
+  readonly namesrv: string
+  readonly client?: string
+  readonly stacks?: boolean
+  readonly json?: boolean
+}
+
+interface LagsFlags {
+  readonly namesrv: string
+  readonly broker: string
+  readonly minLag: number
+  readonly ordered?: boolean
+  readonly json?: boolean
+}
+
+function addGroupInspection(group: Command, io: ClientIo): void {
+  group
+    .command('clients <group>')
+    .description('show the runtime state of each client: assigned queues, rates and subscriptions')
+    .addOption(namesrvOption())
+    .option('--client <id>', 'limit to this client')
+    .option('--stacks', 'include thread stack traces if the client provides them')
+    .addOption(jsonOption())
+    .action((name: string, flags: ClientsFlags) => clients(name, flags, io))
+  group
+    .command('lag')
+    .description('show the per-queue lag of all consumer groups on a broker group')
+    .addOption(namesrvOption())
+    .requiredOption('--broker <name>', 'broker group, for example broker-a')
+    .option('--min-lag <n>', 'show only queues with at least this lag', integerArgument(0, Number.MAX_SAFE_INTEGER), 0)
+    .option('--ordered', 'show only ordered topics')
+    .addOption(jsonOption())
+    .action((flags: LagsFlags) => lags(flags, io))
+}
+
+function clients(
+  group: string,
+  { client: clientId, stacks: withStacks = false, json = false, ...flags }: ClientsFlags,
+  io: ClientIo,
+): Promise<void> {
+  return withConnection(flags, io, async (at) => {
+    const found = await groupClients(at, { group, clientId, withStacks })
+    if (json) await print(io, `${JSON.stringify(found.map(clientJson))}\n`)
+    else await printClients(group, found, io)
+    const silent = found.filter(({ error }) => error !== undefined).length
+    if (silent > 0) throw new Error(`${silent} of ${found.length} clients did not report their state`)
+  })
+}
+
+async function printClients(group: string, found: readonly ClientState[], io: ClientIo): Promise<void> {
+  if (found.length === 0) return note(io, `group ${group} has no connected clients`)
+  for (const client of found) await print(io, clientText(client))
+  if (!subscribeAlike(found)) {
+    note(
+      io,
+      'warning: the clients have inconsistent subscriptions, so some messages may be assigned to a client that does not subscribe to them',
+    )
+  }
+}
+
+function clientJson({ member, properties, queues, paces: rates, ...state }: ClientState): object {
+  return {
+    ...member,
+    properties: Object.fromEntries(properties),
+    queues: queues.map(({ queue, waiting: bufferedMessages, ...held }) => ({ ...queue, ...held, bufferedMessages })),
+    rates,
+    ...state,
+  }
+}
+
+function clientText(client: ClientState): string {
+  const { member, properties, subscriptions, queues, paces, stacks, error } = client
+  const head = `${member.clientId} at ${member.address} (${member.language})`
+  if (error !== undefined) return `${head}: ${error}\n`
+  const parts = [`${head}\n`, ...[...properties].map(([name, value]) => `  ${name}=${value}\n`)]
+  for (const { topic, expression } of subscriptions) parts.push(`  subscribes to ${topic} (${expression})\n`)
+  if (queues.length > 0) parts.push(indented(queueTable(client)))
+  if (paces.length > 0) parts.push(indented(paceTable(client)))
+  if (stacks !== undefined && stacks !== '') parts.push(`${stacks}\n`)
+  return parts.join('')
+}
+
+function queueTable({ queues }: ClientState): string {
+  const rows = queues.map(({ queue, commitOffset, waiting, isLocked, isPopped, lastPullMs, lastConsumeMs }) => [
+    queue.topic,
+    queue.brokerName,
+    queue.queueId,
+    isPopped ? '–' : commitOffset,
+    waiting,
+    isPopped ? 'popped' : isLocked ? 'locked' : 'pulled',
+    timeText(lastPullMs),
+    timeText(lastConsumeMs),
+  ])
+  return table(['topic', 'broker', 'queue', 'committed', 'buffered', 'mode', 'last pull', 'last consumed'], rows)
+}
+
+function paceTable({ paces }: ClientState): string {
+  const rows = paces.map((row) => [
+    row.topic,
+    row.pulledPerSecond.toFixed(1),
+    row.pullMs.toFixed(1),
+    row.consumedPerSecond.toFixed(1),
+    row.consumeMs.toFixed(1),
+    row.failedPerSecond.toFixed(1),
+    row.failed,
+  ])
+  return table(['topic', 'pulled/s', 'pull ms', 'consumed/s', 'consume ms', 'failed/s', 'failed/h'], rows)
+}
+
+function lags({ broker, minLag, ordered = false, json = false, ...flags }: LagsFlags, io: ClientIo): Promise<void> {
+  return withConnection(flags, io, async (at) => {
+    const all = await brokerLags(at, broker, ordered)
+    const found = all.filter(({ lag }) => lag >= minLag)
+    if (json) return print(io, `${JSON.stringify(found.map(({ queue, ...row }) => ({ ...queue, ...row })))}\n`)
+    if (found.length === 0)
+      return note(io, `no consumer groups${minLag === 0 ? '' : ` with a lag of at least ${minLag}`} on ${broker}`)
+    await print(
+      io,
+      table(['group', 'topic', 'queue', 'consumer offset', 'broker offset', 'lag', 'last consumed'], found.map(lagRow)),
+    )
+    const behind = found.reduce((sum, { lag }) => sum + lag, 0)
+    note(io, `total lag: ${counted(behind, 'message')}`)
+  })
+}
+
+function lagRow({ group, queue, consumerOffset, brokerOffset, lag, lastConsumedMs }: QueueLag): (string | number)[] {
+  return [group, queue.topic, queue.queueId, consumerOffset, brokerOffset, lag, timeText(lastConsumedMs)]
+}
+
+function timeText(timestampMs: number): string {
+  return timestampMs > 0 ? new Date(timestampMs).toISOString() : '–'
+}
+
+function indented(text: string): string {
+  return text.replace(/^(?=.)/gm, '  ')
+}
+
+interface SettingsFlags {
+  readonly namesrv: string
+  readonly broker?: string
+  readonly json?: boolean
+}
+
+interface ModeFlags extends SettingsFlags {
+  readonly topic: string
+  readonly mode: 'pop' | 'pull'
+  readonly popShareQueueNum: number
+}
+
+function addGroupSettings(group: Command, io: ClientIo): void {
+  group
+    .command('config <group>')
+    .description('show the settings of a group')
+    .addOption(namesrvOption())
+    .option('--broker <name>', 'read from this broker group')
+    .addOption(jsonOption())
+    .action((name: string, flags: SettingsFlags) => showSettings(name, flags, io))
+  group
+    .command('set')
+    .description('change the settings of a group, e.g. retryMaxTimes=3')
+    .argument('<group>', 'consumer group')
+    .argument('<key=value...>', 'settings to change', change)
+    .addOption(namesrvOption())
+    .option('--broker <name>', 'limit to this broker group')
+    .addOption(jsonOption())
+    .action((name: string, changes: Changes, flags: SettingsFlags) => set(name, changes, flags, io))
+  group
+    .command('mode <group>')
+    .description('switch a group between POP and PULL consumption for a topic')
+    .addOption(namesrvOption())
+    .requiredOption('-t, --topic <topic>', 'topic name')
+    .addOption(new Option('--mode <mode>', 'consumption mode').choices(['pop', 'pull']).makeOptionMandatory())
+    .option(
+      '--pop-share-queue-num <n>',
+      'in POP mode, the number of other clients whose queues each client also reads; 0 means all',
+      integerArgument(0, 1_024),
+      0,
+    )
+    .option('--broker <name>', 'limit to this broker group')
+    .addOption(jsonOption())
+    .action((name: string, flags: ModeFlags) => mode(name, flags, io))
+}
+
+type Changes = Readonly<Record<string, string>>
+
+function change(text: string, before: Changes | undefined): Changes {
+  const equals = text.indexOf('=')
+  if (equals < 1) throw new InvalidArgumentError('It must have the form key=value.')
+  return { ...before, [text.slice(0, equals)]: text.slice(equals + 1) }
+}
+
+function showSettings(group: string, { broker, json = false, ...flags }: SettingsFlags, io: ClientIo): Promise<void> {
+  return withConnection(flags, io, async (at) => {
+    const config = await new GroupSettings(at).get(group, { broker })
+    const rows = Object.entries(config).map(([key, value]): [string, unknown] => [
+      key,
+      value instanceof Map ? Object.fromEntries(value) : value,
+    ])
+    if (json) return print(io, `${JSON.stringify(Object.fromEntries(rows))}\n`)
+    const lines = rows.flatMap(([key, value]) => (value === undefined ? [] : [`${key}=${shown(value)}\n`]))
+    await print(io, lines.join(''))
+  })
+}
+
+function shown(value: unknown): string {
+  return typeof value === 'string' ? value : JSON.stringify(value)
+}
+
+function set(group: string, changes: Changes, { broker, ...flags }: SettingsFlags, io: ClientIo): Promise<void> {
+  return withConnection(flags, io, async (at) => {
+    await new GroupSettings(at).change(group, changes, { broker })
+    const words = Object.entries(changes).map(([key, value]) => `${key}=${value}`)
+    await tell(io, flags, `${group}: ${words.join(', ')}`, { command: 'group set', group, changes })
+  })
+}
+
+function mode(
+  group: string,
+  { topic, mode: how, popShareQueueNum, broker, ...flags }: ModeFlags,
+  io: ClientIo,
+): Promise<void> {
+  return withConnection(flags, io, async (at) => {
+    const asked = how === 'pop' ? 'POP' : 'PULL'
+    const brokers = await setRequestMode(at, { group, topic, mode: asked, sharers: popShareQueueNum, broker })
+    const line = `group ${group} now consumes ${topic} in ${asked} mode on ${brokers.join(', ')}`
+    await tell(io, flags, line, { command: 'group mode', group, topic, mode: how, popShareQueueNum, brokers })
+  })
 }

@@ -14,7 +14,6 @@ interface ImportFlags {
 export function register(program: Command, io: ClientIo = processIo()): void {
   program
     .command('import')
-    .summary('take over topics, groups and offsets from the files of a RocketMQ broker')
     .description(
       'Import topics.json, subscriptionGroup.json and consumerOffset.json (or their .bak copies) from RocketMQ 4.x or 5.x. ' +
         'The import is idempotent and reports the result of every entry.',
@@ -38,7 +37,7 @@ async function importFiles(
     if (json) await print(io, `${JSON.stringify(rows)}\n`)
     else {
       const cells = rows.map(({ kind, name, result, detail }) => [kind, name, result, detail])
-      if (rows.length > 0) await print(io, table(['what', 'name', 'result', 'detail'], cells))
+      if (rows.length > 0) await print(io, table(['type', 'name', 'result', 'detail'], cells))
       note(io, summary(rows))
     }
     const failed = rows.filter(({ result }) => result === 'failed')

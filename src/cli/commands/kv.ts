@@ -11,7 +11,6 @@ interface KvFlags {
 export function register(program: Command, io: ClientIo = processIo()): void {
   const kv = program
     .command('kv')
-    .summary('list, get, set or delete texts that the name servers keep')
     .description(
       'Manage the key-value configuration of the name servers, for example the ORDER_TOPIC_CONFIG namespace.',
     )

@@ -1,46 +1,6 @@
 /** Formats the data loss warnings of `raftmq status`. */
-import { field, integerOf, listOf, parseBody, textOf } from '../../client/core/java-json.ts'
+import type { CutQueueStatus, LossCount, LossStatus, RottenStatus } from '../../client/admin/loss-status.ts'
 import { bytesText, counted } from './client-io.ts'
-
-export interface LossStatus {
-  /** Term of the election that may have lost messages. */
-  readonly term: number
-  /** Upper bound of the loss. Infinity (null in JSON) if unknown. */
-  readonly maxBytes: number
-  readonly inDoubt: boolean
-  readonly found: (Count & { readonly reports: readonly (Count & ReportOf)[] }) | null
-}
-
-interface Count {
-  readonly messages: number
-  readonly bytes: number
-  /** Upper bound of the log bytes that could not be saved because of corruption or a power loss. */
-  readonly unrecoverableBytes: number
-}
-
-interface ReportOf {
-  readonly node: string
-  /** The term in which the node was leader. */
-  readonly term: number
-}
-
-/** A queue that was truncated below an offset that consumers had already reached. */
-export interface CutQueueStatus {
-  readonly topic: string
-  readonly queue: number
-  readonly consumedOffset: number
-  readonly maxOffset: number
-}
-
-/** Parses `raftmq.cutQueues` from a node's runtime information. */
-export function cutQueuesOf(text: string | null): CutQueueStatus[] {
-  return listOf(text === null ? [] : parseBody(Buffer.from(text))).map((row) => ({
-    topic: textOf(field(row, 'topic')) ?? '',
-    queue: numberOf(row, 'queueId'),
-    consumedOffset: numberOf(row, 'readTo'),
-    maxOffset: numberOf(row, 'end'),
-  }))
-}
 
 /** Maximum number of queues or topics listed per line. */
 const NAMED = 8
@@ -58,20 +18,6 @@ export function cutQueuesText(nodes: readonly { readonly truncatedQueues: readon
   return `  lost after delivery to consumers; these queue offsets will be reused: ${named.join(', ')}${more}\n`
 }
 
-/** The number of corrupt messages in a topic for which no replica has a valid copy. */
-export interface RottenStatus {
-  readonly topic: string
-  readonly messages: number
-}
-
-/** Parses `raftmq.rottenMessages` from a node's runtime information. */
-export function rottenOf(text: string | null): RottenStatus[] {
-  return listOf(text === null ? [] : parseBody(Buffer.from(text))).map((row) => ({
-    topic: textOf(field(row, 'topic')) ?? '',
-    messages: numberOf(row, 'messages'),
-  }))
-}
-
 /** Summarizes the corrupt messages skipped since the nodes started. The node logs list each message. */
 export function rottenText(nodes: readonly { readonly corruptMessages: readonly RottenStatus[] }[]): string {
   const topics = nodes.flatMap(({ corruptMessages }) => corruptMessages)
@@ -80,33 +26,6 @@ export function rottenText(nodes: readonly { readonly corruptMessages: readonly 
   const more = topics.length > NAMED ? ` and more in ${counted(topics.length - NAMED, 'other topic')}` : ''
   return `  corrupt messages skipped because no replica has a valid copy: ${named.join(', ')}${more}\n`
 }
-
-/** Parses `raftmq.losses` from a node's runtime information. */
-export function lossesOf(text: string | null): LossStatus[] {
-  return listOf(text === null ? [] : parseBody(Buffer.from(text))).map((row) => {
-    const found = field(row, 'found')
-    return {
-      term: numberOf(row, 'term'),
-      maxBytes: integerOf(field(row, 'maxBytes')) ?? Infinity,
-      inDoubt: field(row, 'inDoubt') === true,
-      found: found === undefined ? null : { ...countOf(found), reports: listOf(field(found, 'reports')).map(reportOf) },
-    }
-  })
-}
-
-const numberOf = (row: unknown, name: string): number => integerOf(field(row, name)) ?? 0
-
-const countOf = (row: unknown): Count => ({
-  messages: numberOf(row, 'messages'),
-  bytes: numberOf(row, 'bytes'),
-  unrecoverableBytes: numberOf(row, 'rottenBytes'),
-})
-
-const reportOf = (row: unknown): Count & ReportOf => ({
-  node: textOf(field(row, 'node')) ?? '',
-  term: numberOf(row, 'term'),
-  ...countOf(row),
-})
 
 /** One line per election that lost, or may have lost, acknowledged messages. */
 export function lossText(leader: { readonly losses: readonly LossStatus[] } | undefined): string {
@@ -128,7 +47,7 @@ function boundText(maxBytes: number, inDoubt: boolean): string {
 
 function foundText(term: number, found: NonNullable<LossStatus['found']>): string {
   const { reports, unrecoverableBytes } = found
-  const gone = `  the election of term ${term} lost up to ${bytesText(unrecoverableBytes)} to rot or a loss of power\n`
+  const gone = `  the election in term ${term} lost up to ${bytesText(unrecoverableBytes)} to corruption or a power loss\n`
   const rotten = unrecoverableBytes === 0 ? '' : gone
   if (found.messages === 0) return rotten
   const where =
@@ -138,6 +57,6 @@ function foundText(term: number, found: NonNullable<LossStatus['found']>): strin
   return `  the election in term ${term} lost ${countText(found)}: ${where} (see raftmq lost)\n${rotten}`
 }
 
-function countText({ messages, bytes }: Count): string {
+function countText({ messages, bytes }: LossCount): string {
   return `${counted(messages, 'message')} (${bytesText(bytes)})`
 }

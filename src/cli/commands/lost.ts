@@ -3,10 +3,11 @@ import { folderArgument } from '../support/arguments.ts'
 import { groupOfFolder, lostMessagesIn } from '../../broker/cluster/lost-directory.ts'
 import { decodeProperties, PropertyName } from '../../message/properties.ts'
 import type { StoredMessage } from '../../message/record.ts'
-import { counted, jsonOption, namesrvOption, note, print, processIo, table, tell } from './client-io.ts'
+import { Producer } from '../../client/producer/producer.ts'
+import { errorCode, errorMessage } from '../../lib/errors.ts'
+import { counted, jsonOption, namesrvOption, note, print, processIo, table, tell, findTopic } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
-import { isWaiting, meantPlace } from './lost-message.ts'
-import { LostSender } from './lost-sender.ts'
+import { isWaiting, meantPlace, sentAgain } from './lost-message.ts'
 
 interface LostFlags {
   readonly dir: string
@@ -20,7 +21,6 @@ interface ResendFlags extends LostFlags {
 export function register(program: Command, io: ClientIo = processIo()): void {
   const lost = program
     .command('lost')
-    .summary('list or resend messages that a former leader had to cut off its log')
     .description(
       'With async replication, a leader change can truncate acknowledged messages from the log of the former leader. That node saves ' +
         'them in the "lost" subdirectory of its data directory (docs/concepts/durability.md).',
@@ -28,13 +28,13 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   lost
     .command('list')
     .description('list the lost messages saved on a node')
-    .requiredOption('--dir <folder>', 'data directory of the node (storePathRootDir)', folderArgument)
+    .requiredOption('--dir <dir>', 'data directory of the node (storePathRootDir)', folderArgument)
     .addOption(jsonOption())
     .action((flags: LostFlags) => list(flags, io))
   lost
     .command('resend')
     .description('resend lost messages and mark them as resent')
-    .requiredOption('--dir <folder>', 'data directory of the node (storePathRootDir)', folderArgument)
+    .requiredOption('--dir <dir>', 'data directory of the node (storePathRootDir)', folderArgument)
     .addOption(namesrvOption())
     .addOption(jsonOption())
     .action((flags: ResendFlags) => resend(flags, io))
@@ -50,7 +50,7 @@ async function list(flags: LostFlags, io: ClientIo): Promise<void> {
   await print(
     io,
     table(
-      ['topic', 'queue', 'queueOffset', 'keys', 'stored', 'state'],
+      ['topic', 'queue', 'offset', 'keys', 'stored', 'state'],
       rows.map((row) => [
         row.topic,
         row.queue,
@@ -119,4 +119,62 @@ async function resend(flags: ResendFlags, io: ClientIo): Promise<void> {
   if (refused.size === 0) return
   const reasons = [...refused].map(([reason, times]) => `${counted(times, 'message')} not sent: ${reason}`)
   throw new Error(reasons.join('; '))
+}
+
+interface LostSenderDeps {
+  readonly namesrv: string
+  /** The broker group that originally stored the messages, if known. */
+  readonly group: string | undefined
+}
+
+/** Errors specific to one message. Resending continues with the next message. */
+const ownFaults: ReadonlySet<string | undefined> = new Set([
+  'CLIENT_REFUSED',
+  'CLIENT_MESSAGE_ILLEGAL',
+  'MESSAGE_BAD_COMPRESSION',
+  'MESSAGE_COMPRESSION_UNSUPPORTED',
+])
+
+class LostSender {
+  readonly #producer: Producer
+  readonly #to: LostSenderDeps
+  readonly #io: ClientIo
+  /** Caches whether topics exist. Sending to a deleted topic would auto-create it. */
+  readonly #topics = new Map<string, boolean>()
+
+  constructor(to: LostSenderDeps, io: ClientIo) {
+    this.#to = to
+    this.#io = io
+    this.#producer = new Producer({ namesrv: to.namesrv, group: 'raftmq_lost', clock: io.clock, ...io.connecting })
+  }
+
+  start(): Promise<void> {
+    return this.#producer.start()
+  }
+
+  close(): Promise<void> {
+    return this.#producer.close()
+  }
+
+  /** Resolves with undefined on success, or with the reason for a permanent rejection. Throws on transient errors. */
+  async send(message: StoredMessage): Promise<string | undefined> {
+    const { topic, queueId } = meantPlace(message)
+    if (!(await this.#isThere(topic))) return `topic ${topic} does not exist`
+    try {
+      // Use the original queue to preserve message order.
+      const queues = await this.#producer.queues(topic)
+      const queue = queues.find((each) => each.brokerName === this.#to.group && each.queueId === queueId)
+      await this.#producer.send({ ...sentAgain(message), ...(queue && { queue }) })
+      return undefined
+    } catch (error) {
+      if (ownFaults.has(errorCode(error))) return errorMessage(error)
+      throw error
+    }
+  }
+
+  async #isThere(topic: string): Promise<boolean> {
+    const known = this.#topics.get(topic) ?? (await findTopic({ ...this.#to, topic }, this.#io)) !== undefined
+    this.#topics.set(topic, known)
+    return known
+  }
 }

@@ -20,7 +20,6 @@ const MAX_TIMEOUT_SECONDS = 86_400
 export function register(program: Command, io: ClientIo = processIo()): void {
   const member = program
     .command('member')
-    .summary('list, add, move, promote, remove or replace nodes of a broker group')
     .description(
       'Change the membership of a broker group without downtime. To grow a group, add the node as a ' +
         'learner, start it so that it syncs the log, then promote it to a voter. The ID of a removed node cannot be reused.',
@@ -111,7 +110,7 @@ async function show(members: GroupMembers, { json = false }: MemberFlags, io: Cl
     row.lagEntries,
     row.isLeader ? '–' : `${row.lastContactMs} ms ago`,
   ])
-  await print(io, table(['node', 'role', 'peer address', 'filled', 'lag entries', 'heard'], rows))
+  await print(io, table(['node', 'role', 'peer address', 'synced', 'lag entries', 'last contact'], rows))
   if (members.isChanging) note(io, 'a membership change is in progress')
   if (members.removed.length > 0) note(io, `removed (IDs cannot be reused): ${members.removed.join(', ')}`)
 }

@@ -34,10 +34,7 @@ interface PlaceFlags extends Flags {
 const OFFSETS = integerArgument(0, Number.MAX_SAFE_INTEGER)
 
 export function register(program: Command, io: ClientIo = processIo()): void {
-  const message = program
-    .command('message')
-    .summary('find stored messages by id, key, time or place')
-    .description('Look up stored messages without consuming them.')
+  const message = program.command('message').description('Look up stored messages without consuming them.')
   const command = (words: string, description: string): Command =>
     message.command(words).description(description).addOption(namesrvOption())
   command('show <id>', 'show the properties and body of a message by ID')
@@ -45,10 +42,10 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .addOption(jsonOption())
     .action((id: string, flags: Flags & { readonly topic?: string }) => showById(id, flags, io))
   command('get', 'show the message at a queue offset')
-    .requiredOption('-t, --topic <topic>', 'topic')
+    .requiredOption('-t, --topic <topic>', 'topic name')
     .requiredOption('--broker <name>', 'broker group, for example broker-a')
     .requiredOption('--queue <n>', 'queue ID', OFFSETS)
-    .requiredOption('--offset <n>', 'queueOffset', OFFSETS)
+    .requiredOption('--offset <n>', 'queue offset', OFFSETS)
     .addOption(jsonOption())
     .action((flags: PlaceFlags) => showAt(flags, io))
   command('trace <id>', 'show the trace of a message; requires clients with trace: true')
@@ -65,7 +62,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
 
 function span(command: Command, count: number): Command {
   return command
-    .requiredOption('-t, --topic <topic>', 'topic')
+    .requiredOption('-t, --topic <topic>', 'topic name')
     .option('--from <time>', 'earliest store time, inclusive (ISO 8601)', timeArgument)
     .option('--to <time>', 'latest store time, exclusive (ISO 8601)', timeArgument)
     .option('--count <n>', 'maximum number of messages', integerArgument(1, 1_000_000), count)
@@ -129,11 +126,11 @@ function trace(id: string, { json = false, ...flags }: Flags, io: ClientIo): Pro
       new Date(atMs).toISOString(),
       what,
       group,
-      isSuccess === undefined ? '–' : isSuccess ? 'well' : 'badly',
+      isSuccess === undefined ? '–' : isSuccess ? 'success' : 'failure',
       costMs === undefined ? '–' : `${costMs} ms`,
       storeHost ?? (redeliveries === undefined ? '–' : `redeliveries: ${redeliveries}`),
     ])
-    await print(io, table(['time', 'what', 'group', 'ended', 'took', 'more'], rows))
+    await print(io, table(['time', 'event', 'group', 'result', 'duration', 'details'], rows))
   })
 }
 
@@ -155,15 +152,14 @@ async function show(message: ReceivedMessage, { json = false }: Flags, io: Clien
   if (json) return print(io, `${messageJson(message)}\n`)
   const rows = [
     ['id', message.messageId],
-    ['place', `${message.storedTopic}/${message.queueId} on ${message.brokerName}, offset ${message.queueOffset}`],
+    ['position', `${message.storedTopic}/${message.queueId} on ${message.brokerName}, offset ${message.queueOffset}`],
     ['offset id', message.offsetMessageId],
     ['born', new Date(message.bornTimestampMs).toISOString()],
     ['stored', new Date(message.storeTimestampMs).toISOString()],
     ['redeliveries', `${message.reconsumeTimes}`],
     ...[...message.properties].map(([name, value]) => [`property ${name}`, value]),
   ]
-  const width = Math.max(...rows.map(([name = '']) => name.length))
-  await print(io, rows.map(([name = '', value = '']) => `${name.padEnd(width)}  ${value}\n`).join(''))
+  await print(io, table(['', ''], rows).trimStart())
   await print(io, `\n${bodyBytes(message).toString()}\n`)
 }
 

@@ -21,7 +21,6 @@ interface SetFlags extends GroupModeChange {
 export function register(program: Command, io: ClientIo = processIo()): void {
   const mode = program
     .command('mode')
-    .summary('show or change when a broker group acknowledges a send')
     .description(
       'The flush and replication modes of a broker group determine when a send is acknowledged (docs/concepts/durability.md).',
     )

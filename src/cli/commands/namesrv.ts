@@ -20,7 +20,6 @@ interface NamesrvFlags {
 export function register(program: Command): void {
   program
     .command('namesrv')
-    .summary('start a name server')
     .description('Start a name server. It listens on port 9876 unless a RocketMQ .properties file sets listenPort.')
     .option('-c, --configFile <file>', 'configuration file (default: ~/namesrv/namesrv.properties, if it exists)')
     .option('-p, --printConfigItem', 'print the effective configuration and exit')

@@ -12,7 +12,6 @@ interface PermissionFlags {
 export function register(program: Command, io: ClientIo = processIo()): void {
   const permission = program
     .command('permission')
-    .summary('take a broker group out of the routes of producers, or put it back')
     .description(
       'Control whether name servers route producers to a broker group. Consumers are not affected. The change lasts until the next ' +
         'leader change or name server restart. To make it permanent, run: raftmq config set --broker NAME brokerPermission=4',

@@ -30,7 +30,6 @@ interface Attempt {
 export function register(program: Command, io: ClientIo = processIo()): void {
   program
     .command('probe')
-    .summary('send messages and say how long each took: to a topic, or to every broker group')
     .description(
       'Send test messages one at a time and print the latency of each. Messages go round-robin to the queues of --topic or, by default, to ' +
         'the system topic named after each broker group. Exits with code 1 if any send ' +

@@ -18,13 +18,12 @@ const WINDOW = { maxInFlight: 1_000, maxInFlightBytes: 16 * 1024 * 1024 } as con
 export function register(program: Command, io: ClientIo = processIo()): void {
   program
     .command('produce')
-    .summary('send one message per line of standard input')
     .description(
       'Send each argument as one message. Without arguments, send one message per line of standard input. Exits after every message has been acknowledged.',
     )
     .argument('[messages...]', 'message bodies')
     .addOption(namesrvOption())
-    .requiredOption('-t, --topic <topic>', 'topic')
+    .requiredOption('-t, --topic <topic>', 'topic name')
     .option('--tag <tag>', 'tag to set on every message')
     .option('--key <key>', 'key to set on every message')
     .action((messages: readonly string[], flags: ProduceFlags) => produce(messages, flags, io))

@@ -12,7 +12,6 @@ interface ProducersFlags {
 export function register(program: Command, io: ClientIo = processIo()): void {
   program
     .command('producers')
-    .summary('list the producers that are connected')
     .description('List the connected producers and their producer groups.')
     .addOption(namesrvOption())
     .option('-g, --group <group>', 'limit to this producer group')

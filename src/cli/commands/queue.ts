@@ -17,12 +17,11 @@ interface QueueFlags {
 export function register(program: Command, io: ClientIo = processIo()): void {
   program
     .command('queue')
-    .summary('show where in the log the messages of a queue are')
     .description(
       'Show the consume queue entries on the leader: the CommitLog offset, size and tag hash of each message.',
     )
     .addOption(namesrvOption())
-    .requiredOption('-t, --topic <topic>', 'topic')
+    .requiredOption('-t, --topic <topic>', 'topic name')
     .requiredOption('--broker <name>', 'broker group, for example broker-a')
     .requiredOption('--queue <n>', 'queue ID', integerArgument(0, 65_535))
     .option('--from <n>', 'first queue offset', integerArgument(0, Number.MAX_SAFE_INTEGER), 0)

@@ -51,7 +51,7 @@ export async function recoverAlone(flags: AloneFlags, io: ClientIo): Promise<voi
 
 function describe(id: string, broker: string, copy: SingleNodeRecovery): string {
   const { end, flaws, membership, others, lacks, lackedBytes, isAlone } = copy
-  const state = flaws.length === 0 ? 'whole' : 'incomplete'
+  const state = flaws.length === 0 ? 'complete' : 'incomplete'
   const row = [id, state, end.term, end.index, new Date(end.timestampMs).toISOString()]
   const voters = [...new Set([...membership.voters, ...membership.outgoing])].join(', ')
   const entries = lacks.map(({ first, last }) => (first === last ? String(first) : `${first} to ${last}`)).join(', ')

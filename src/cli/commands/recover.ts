@@ -18,7 +18,6 @@ interface RecoverFlags {
 export function register(program: Command, io: ClientIo = processIo()): void {
   program
     .command('recover')
-    .summary('let a group lead again some of whose nodes never come back')
     .description(
       '--broker: after a power loss with async flush, a group waits for all voters before it elects a leader. If a voter is permanently lost, this option lets ' +
         'the remaining majority elect the node with the most complete log. Entries that only the lost voter had are lost ' +
@@ -108,7 +107,7 @@ async function tellAll(admin: Admin, nodes: readonly BrokerNode[]): Promise<Read
 function describe(answering: readonly BrokerNode[], voters: readonly string[], missing: readonly string[]): string {
   const rows = answering.map((node) => [
     valueOf(node, 'nodeId'),
-    isEmpty(node) ? 'empty' : valueOf(node, 'trusted') === 'true' ? 'whole' : 'possibly incomplete',
+    isEmpty(node) ? 'empty' : valueOf(node, 'trusted') === 'true' ? 'complete' : 'possibly incomplete',
     valueOf(node, 'term'),
     valueOf(node, 'lastIndex'),
   ])

@@ -28,7 +28,6 @@ interface Row {
 export function register(program: Command, io: ClientIo = processIo()): void {
   program
     .command('stats')
-    .summary('show what goes in and out, topic by topic and group by group')
     .description(
       'Show message rates over the last minute, totals over the last 24 hours, and consumer lag for each topic and group.',
     )

@@ -2,20 +2,19 @@ import type { Command } from 'commander'
 import { Admin, type BrokerNode } from '../../client/admin/admin.ts'
 import { NameServers } from '../../client/admin/name-servers.ts'
 import { textOf } from '../../client/core/java-json.ts'
+import { LEADER_ID } from '../../client/core/topic-route.ts'
+import { NamesrvRejections, type NamesrvReport } from '../../remoting/bodies/namesrv.ts'
 import {
   cutQueuesOf,
-  cutQueuesText,
   type CutQueueStatus,
   lossesOf,
-  lossText,
   type LossStatus,
   rottenOf,
   type RottenStatus,
-  rottenText,
-} from './loss-text.ts'
+} from '../../client/admin/loss-status.ts'
+import { cutQueuesText, lossText, rottenText } from './loss-text.ts'
 import { bytesText, jsonOption, namesrvOption, print, processIo, table, withConnection } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
-import { problemsOf, reportText } from './status-problems.ts'
 
 interface StatusFlags {
   readonly namesrv: string
@@ -71,7 +70,6 @@ const UNKNOWN = '–'
 export function register(program: Command, io: ClientIo = processIo()): void {
   program
     .command('status')
-    .summary('show broker groups, nodes, roles, terms and lags')
     .description(
       'Show the nodes of each broker group with their role, term, log position, replication lag and disk usage. Exits with code 1 if a group ' +
         'has no leader or conflicting masters, if a name server rejects a node, or if no node responds. Use `raftmq probe` to test sending.',
@@ -144,7 +142,7 @@ function nodeStatus(node: BrokerNode): NodeStatus {
  */
 function roleOfSilent({ brokerId, error, refusedWith }: BrokerNode): string {
   if (error === undefined) return brokerId === 0 ? 'master' : 'slave'
-  return refusedWith === undefined ? 'unreachable' : 'refused'
+  return refusedWith === undefined ? 'unreachable' : 'rejected'
 }
 
 function followersOf(text: string | null): FollowerStatus[] {
@@ -180,7 +178,7 @@ function describe(nodes: readonly NodeStatus[]): string {
       const answers = nodes.filter((node) => node.broker === broker)
       const leader = answers.find((node) => node.role === 'leader' || (node.brokerId === 0 && node.error === null))
       const members = answers.map((node) => ({ ...node, id: node.id ?? silentId(node, answers, leader) }))
-      const isRefused = leader === undefined && answers.some(({ role }) => role === 'refused')
+      const isRefused = leader === undefined && answers.some(({ role }) => role === 'rejected')
       const head = isRefused ? `${broker}: status request rejected` : heading(broker, leader)
       const losses = `${lossText(leader)}${cutQueuesText(answers)}${rottenText(answers)}`
       return `${head}\n${nodeTable(members, leader)}${troubles(members)}${losses}`
@@ -275,4 +273,42 @@ function lagText({ lagEntries, lagBytes }: FollowerStatus): string {
 
 function shown(value: number | null): string {
   return value === null ? UNKNOWN : String(value)
+}
+
+/** The problems that make `raftmq status` exit with code 1. */
+function problemsOf(nodes: readonly BrokerNode[], report: NamesrvReport): string[] {
+  if (nodes.length === 0) return ['no broker is registered']
+  if (nodes.every(({ runtime }) => runtime === undefined)) return ['no node reported its status']
+  const groups = [...new Set(nodes.map(({ brokerName }) => brokerName))]
+  const rivalled = new Set(report.rejected.filter(({ isRival }) => isRival).map(({ brokerName }) => brokerName))
+  return [
+    ...groups.flatMap((group) => leaderProblem(group, nodes) ?? []),
+    ...[...rivalled].map((group) => `${group} has conflicting masters`),
+    ...nodes.flatMap((node) =>
+      rejectionsOf(node).map(({ namesrv, reason }) => `name server ${namesrv} rejects ${node.address}: ${reason}`),
+    ),
+  ]
+}
+
+/** Any client can trigger a rejection, so these lines alone do not fail the command. */
+function reportText({ rejected, authRefusals }: NamesrvReport): string {
+  const lines = rejected.map(
+    ({ brokerName, address, reason, isRival }) =>
+      `${brokerName}: ${isRival ? 'CONFLICTING MASTER' : 'the name server rejected'} ${address}: ${reason}\n`,
+  )
+  const refusals = [...authRefusals.values()].reduce((sum, count) => sum + count, 0)
+  if (refusals > 0) lines.push(`name server authentication failures: ${refusals}\n`)
+  return lines.join('')
+}
+
+function leaderProblem(group: string, nodes: readonly BrokerNode[]): string | undefined {
+  const leader = nodes.find(({ brokerName, brokerId }) => brokerName === group && brokerId === LEADER_ID)
+  if (leader?.refusedWith !== undefined) return `the leader of ${group} rejected the status request`
+  // Stock brokers report no role.
+  const leads = leader?.runtime !== undefined && (leader.runtime.get('raftmq.role') ?? 'leader') === 'leader'
+  return leads ? undefined : `${group} has no leader`
+}
+
+function rejectionsOf({ runtime }: BrokerNode): NamesrvRejections {
+  return NamesrvRejections.decode(Buffer.from(runtime?.get('raftmq.namesrvRejections') ?? '[]'))
 }

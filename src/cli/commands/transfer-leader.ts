@@ -12,7 +12,6 @@ interface TransferFlags {
 export function register(program: Command, io: ClientIo = processIo()): void {
   program
     .command('transfer-leader')
-    .summary('move the leadership of a broker group to another node')
     .description('Transfer the leadership of a broker group to another node without failing client requests.')
     .addOption(namesrvOption())
     .requiredOption('--broker <name>', 'broker group, for example broker-a')

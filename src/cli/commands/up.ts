@@ -22,7 +22,6 @@ interface UpFlags {
 export function register(program: Command): void {
   program
     .command('up')
-    .summary('start a local cluster: a name server and groups of broker nodes')
     .description(
       'Start a local cluster on 127.0.0.1, with a name server in this process and each broker node in a child process. ' +
         'Ctrl-C stops the cluster; data is kept in --dir across restarts. Client ports start at ' +

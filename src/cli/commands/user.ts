@@ -4,9 +4,19 @@ import { Access } from '../../client/admin/access.ts'
 import type { UserSettings } from '../../client/admin/access.ts'
 import type { Which } from '../../client/admin/connection.ts'
 import { isTerminal, promptSecrets, readSecret } from '../support/secret-input.ts'
-import { counted, jsonOption, namesrvOption, note, print, processIo, table, tell, withConnection } from './client-io.ts'
+import {
+  counted,
+  jsonOption,
+  namesrvOption,
+  note,
+  print,
+  processIo,
+  table,
+  tell,
+  withConnection,
+  withWhich,
+} from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
-import { withWhich } from './broker-selection.ts'
 
 interface UserFlags extends Which {
   readonly namesrv: string
@@ -45,7 +55,6 @@ const settings = (one: Command): Command =>
 export function register(program: Command, io: ClientIo = processIo()): void {
   const user = program
     .command('user')
-    .summary('list, show, create, change, delete or copy users of brokers that control access')
     .description(
       'Manage the users of brokers that have authentication enabled (docs/operations/security.md). Each broker group stores its users separately.',
     )

@@ -1,7 +1,6 @@
 /** The output directory of `raftmq compare`: the results in `compare.json` and the reports generated from them. */
 import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { page } from '../../tools/compare/page.ts'
 import { parametersText, sameParameters, type Parameters } from '../../tools/compare/plan.ts'
 import { type Comparison, FORMAT } from '../../tools/compare/results.ts'
 import { markdown } from '../../tools/compare/tables.ts'
@@ -15,8 +14,8 @@ export const compareErrors = defineErrors({
 })
 
 /**
- * The comparison in `dir` that may be gone on with, or undefined where there is none.
- * @throws `COMPARE_DIRECTORY` where there is another one.
+ * Reads the resumable comparison in `dir`; undefined if there is none.
+ * @throws `COMPARE_DIRECTORY` if the saved comparison is incompatible.
  */
 export function readComparison(
   dir: string,
@@ -34,17 +33,21 @@ export function readComparison(
   return found
 }
 
-/** Atomically replaces the results and each report in `dir`. */
-export function saveComparison(dir: string, comparison: Comparison): void {
-  const files = {
-    'compare.json': `${JSON.stringify(comparison)}\n`,
-    'compare.html': page(comparison),
-    'compare.md': markdown(comparison),
-  }
-  for (const [name, text] of Object.entries(files)) {
-    const path = join(dir, name)
-    writeFileSync(`${path}.new`, text)
-    renameSync(`${path}.new`, path)
+/** Returns a function that atomically replaces the results and each report in `dir`. */
+export async function comparisonWriter(dir: string): Promise<(comparison: Comparison) => void> {
+  // Loaded lazily because of the charting library.
+  const { page } = await import('../../tools/compare/page.ts')
+  return (comparison) => {
+    const files = {
+      'compare.json': `${JSON.stringify(comparison)}\n`,
+      'compare.html': page(comparison),
+      'compare.md': markdown(comparison),
+    }
+    for (const [name, text] of Object.entries(files)) {
+      const path = join(dir, name)
+      writeFileSync(`${path}.new`, text)
+      renameSync(`${path}.new`, path)
+    }
   }
 }
 
@@ -57,7 +60,7 @@ function parse(path: string): Comparison | undefined {
     throw error
   }
   try {
-    // Written by `saveComparison`; the `format` field identifies other files.
+    // Written by `comparisonWriter`; the `format` field identifies other files.
     const comparison: Comparison = JSON.parse(text)
     if (comparison.format === FORMAT) return comparison
   } catch (error) {

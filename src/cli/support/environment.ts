@@ -1,11 +1,45 @@
 /** The TLS settings and credentials that all client commands read from the environment. */
+import { readFileSync } from 'node:fs'
 import type { ClientOptions } from '../../client/core/options.ts'
 import { environmentCredentials } from '../../host/environment-credentials.ts'
-import { tlsOfEnvironment } from './tls-environment.ts'
+import type { ClientTls } from '../../client/core/client-tls.ts'
 
 export type Connecting = Pick<ClientOptions, 'tls' | 'accessKey' | 'secretKey' | 'securityToken'>
 
 /** @throws the file system error if a certificate or key cannot be read. */
-export function connectingOfEnvironment(environment: Readonly<Record<string, string | undefined>>): Connecting {
+export function connectingOfEnvironment(environment: Environment): Connecting {
   return { tls: tlsOfEnvironment(environment), ...environmentCredentials(environment) }
+}
+
+type Environment = Readonly<Record<string, string | undefined>>
+
+/** Maps environment variables to TLS options. Variables that name a file yield its contents. */
+const variables: readonly {
+  readonly name: string
+  readonly option: keyof ClientTls
+  readonly read: (text: string) => string | Buffer | boolean
+}[] = [
+  { name: 'RAFTMQ_TLS_CA', option: 'ca', read: (path) => readFileSync(path) },
+  { name: 'RAFTMQ_TLS_CERT', option: 'cert', read: (path) => readFileSync(path) },
+  { name: 'RAFTMQ_TLS_KEY', option: 'key', read: (path) => readFileSync(path) },
+  { name: 'RAFTMQ_TLS_KEY_PASSWORD', option: 'passphrase', read: String },
+  { name: 'RAFTMQ_TLS_SERVERNAME', option: 'servername', read: String },
+  { name: 'RAFTMQ_TLS_VERIFY', option: 'rejectUnauthorized', read: (text) => isTrue('RAFTMQ_TLS_VERIFY', text) },
+]
+
+/**
+ * Returns undefined (plaintext) if no TLS variable is set. `RAFTMQ_TLS=true` alone uses Node's default trust store;
+ * `RAFTMQ_TLS=false` overrides all other variables.
+ * @throws the file system error if a certificate or key cannot be read.
+ */
+export function tlsOfEnvironment(environment: Environment): ClientTls | undefined {
+  const said = variables.filter(({ name }) => (environment[name] ?? '') !== '')
+  const { RAFTMQ_TLS: isOn = '' } = environment
+  if (isOn === '' ? said.length === 0 : !isTrue('RAFTMQ_TLS', isOn)) return undefined
+  return Object.fromEntries(said.map(({ name, option, read }) => [option, read(environment[name] ?? '')]))
+}
+
+function isTrue(name: string, text: string): boolean {
+  if (text === 'true' || text === 'false') return text === 'true'
+  throw new Error(`${name} is ${JSON.stringify(text)}, it must be true or false`)
 }

@@ -20,7 +20,7 @@ export function describeOptions({ effective, keys, said: { entries } }: ReportPa
     lines.push(`${key}=${value}`)
     sections.set(section, lines)
   }
-  for (const [key, value] of effective) add('honoured', key, value)
+  for (const [key, value] of effective) add('supported', key, value)
   for (const [key, value] of said) {
     const known = keys.of(key)
     if (known.class === 'unknown') add(`unknown: ${known.why}`, key, value)

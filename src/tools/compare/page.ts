@@ -1,6 +1,5 @@
 /** Renders the comparison as a self-contained HTML page. */
-import { drawFigure, page as pageOf } from '../report/page.ts'
-import { escape } from '../report/svg.ts'
+import { drawFigure, page as pageOf, escape } from '../report/page.ts'
 import { LOAD } from './plan.ts'
 import { plotsOf } from './plots.ts'
 import type { Comparison } from './results.ts'
@@ -9,7 +8,7 @@ import { ALL_IS_WELL, lossRows, promiseRows, sourceText, speedRows, troubles, ty
 
 const STYLE = `
 p.good { color: var(--good) }
-ul.trouble { color: var(--bad); font-weight: 600 }
+ul.violations { color: var(--bad); font-weight: 600 }
 td { white-space: nowrap }
 `
 
@@ -21,14 +20,14 @@ export function page(comparison: Comparison): string {
     title: 'RaftMQ: flush and replication modes compared',
     style: STYLE,
     body: `<p class="where">${code(sourceText(comparison))}. Medians, with minimum and maximum in parentheses.</p>
-${found.length === 0 ? `<p class="good">${ALL_IS_WELL}</p>` : `<ul class="trouble">${found.map((line) => `<li>${escape(line)}</li>`).join('')}</ul>`}
+${found.length === 0 ? `<p class="good">${ALL_IS_WELL}</p>` : `<ul class="violations">${found.map((line) => `<li>${escape(line)}</li>`).join('')}</ul>`}
 ${table(speedRows(all, parameters))}
 <div class="plots">${plotsOf(all, parameters).map(drawFigure).join('')}</div>
-<h2>What is promised</h2>
+<h2>Durability guarantees</h2>
 ${table(promiseRows(all))}
-<h2>What was lost</h2>
+<h2>Measured data loss</h2>
 ${table(lossRows(all))}
-<h2>How it was measured</h2>
+<h2>Method</h2>
 <ul>${methodLines(comparison)
       .map((line) => `<li>${escape(line)}</li>`)
       .join('')}</ul>`,

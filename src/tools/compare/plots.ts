@@ -1,5 +1,5 @@
 /** Builds the charts of a comparison. */
-import type { Plot, Series } from '../report/plot.ts'
+import type { Plot, Series } from '../report/chart.ts'
 import { median } from '../report/statistics.ts'
 import { figure } from '../report/text.ts'
 import type { Parameters } from './plan.ts'
@@ -86,7 +86,7 @@ function timeline(all: readonly SetupSummary[], rate: string): Plot {
 }
 
 const BINS = [
-  { name: 'nothing', from: 0, to: 0 },
+  { name: '0', from: 0, to: 0 },
   { name: '1–9', from: 1, to: 9 },
   { name: '10–99', from: 10, to: 99 },
   { name: '100–999', from: 100, to: 999 },

@@ -40,14 +40,14 @@ export function lossRows(all: readonly SetupSummary[]): Rows {
     [
       'setup',
       'fault',
-      'times',
+      'faults',
       'acknowledged',
       'lost',
-      'by',
+      'lossy faults',
       'max per fault',
       'oldest lost',
       'allowed loss',
-      'declared',
+      'reported',
     ],
     ...all.flatMap(({ setup, kill, power }) =>
       (['kill', 'power'] as const).map((fault) => {
@@ -101,12 +101,12 @@ function lossCells(loss: LossSummary): readonly string[] {
     nothing ? '' : `${losing} of ${outcomes.length}`,
     nothing ? '' : figure(worst),
     nothing ? '' : `${figure(Math.round(oldestLostMs))} ms`,
-    loss.windowMs === 0 ? 'nothing' : `${mayLoseText(loss)}: ${figure(mostAtRisk)}`,
+    loss.windowMs === 0 ? 'none' : `${mayLoseText(loss)}: ${figure(mostAtRisk)}`,
     nothing ? '' : declared,
   ]
 }
 
-const mayLoseText = ({ windowMs }: LossSummary): string => (windowMs === 0 ? 'nothing' : `last ${figure(windowMs)} ms`)
+const mayLoseText = ({ windowMs }: LossSummary): string => (windowMs === 0 ? 'none' : `last ${figure(windowMs)} ms`)
 
 /** For example `0 of 9,000`. */
 const lostText = ({ outcomes, acknowledged, lost }: LossSummary): string =>

@@ -6,7 +6,7 @@ import type { Group, Groups } from '../compare/group.ts'
 import type { DeclaredLoss } from '../compare/results.ts'
 import type { Setup } from '../compare/setups.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
-import { lossesOf } from '../../cli/commands/loss-text.ts'
+import { lossesOf } from '../../client/admin/loss-status.ts'
 import { FaultyCluster } from './faulty-cluster.ts'
 
 export interface ComparedGroupsDeps {

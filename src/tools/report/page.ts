@@ -1,6 +1,6 @@
 /** Renders self-contained HTML reports: one file with no scripts or external resources, in light and dark themes. */
-import type { Plot } from './plot.ts'
-import { COLOURS, drawPlot, escape } from './svg.ts'
+import type { Plot } from './chart.ts'
+import { seriesColor, drawPlot } from './chart.ts'
 
 const STYLE = `
 :root { color-scheme: light dark; --ink: #1c1c1c; --page: #fff; --soft: #666; --line: #ddd; --good: #00734f; --bad: #b3261e }
@@ -17,14 +17,7 @@ figure { margin: 0; border: 1px solid var(--line); border-radius: 6px; padding: 
 figcaption { font-weight: 600; font-size: 0.95rem }
 .legend { display: flex; flex-wrap: wrap; gap: 0 0.9rem; font-size: 0.85rem; margin-bottom: 0.2rem }
 .legend i { display: inline-block; width: 0.8em; height: 0.8em; border-radius: 2px; margin-right: 0.35em }
-svg { width: 100%; height: auto; display: block; font: 12px system-ui, sans-serif }
-svg text { fill: var(--ink) }
-svg text.bar { fill: var(--bad) }
-svg text.value { font-size: 11px }
-svg text.category { font-size: 10.5px }
-svg .grid { stroke: var(--line) }
-svg .spread { stroke: var(--ink); stroke-width: 1.5 }
-svg line.bar { stroke: var(--bad); stroke-dasharray: 5 4 }
+svg { width: 100%; height: auto; display: block }
 .wide { overflow-x: auto }
 table { border-collapse: collapse; font-size: 0.85rem; margin: 0.75rem 0; min-width: 100% }
 th, td { text-align: left; padding: 0.25rem 0.6rem 0.25rem 0; border-bottom: 1px solid var(--line); vertical-align: top }
@@ -59,8 +52,11 @@ ${body}
 /** Renders a chart with its caption and legend. */
 export function drawFigure(plot: Plot): string {
   const legend = plot.series.map(
-    ({ name }, at) => `<span><i style="background:${COLOURS[at % COLOURS.length] ?? ''}"></i>${escape(name)}</span>`,
+    ({ name }, at) => `<span><i style="background:${seriesColor(at)}"></i>${escape(name)}</span>`,
   )
   const named = plot.series.length > 1 || plot.series.some(({ name }) => name !== '')
   return `<figure><figcaption>${escape(plot.title)}</figcaption>${named ? `<div class="legend">${legend.join('')}</div>` : ''}${drawPlot(plot)}</figure>`
 }
+
+export const escape = (content: string): string =>
+  content.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;').replaceAll('"', '&quot;')

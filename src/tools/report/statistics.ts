@@ -1,4 +1,6 @@
-/** Order statistics for small samples. */
+/** Order statistics and trends for small samples. */
+
+export type Points = readonly (readonly [x: number, y: number])[]
 
 export interface Spread {
   readonly median: number
@@ -22,4 +24,30 @@ export function percentile(values: readonly number[], share: number): number {
 
 export function spreadOf(values: readonly number[]): Spread {
   return { median: median(values), min: Math.min(...values), max: Math.max(...values) }
+}
+
+/** The slope of the least-squares line through the points; 0 for fewer than two points. */
+export function slopeOf(points: Points): number {
+  if (points.length < 2) return 0
+  const mean = (at: 0 | 1): number => points.reduce((sum, point) => sum + point[at], 0) / points.length
+  const [meanX, meanY] = [mean(0), mean(1)]
+  let [above, below] = [0, 0]
+  for (const [x, y] of points) {
+    above += (x - meanX) * (y - meanY)
+    below += (x - meanX) ** 2
+  }
+  return below === 0 ? 0 : above / below
+}
+
+/** Downsamples to at most `maxPoints` points by averaging adjacent ones. */
+export function thinned(points: Points, most: number): Points {
+  const each = Math.ceil(points.length / most)
+  if (each <= 1) return points
+  const means: [number, number][] = []
+  for (let at = 0; at < points.length; at += each) {
+    const part = points.slice(at, at + each)
+    const mean = (of: 0 | 1): number => part.reduce((sum, point) => sum + point[of], 0) / part.length
+    means.push([mean(0), mean(1)])
+  }
+  return means
 }

@@ -1,4 +1,5 @@
 /** Formats numbers and tables for reports. */
+import { markdownTable as formatMarkdownTable } from 'markdown-table'
 import { spreadOf } from './statistics.ts'
 
 /** Formats a number with thousands separators and a precision that suits its magnitude. */
@@ -15,11 +16,10 @@ export function spreadText({ values, unit }: { readonly values: readonly number[
   return `${spread} ${unit}`.trimEnd()
 }
 
+/** Formats rows as a Markdown table. The first row is the header. */
 export function markdownTable(rows: readonly (readonly string[])[]): string {
-  const [head = [], ...body] = rows
-  return [markdownRow(head), `|${head.map(() => ' --- |').join('')}`, ...body.map(markdownRow)].join('\n')
-}
-
-function markdownRow(row: readonly string[]): string {
-  return `| ${row.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |`
+  return formatMarkdownTable(
+    rows.map((row) => row.map((cell) => cell.replaceAll('|', '\\|'))),
+    { alignDelimiters: false },
+  )
 }

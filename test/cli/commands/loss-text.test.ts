@@ -1,12 +1,6 @@
 import { expect, test } from 'vitest'
-import {
-  cutQueuesOf,
-  cutQueuesText,
-  lossesOf,
-  lossText,
-  rottenOf,
-  rottenText,
-} from '../../../src/cli/commands/loss-text.ts'
+import { cutQueuesText, lossText, rottenText } from '../../../src/cli/commands/loss-text.ts'
+import { cutQueuesOf, lossesOf, rottenOf } from '../../../src/client/admin/loss-status.ts'
 import { lossCommands, Losses } from '../../../src/broker/metadata/losses.ts'
 import type { Command } from '../../../src/broker/common/ports.ts'
 

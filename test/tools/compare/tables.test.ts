@@ -113,7 +113,7 @@ describe('the HTML report', () => {
       'Mean throughput around a leader kill',
       'Messages lost per leader kill',
       'Messages lost per power loss',
-      'Written',
+      'Bytes written',
     ]) {
       expect(html).toContain(`<figcaption>${title}`)
     }

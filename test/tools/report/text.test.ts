@@ -23,5 +23,5 @@ test('escapes pipes in Markdown table cells', () => {
       ['a', 'b'],
       ['x|y', '1'],
     ]),
-  ).toBe('| a | b |\n| --- | --- |\n| x\\|y | 1 |')
+  ).toBe('| a | b |\n| - | - |\n| x\\|y | 1 |')
 })

@@ -1,6 +1,6 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { tlsOfEnvironment } from '../../../src/cli/support/tls-environment.ts'
+import { tlsOfEnvironment } from '../../../src/cli/support/environment.ts'
 import { certificatePath, pem } from '../../support/certificates.ts'
 
 test('uses plaintext unless a TLS variable is set', () => {
