@@ -355,7 +355,7 @@ describe('transfer-leader', () => {
   test('sends the request to the leader and reports a rejection', async () => {
     const fake = await clusterWithTopic()
     const at = ['transfer-leader', '-n', fake.namesrv, '--broker', 'broker-a', '--to']
-    expect((await run([...at, 'n1'])).notes).toMatch(/^broker-a: n1 leads \(\d+ ms\)\n$/)
+    expect((await run([...at, 'n1'])).notes).toMatch(/^broker-a: leadership transferred to n1 in \d+ ms\n$/)
     expect((await run([...at, 'n9'])).error).toBe('refused with code 1: no node n9')
     expect(fake.transfers).toEqual(['n1', 'n9'])
   })

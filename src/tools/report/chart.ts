@@ -49,7 +49,7 @@ const compact = (value: number): string => compactFormat.format(value)
 export function drawPlot(chart: Plot): string {
   if (chart.series.every(({ points }) => points.length === 0)) return ''
   const { categories = [], bar: reference } = chart
-  const { document } = parseHTML('')
+  const { document } = parseHTML('<html></html>')
   const scales =
     chart.kind === 'bars'
       ? {

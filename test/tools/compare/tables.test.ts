@@ -40,7 +40,7 @@ describe('the tables', () => {
   test('show the oldest loss, the allowed loss and whether it was reported', () => {
     const rows = lossRows(summaries(told))
     expect(rows).toHaveLength(1 + 2 * 6)
-    expect(rows.find(([setup, fault]) => setup === '3 nodes, async × async' && fault?.startsWith('kill'))).toEqual([
+    expect(rows.find(([setup, fault]) => setup === '3 nodes, async × async' && fault === 'leader kill')).toEqual([
       '3 nodes, async × async',
       'leader kill',
       '4',
