@@ -232,7 +232,7 @@ test('broker and namesrv shut down gracefully on SIGTERM, and -p only prints the
     `brokerIP1=127.0.0.1\nbindAddress=127.0.0.1\nlistenPort=${port + 1}\nstorePathRootDir=${join(dir, 'store')}\nmigrateAuthFromV1Enabled=true\n`,
   )
   const namesrv = raftmq('namesrv', '-c', join(dir, 'namesrv.conf'))
-  await namesrv.said('listens')
+  await namesrv.said('is listening')
   const broker = raftmq('broker', '-c', join(dir, 'broker.conf'), '-n', `127.0.0.1:${port}`)
   await broker.said('"role":"leader"')
   expect(broker.errors()).toContain('migrateAuthFromV1Enabled is not supported and is ignored')

@@ -270,11 +270,11 @@ describe('local cluster', () => {
       ],
     })
     const words = describeCluster(cluster)
-    expect(words).toContain('one broker group of 3 nodes: sync flush, sync replication')
+    expect(words).toContain('1 broker group with 3 nodes (sync flush, sync replication)')
     expect(words).toContain('kill -9 101 ')
     expect(words).toContain('npx raftmq produce -n 127.0.0.1:9876 -t demo')
     // One node has been removed.
-    expect(describeCluster({ ...cluster, nodes: nodes.slice(1) })).toContain('one broker group of 2 nodes: ')
+    expect(describeCluster({ ...cluster, nodes: nodes.slice(1) })).toContain('1 broker group with 2 nodes (')
   })
 
   test("reports each group's stored mode and the options that it overrides", () => {
@@ -287,14 +287,14 @@ describe('local cluster', () => {
     })
     const mode = { flush: 'async', replication: 'sync' } as const
     const alike = cluster(mode, mode)
-    expect(describeCluster(alike)).toContain('2 broker groups of a single node: async flush, sync replication.\n')
+    expect(describeCluster(alike)).toContain('2 broker groups with 1 node (async flush, sync replication)\n')
     const apart = cluster(strict, mode)
     expect(describeCluster(apart)).toContain(
-      ': broker-a sync flush, sync replication; broker-b async flush, sync replication.\n',
+      '(broker-a sync flush, sync replication; broker-b async flush, sync replication)\n',
     )
     expect(overruledBy(apart, {})).toEqual([])
     expect(overruledBy(apart, { flush: 'async', replication: 'sync' })).toEqual([
-      '--flush async is for new groups, and the log of broker-a says sync flush, sync replication. ' +
+      '--flush async applies only to new groups; broker-a uses sync flush, sync replication. ' +
         'To change it: npx raftmq mode set -n 127.0.0.1:9876 --broker broker-a --flush async',
     ])
   })

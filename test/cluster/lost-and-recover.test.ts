@@ -64,25 +64,25 @@ test('messages lost in an async failover are listed, resent and marked individua
   const next = await led(group, 'replication async', 2)
   expect(next.id).not.toBe(old.id)
   expect(await group.says('status')).toMatch(
-    /the election of term \d+ may have lost 0 to 67 MB of acknowledged messages/,
+    /the election in term \d+ may have lost up to 67 MB of acknowledged messages/,
   )
   old.start()
   const counted = await until('the loss is counted', async () =>
-    (await group.says('status')).split('\n').find((line) => /the election of term \d+ lost/.test(line)),
+    (await group.says('status')).split('\n').find((line) => /the election in term \d+ lost/.test(line)),
   )
-  expect(counted).toContain(`lost 3 messages (15 B): set aside on ${old.id} (raftmq lost)`)
+  expect(counted).toContain(`lost 3 messages (15 B): saved on ${old.id} (see raftmq lost)`)
 
   const lost = (...args: string[]) => processes.raftmq(dir, ['lost', ...args, '--dir', old.store])
   const listed = lost('list')
   expect(await listed.exit, listed.errors()).toBe(0)
-  expect(listed.output()).toMatch(/^topic +queue +queueOffset +keys +stored +state\n(.* k\d .* lost\n){3}$/)
+  expect(listed.output()).toMatch(/^topic +queue +offset +keys +stored +state\n(.* k\d .* lost\n){3}$/)
   await group.says('topic', 'delete', 'deleted')
   const resent = lost('resend', '-n', group.namesrv)
   expect(await resent.exit).toBe(1)
-  expect(resent.errors()).toBe('2 messages sent again\nraftmq: 1 message not sent: there is no topic deleted\n')
+  expect(resent.errors()).toBe('resent 2 messages\nraftmq: 1 message not sent: topic deleted does not exist\n')
   const again = lost('resend', '-n', group.namesrv)
   expect(await again.exit).toBe(1)
-  expect(again.errors()).toContain('0 messages sent again\n')
+  expect(again.errors()).toContain('resent 0 messages\n')
   const marked = lost('list', '--json')
   expect(await marked.exit).toBe(0)
   const rows: unknown = JSON.parse(marked.output())
@@ -109,7 +109,7 @@ test('`recover` lets two nodes with in-doubt logs elect a leader without the thi
   second?.start()
   await until(
     'both nodes report an in-doubt log',
-    async () => ((await group.says('status').catch(() => '')).match(/log in doubt/g) ?? []).length === 2,
+    async () => ((await group.says('status').catch(() => '')).match(/log possibly incomplete/g) ?? []).length === 2,
   )
 
   const recover = (...args: string[]) => group.runs('recover', '--broker', 'broker-a', ...args)
@@ -118,20 +118,22 @@ test('`recover` lets two nodes with in-doubt logs elect a leader without the thi
   expect(careless.errors()).toContain('error: recovery may lose acknowledged messages; add --unsafe')
   const asked = recover('--unsafe')
   expect(await asked.exit, asked.errors()).toBe(0)
-  expect(asked.errors()).toMatch(/^n0 +in doubt .*\nn1 +in doubt .*\nn2 of n0, n1, n2 is missing\.$/m)
+  expect(asked.errors()).toMatch(
+    /^n0 +possibly incomplete .*\nn1 +possibly incomplete .*\nMissing voters: n2 \(of n0, n1, n2\)\.$/m,
+  )
   expect(asked.errors()).toContain('Nothing was changed. To recover and accept the data loss, add --confirm')
   expect(await group.says('status')).toContain('broker-a: no leader')
 
   const done = recover('--unsafe', '--confirm')
   expect(await done.exit, done.errors()).toBe(0)
-  expect(done.errors()).toContain('n0, n1: the best of these logs is elected now')
+  expect(done.errors()).toContain('n0, n1 will now elect the node with the most complete log')
   await led(group, 'flush async, replication sync', 2)
   expect(await group.says('status')).toMatch(
-    /may have lost 0 to 67 MB of acknowledged messages \(logs in doubt elected it\)/,
+    /may have lost up to 67 MB of acknowledged messages \(the voters had possibly incomplete logs\)/,
   )
   const late = recover('--unsafe', '--confirm')
   expect(await late.exit).toBe(1)
-  expect(late.errors()).toMatch(/error: n\d leads broker-a: nothing to recover/)
+  expect(late.errors()).toMatch(/error: broker-a already has a leader \(n\d\); no recovery is needed/)
   await sends.send({ topic: 'demo', body: 'after' })
   // A node that returns later adopts the group's log.
   gone?.start()

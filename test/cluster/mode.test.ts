@@ -136,7 +136,7 @@ test('`config set` names the nodes that were down and missed the change', {
   await until('the node is unregistered', known(2))
   const { notes, error } = await set('transactionCheckMax=8')
   expect(notes).toBe('broker-a: transactionCheckMax=8\n')
-  expect(error).toContain(`not told, as no name server knows it now: ${away.id}.`)
+  expect(error).toContain(`not applied to unregistered nodes: ${away.id}.`)
   // The mode is replicated through the log, so no node misses it.
   expect((await set('flushDiskType=ASYNC_FLUSH')).error).toBeUndefined()
 })

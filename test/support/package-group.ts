@@ -34,7 +34,7 @@ export class PackageGroup {
     const namesrv = `127.0.0.1:${first}`
     const config = join(dir, 'namesrv.conf')
     writeFileSync(config, `listenPort=${first}\nbindAddress=127.0.0.1\nkvConfigPath=${join(dir, 'kv.json')}\n`)
-    await processes.raftmq(dir, ['namesrv', '-c', config]).said('listens')
+    await processes.raftmq(dir, ['namesrv', '-c', config]).said('is listening')
     const plans = planCluster({
       nodes: 3,
       brokers: 1,
