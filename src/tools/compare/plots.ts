@@ -71,15 +71,15 @@ function timeline(all: readonly SetupSummary[], rate: string): Plot {
     const slots = Math.min(...outcomes.map((outcome) => outcome.timeline.length))
     const points = Array.from({ length: slots }, (_, slot) => {
       const sum = outcomes.reduce((acks, outcome) => acks + (outcome.timeline[slot] ?? 0), 0)
-      // Each point marks the start of its interval; time 0 is `TIMELINE.fromMs`, before the kill.
-      return [(slot * stepMs) / 1_000, sum / outcomes.length / (stepMs / 1_000)] as const
+      // Each point marks the start of its interval.
+      return [(fromMs + slot * stepMs) / 1_000, sum / outcomes.length / (stepMs / 1_000)] as const
     })
     return [{ name: setupName(setup), points }]
   })
   return {
     title: `Mean throughput around a leader kill at ${rate}`,
     kind: 'lines',
-    x: { label: `time (kill at ${-fromMs / 1_000} s)`, unit: 's' },
+    x: { label: 'time since the kill', unit: 's' },
     y: { label: 'acknowledged', unit: 'messages/s' },
     series,
   }
