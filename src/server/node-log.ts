@@ -15,12 +15,12 @@ export interface NodeLogDeps extends Pick<NodeStateDeps, 'options' | 'parts' | '
   readonly installReset: () => Promise<void>
 }
 
-/** Rejects as `openCommitLog` does, and with `STORE_FILE_MISSING` where tables lack what was before the log. */
+/** Rejects as `openCommitLog` does, and with `STORE_TABLES_LOST` where tables lack what was before the log. */
 export async function openNodeLog(deps: NodeLogDeps): Promise<CommitLog> {
   const { trust, hardState } = deps.files
   const logTrust = new LogTrust({ trust, hardState, log: deps.parts.log })
   const log = await openLog(deps, logTrust)
-  refuseLackOfTables(deps, log)
+  await refuseLackOfTables(deps, log)
   await noteLastStop(deps, log, logTrust)
   return log
 }
@@ -65,13 +65,14 @@ function openLog(deps: NodeLogDeps, logTrust: LogTrust): Promise<CommitLog> {
   })
 }
 
-function refuseLackOfTables({ folder, files }: NodeLogDeps, log: CommitLog): void {
+async function refuseLackOfTables({ folder, files }: NodeLogDeps, log: CommitLog): Promise<void> {
   const { appliedIndex } = files.tableStore
   if (appliedIndex >= log.start.index) return
+  await log.abandon()
   throw storeErrors.create(
-    'STORE_FILE_MISSING',
-    `${folder.path}/tables ends with entry ${appliedIndex}, and the log begins behind ${log.start.index}: ` +
-      'topics, groups and offsets cannot be made again from it',
+    'STORE_TABLES_LOST',
+    `${folder.path}/tables is corrupt or incomplete: it ends at entry ${appliedIndex}, but the log starts after ${log.start.index}. ` +
+      'Start this node while its group has a leader, or restore the directory from a backup',
   )
 }
 

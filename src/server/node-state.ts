@@ -117,11 +117,16 @@ export async function openNodeState(folder: DataFolder, deps: NodeStateDeps): Pr
     await installReset({ fileSystem, path: staged, folder: derived, tables: tableStore })
   }
   const loadTables = async (): Promise<void> => {
-    await tableStore.load(tables.byName.values(), log.start.index === 0)
+    await tableStore.load(tables.byName.values())
     tables.loaded(tableStore.appliedIndex)
   }
   const slowDisk = new SlowDisk({ limitMs: options.slowDiskLimitMs, forMs: options.slowDiskForMs })
-  const log = await openNodeLog({ ...deps, folder, files, slowDisk, installReset: install })
+  const log = await openNodeLog({ ...deps, folder, files, slowDisk, installReset: install }).catch(
+    async (error: unknown) => {
+      await Promise.allSettled([trust, early, hardState, tableStore, timers].map((file) => file.close()))
+      throw error
+    },
+  )
   const flushSwitch = new FlushSwitch({ log, trust, fatal })
   // First: a checkpoint that is cut while they load would say that the tables on disk stand at no entry at all.
   await loadTables()

@@ -39,7 +39,11 @@ export class ResyncingNode implements RunningBroker {
 
   /** Rejects as `BrokerNode.start`. */
   async start(): Promise<void> {
-    await this.#node.start()
+    await this.#node.start().catch((error: unknown) => {
+      if (errorCode(error) !== 'BROKER_OUTVOTED') throw error
+      this.#node = new BrokerNode(this.#configuration, this.#parts)
+      return this.#node.start()
+    })
     void this.#node.ended.then((reason) => this.#nodeEnded(reason))
   }
 

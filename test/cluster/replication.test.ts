@@ -1,5 +1,6 @@
 import { readFile, readdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { Level } from 'level'
 import { describe, expect, test } from 'vitest'
 import { startCluster, type Cluster, type ClusterNode, type StartClusterOptions } from '../../src/index.ts'
 import { Admin, Producer, PushConsumer } from '../../src/client/index.ts'
@@ -132,9 +133,27 @@ describe('three-node group', () => {
     await of.stop(node)
     await rm(join(node.dir, 'store', 'tables'), { recursive: true })
     await expect(of.restart(node)).rejects.toMatchObject({
-      code: 'STORE_FILE_MISSING',
-      message: expect.stringContaining('topics, groups and offsets cannot be made again'),
+      code: 'STORE_TABLES_LOST',
+      message: expect.stringContaining('restore the directory from a backup'),
     })
+  })
+
+  test('is refilled from its leader if its tables are corrupt and its log is too short to rebuild them', {
+    timeout: 90_000,
+  }, async () => {
+    const properties = { mappedFileSizeCommitLog: '65536', fileReservedTime: '0', deleteWhen: everyHour }
+    const of = await start({ properties })
+    await produce(of.namesrv, 'dropped', numbered(300, 'x'.repeat(1000)))
+    const node = leaderOf(of)
+    await until('the log starts later', async () => Number((await figuresOf(node)).get('raftmq.startIndex')) > 0)
+    await of.stop(node)
+    const tables = new Level(join(node.dir, 'store', 'tables'))
+    await tables.del('topics/dropped')
+    await tables.close()
+    await of.ready()
+    await of.restart(node)
+    await until('the replicas are equal', () => converged(of).catch(() => false))
+    expect(await readdir(join(node.dir, 'store', 'former'))).toContain('tables.damaged')
   })
 
   test('applies a runtime change of the retention time', { timeout: 60_000 }, async () => {

@@ -86,7 +86,7 @@ export const brokerErrors = defineErrors({
     retriable: false,
   },
   BROKER_OUTVOTED: {
-    doc: 'A log that lacks what this node had committed was elected after a loss of power in async flush. The node keeps that aside, and begins anew.',
+    doc: 'A log that lacks what this node had committed was elected after a power loss in async flush, or the node lost its tables. It archives its data and is refilled from the leader.',
     retriable: false,
   },
   BROKER_REFUSED: {

@@ -30,6 +30,10 @@ export const storeErrors = defineErrors({
     doc: 'A file of the data folder that must be there is gone. With peers, move the folder away: the node is filled again from them. A single broker has no other copy: keep it.',
     retriable: false,
   },
+  STORE_TABLES_LOST: {
+    doc: 'Topics, groups and offsets are corrupt or missing, and the log no longer reaches back far enough to rebuild them. Start the node while its group has a leader: it is then refilled from that. Restore a single broker from a backup.',
+    retriable: false,
+  },
   STORE_SEGMENT_MISSING: {
     doc: 'A segment of the CommitLog that must be there is gone. With peers, move the folder away: the node is filled again from them. A single broker has no other copy: keep it.',
     retriable: false,

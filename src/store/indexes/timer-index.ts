@@ -176,9 +176,7 @@ export class TimerIndex {
 
   /** Nobody else can read them here either, as long as the folder is there. */
   #damaged(cause: unknown): Error {
-    const message =
-      `the index of timers in ${this.#folder} is damaged (${errorMessage(cause)}): stop this node, remove that folder, and start it ` +
-      'again, which makes it anew from the log'
+    const message = `the timer index in ${this.#folder} is corrupt (${errorMessage(cause)}): restart this node to rebuild it from the log`
     return storeErrors.create('STORE_UNREADABLE', message, cause)
   }
 

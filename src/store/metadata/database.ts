@@ -19,14 +19,18 @@ export interface Database {
   write(changes: readonly DatabaseChange[]): Promise<void>
   /** Durable when it resolves; a crash before leaves some of the rows. */
   clear(): Promise<void>
+  /** Reads every row; rejects with `LEVEL_CORRUPTION` on a checksum mismatch. A database in memory needs none. */
+  verify?(): Promise<void>
   close(): Promise<void>
 }
 
-/**
- * Opens the one in this folder, making it when it is not there. `found`: what reading it said when it was open last, if that was an
- * error.
- */
-export type OpenDatabase = (folder: string, found?: Error) => Promise<Database>
+/** Opens the database in `folder`, creating it if necessary. Rejects with `LEVEL_CORRUPTION` if it is corrupt. */
+export type OpenDatabase = (folder: string) => Promise<Database>
+
+/** A checksum mismatch, under the code that LevelDB uses for the corruption it detects itself. */
+export function corruption(message: string): Error {
+  return Object.assign(new Error(message), { code: 'LEVEL_CORRUPTION' })
+}
 
 /** The error of a write. LevelDB tells of a lack that passes by its text alone; callers know it by the code that files have. */
 export function databaseFailure(what: string, cause: unknown): Error {

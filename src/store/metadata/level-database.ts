@@ -1,17 +1,41 @@
-/** The `Database` port on LevelDB. */
+/**
+ * The `Database` port on LevelDB.
+ *
+ * The binding never verifies LevelDB's block checksums, and LevelDB skips corrupt records of its own log. So every batch also
+ * updates the row `!checksum`: the sum of the CRC-32s of all other rows. Unlike a checksum per row, it also detects rows that
+ * are missing, stale or resurrected. A database written before checksums existed gets one with its next batch.
+ */
+import { existsSync } from 'node:fs'
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { crc32 } from 'node:zlib'
 import { Level } from 'level'
-import type { Database, DatabaseChange, OpenDatabase } from './database.ts'
-import { restrictFilesIn } from '../../lib/private-files.ts'
+import { corruption, type Database, type DatabaseChange, type OpenDatabase } from './database.ts'
+import { errorMessage } from '../../lib/errors.ts'
+import { PRIVATE_FILE, restrictFilesIn } from '../../lib/private-files.ts'
 
 const KEYS_PER_BATCH = 4096
+/** Sorts before the keys of tables and timers, which start with a letter. */
+const CHECKSUM_KEY = '!checksum'
+/** An empty file that tells a lost checksum row from a database that never had one. */
+const MARKER = 'CHECKSUMMED'
+
+const rowChecksum = (key: string, value: Buffer | undefined): number =>
+  value === undefined ? 0 : crc32(value, crc32(key, value.length))
 
 class LevelDatabase implements Database {
   readonly #level: Level<string, Buffer>
-  /** A write failed and may have left half a record in LevelDB's log, behind which nothing must be written. */
+  /** A failed write may have left half a record in LevelDB's log, and nothing may be appended to that. */
   #mustReopen = false
+  /** Stands in for the checksum row until there is one. */
+  #verifiedChecksum = 0
+  #isMarked: boolean
+  /** Each batch builds on the checksum of the previous one. */
+  #writing: Promise<unknown> = Promise.resolve()
 
   constructor(level: Level<string, Buffer>) {
     this.#level = level
+    this.#isMarked = existsSync(join(level.location, MARKER))
   }
 
   get(key: string): Promise<Buffer | undefined> {
@@ -22,29 +46,48 @@ class LevelDatabase implements Database {
     return this.#level.iterator({ gte: from, lt: below })
   }
 
-  /**
-   * Each batch is synced. LevelDB goes on to a new file of its own log whenever one is full, and syncs only the one that it
-   * writes: behind that, what was not synced in the one before would be gone with the power, and nobody would know.
-   */
-  async write(changes: readonly DatabaseChange[]): Promise<void> {
-    if (this.#mustReopen) {
-      await this.#level.close()
-      await this.#level.open()
+  async verify(): Promise<void> {
+    const isMarked = this.#isMarked
+    const snapshot = this.#level.snapshot()
+    const iterator = this.#level.iterator({ snapshot, highWaterMarkBytes: 1 << 18 })
+    let stored: string | undefined
+    let sum = 0
+    try {
+      for (let rows; (rows = await iterator.nextv(KEYS_PER_BATCH)).length > 0; ) {
+        // A scan does not use the indexes and filters of LevelDB's files; lookups and seeks do.
+        const found = await this.#level.getMany(
+          rows.map(([key]) => key),
+          { snapshot },
+        )
+        for (const [at, [key, value]] of rows.entries()) {
+          if (found[at]?.equals(value) !== true) throw corruption(`a lookup does not find row ${JSON.stringify(key)}`)
+          if (key === CHECKSUM_KEY) stored = value.toString()
+          else sum = (sum + rowChecksum(key, value)) >>> 0
+        }
+      }
+    } catch (error) {
+      // A corrupt block address makes LevelDB read past the end of the file; a bad sector is lost just the same.
+      const message = errorMessage(error)
+      throw /: (?:Invalid argument|Input\/output error)$/.test(message) ? corruption(message) : error
+    } finally {
+      await iterator.close()
+      await snapshot.close()
     }
-    this.#mustReopen = true
-    // Change by change: as a list it would copy each with its options, which takes most of the time of a large one.
-    const batch = this.#level.batch()
-    for (const change of changes) {
-      if (change.type === 'put') batch.put(change.key, change.value)
-      else batch.del(change.key)
+    if (stored === undefined ? isMarked : stored !== String(sum)) {
+      throw corruption(`the rows have checksum ${sum}, but ${stored ?? 'none'} is stored`)
     }
-    await batch.write({ sync: true })
-    this.#mustReopen = false
+    this.#verifiedChecksum = sum
   }
 
-  /** LevelDB's own syncs nothing. */
+  write(changes: readonly DatabaseChange[]): Promise<void> {
+    const written = this.#writing.then(() => this.#write(changes))
+    this.#writing = written.catch(() => undefined)
+    return written
+  }
+
+  /** LevelDB's own `clear` does not sync. */
   async clear(): Promise<void> {
-    let last = ''
+    let last = CHECKSUM_KEY
     for (;;) {
       const keys = await this.#level.keys({ gt: last, limit: KEYS_PER_BATCH }).all()
       if (keys.length > 0) await this.write(keys.map((key) => ({ type: 'del', key })))
@@ -54,14 +97,59 @@ class LevelDatabase implements Database {
   }
 
   async close(): Promise<void> {
+    await this.#writing
     await this.#level.close()
     await restrictFilesIn(this.#level.location)
   }
+
+  /** Every batch is synced: LevelDB syncs only its current log file, so a later sync would not cover an earlier file. */
+  async #write(changes: readonly DatabaseChange[]): Promise<void> {
+    if (this.#mustReopen) {
+      await this.#level.close()
+      await this.#level.open()
+    }
+    this.#mustReopen = true
+    const rows = new Map<string, Buffer | undefined>()
+    for (const change of changes) rows.set(change.key, change.type === 'put' ? change.value : undefined)
+    const checksum = await this.#checksumWith(rows)
+    // A chained batch: the array form copies the options into every change, which dominates a large batch.
+    const batch = this.#level.batch()
+    for (const [key, value] of rows) {
+      if (value === undefined) batch.del(key)
+      else batch.put(key, value)
+    }
+    await batch.put(CHECKSUM_KEY, Buffer.from(String(checksum))).write({ sync: true })
+    this.#mustReopen = false
+    if (this.#isMarked) return
+    await writeFile(join(this.#level.location, MARKER), '', { mode: PRIVATE_FILE })
+    this.#isMarked = true
+  }
+
+  /** The checksum once `rows` are written. It starts from the stored one, because a failed batch may have been applied. */
+  async #checksumWith(rows: ReadonlyMap<string, Buffer | undefined>): Promise<number> {
+    const stored = await this.get(CHECKSUM_KEY)
+    let sum = stored === undefined ? this.#verifiedChecksum : Number(stored.toString())
+    const all = [...rows.keys()]
+    for (let from = 0; from < all.length; from += KEYS_PER_BATCH) {
+      const keys = all.slice(from, from + KEYS_PER_BATCH)
+      const old = await this.#level.getMany(keys)
+      keys.forEach((key, at) => (sum = (sum - rowChecksum(key, old[at]) + rowChecksum(key, rows.get(key))) >>> 0))
+    }
+    return sum
+  }
 }
 
+/** Reads every row once. Rejects with `LEVEL_CORRUPTION` if they do not match the checksum. */
 export const openLevelDatabase: OpenDatabase = async (folder) => {
   const level = new Level<string, Buffer>(folder, { keyEncoding: 'utf8', valueEncoding: 'buffer' })
   await level.open()
-  await restrictFilesIn(folder)
-  return new LevelDatabase(level)
+  const database = new LevelDatabase(level)
+  try {
+    await restrictFilesIn(folder)
+    await database.verify()
+  } catch (error) {
+    await level.close()
+    throw error
+  }
+  return database
 }

@@ -14,10 +14,8 @@ export interface RenewedDatabaseDeps {
 }
 
 export function renewedDatabase({ open, fileSystem, log }: RenewedDatabaseDeps): OpenDatabase {
-  return async (folder, found) => {
+  return async (folder) => {
     try {
-      // Opening reads little of it: most damage is met by who reads the rows.
-      if (found !== undefined) throw found
       const database = await open(folder)
       const reason = await leftOut(fileSystem, folder)
       if (reason !== undefined)

@@ -7,7 +7,7 @@
  * them: an entry applied again to the tables (a deleted topic) is at most passed over by the queues, never missed.
  */
 import { pack, unpack } from 'msgpackr'
-import { errorMessage, toError } from '../../lib/errors.ts'
+import { errorMessage } from '../../lib/errors.ts'
 import { databaseFailure, type Database, type DatabaseChange, type OpenDatabase } from './database.ts'
 import { storeErrors } from '../common/errors.ts'
 
@@ -41,16 +41,14 @@ const ROWS_PER_BATCH = 4096
 
 export class TableStore {
   readonly #folder: string
-  readonly #openDatabase: OpenDatabase
-  #database: Database
+  readonly #database: Database
   #appliedIndex: number
   /** Changes taken and not yet in the snapshot; the newest of a row counts. */
   readonly #pending = new Map<string, Buffer | undefined>()
   #writing: Promise<unknown> = Promise.resolve()
 
-  private constructor(deps: { folder: string; openDatabase: OpenDatabase; database: Database; appliedIndex: number }) {
+  private constructor(deps: { folder: string; database: Database; appliedIndex: number }) {
     this.#folder = deps.folder
-    this.#openDatabase = deps.openDatabase
     this.#database = deps.database
     this.#appliedIndex = deps.appliedIndex
   }
@@ -59,7 +57,7 @@ export class TableStore {
     try {
       const database = await openDatabase(folder)
       const index: unknown = decode(await database.get(INDEX_KEY))
-      return new TableStore({ folder, openDatabase, database, appliedIndex: typeof index === 'number' ? index : 0 })
+      return new TableStore({ folder, database, appliedIndex: typeof index === 'number' ? index : 0 })
     } catch (cause) {
       throw unreadable(folder, cause)
     }
@@ -70,24 +68,11 @@ export class TableStore {
     return this.#appliedIndex
   }
 
-  /**
-   * Fills the tables with the snapshot. One that is damaged is begun anew where it `canBeMadeAgain` by applying the log from its
-   * beginning; else this throws `STORE_UNREADABLE`, and it stays as it is.
-   */
-  async load(tables: Iterable<SnapshotTable>, canBeMadeAgain = false): Promise<void> {
-    const all = [...tables]
-    let rows: TablesRows
-    try {
-      rows = await this.#rowsOf(all).catch(async (found: unknown) => {
-        if (!canBeMadeAgain) throw found
-        await this.#database.close()
-        this.#database = await this.#openDatabase(this.#folder, toError(found))
-        this.#appliedIndex = 0
-        return this.#rowsOf(all)
-      })
-    } catch (cause) {
+  /** Fills the tables with the snapshot. Rejects with `STORE_UNREADABLE`. */
+  async load(tables: Iterable<SnapshotTable>): Promise<void> {
+    const rows = await this.#rowsOf([...tables]).catch((cause: unknown) => {
       throw unreadable(this.#folder, cause)
-    }
+    })
     for (const [table, its] of rows) table.load(its)
   }
 
@@ -110,6 +95,8 @@ export class TableStore {
    * by row: to take half a million offsets out of memory, as of one entry, would keep a leader from everything else for seconds.
    */
   async read<T>(use: (snapshot: TablesSnapshot) => Promise<T>): Promise<T> {
+    // The receiver cannot tell corrupt rows from valid ones.
+    await this.#database.verify?.().catch((cause: unknown) => Promise.reject(unreadable(this.#folder, cause)))
     const { index, first, rows } = await this.#inOrder(async () => {
       const all = this.#database.rows(FIRST_KEY, LAST_KEY)[Symbol.asyncIterator]()
       return { index: this.#appliedIndex, first: await all.next(), rows: all }

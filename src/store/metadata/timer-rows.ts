@@ -5,9 +5,13 @@
  *     t<due><offset>              →  hash of its key, in decimal
  *     o<offset>                   →  due and hash, in decimal
  *     k<due><hash><offset>        →  nothing
+ *
+ * Each value ends with `#` and the CRC-32 of the row, because timers are read from disk long after the database was verified.
+ * Rows of earlier versions lack it.
  */
+import { crc32 } from 'node:zlib'
 import { javaHashCode, javaHashCodeOfBytes } from '../../message/tags-code.ts'
-import type { DatabaseChange } from './database.ts'
+import { corruption, type DatabaseChange } from './database.ts'
 
 export interface PendingTimer {
   /** Wall time. */
@@ -42,9 +46,9 @@ export function hashKey({ dueMs, keyHash, offset }: PendingTimer): string {
 export function rowsAdded(timer: PendingTimer): DatabaseChange[] {
   const { dueMs, offset, keyHash } = timer
   return [
-    { type: 'put', key: timeKey(dueMs, offset), value: Buffer.from(String(keyHash)) },
-    { type: 'put', key: offsetKey(offset), value: Buffer.from(`${dueMs} ${keyHash}`) },
-    { type: 'put', key: hashKey(timer), value: EMPTY },
+    put(timeKey(dueMs, offset), String(keyHash)),
+    put(offsetKey(offset), `${dueMs} ${keyHash}`),
+    put(hashKey(timer), ''),
   ]
 }
 
@@ -53,16 +57,23 @@ export function rowsRemoved(timer: PendingTimer): DatabaseChange[] {
   return keys.map((key) => ({ type: 'del', key }))
 }
 
-/** The timer of any of its rows. */
+/** The timer of any of its rows. Throws `LEVEL_CORRUPTION`. */
 export function timerOf(key: string, value: Buffer): PendingTimer {
+  const [text = '', checksum] = value.toString().split('#')
+  const isValid = checksum === undefined ? /^[\d ]*$/.test(text) : checksum === checksumOf(key, text)
+  if (!isValid) throw corruption(`row ${key} does not match its checksum`)
   if (key.startsWith('k')) return { dueMs: numberIn(key, 0), keyHash: numberIn(key, 1), offset: numberIn(key, 2) }
-  const text = value.toString()
   if (key.startsWith('t')) return { dueMs: numberIn(key, 0), offset: numberIn(key, 1), keyHash: Number(text) }
   const [dueMs = 0, keyHash = 0] = text.split(' ').map(Number)
   return { dueMs, offset: numberIn(key, 0), keyHash }
 }
 
-const EMPTY = Buffer.alloc(0)
+const checksumOf = (key: string, text: string): string => crc32(key + text).toString(36)
+
+function put(key: string, text: string): DatabaseChange {
+  return { type: 'put', key, value: Buffer.from(`${text}#${checksumOf(key, text)}`) }
+}
+
 const DIGITS = 14
 
 function hex(value: number): string {

@@ -121,8 +121,8 @@ describe('the index of timers', () => {
     )
     const error = await index.due(9, 10).catch((thrown: unknown) => thrown)
     expect(error).toMatchObject({ code: 'STORE_UNREADABLE' })
-    expect(errorMessage(error)).toContain(`the index of timers in ${folder} is damaged`)
-    expect(errorMessage(error)).toContain('remove that folder, and start it again')
+    expect(errorMessage(error)).toContain(`the timer index in ${folder} is corrupt`)
+    expect(errorMessage(error)).toContain('restart this node')
   })
 
   test('knows what is due next also where the disk did not answer when it was asked', async () => {

@@ -192,37 +192,25 @@ async function damaged(): Promise<{
   return { folder, open: renewedDatabase({ open: openLevelDatabase, fileSystem: nodeFileSystem, log }), warnings }
 }
 
-describe('a snapshot whose rows are damaged', () => {
-  test('is kept aside, and begun anew where the log has all that it holds', async () => {
-    const { folder, open, warnings } = await damaged()
-    const store = await TableStore.open(folder, open)
-    const table = new PlainTable('t')
-    await store.load([table], true)
-    expect([[...table.rows()], store.appliedIndex]).toEqual([[], 0])
-    expect(warnings).toEqual(['a damaged folder is set aside and made again from the log'])
-    table.set('a', 1)
-    await store.cut(7, [table])()
-    await store.close()
-    expect((await readdir(`${folder}.damaged`)).length).toBeGreaterThan(0)
-  })
-
-  test('is refused and left as it is where nothing else has that', async () => {
-    const { folder, open, warnings } = await damaged()
-    for (let starts = 0; starts < 2; starts++) {
-      const store = await TableStore.open(folder, open)
-      expect(store.appliedIndex).toBe(5)
-      await expect(store.load([new PlainTable('t')])).rejects.toMatchObject({ code: 'STORE_UNREADABLE' })
-      await store.close()
-    }
-    expect(warnings).toEqual([])
-  })
+test('a corrupt snapshot is set aside and starts empty', async () => {
+  const { folder, open, warnings } = await damaged()
+  const store = await TableStore.open(folder, open)
+  const table = new PlainTable('t')
+  await store.load([table])
+  expect([[...table.rows()], store.appliedIndex]).toEqual([[], 0])
+  expect(warnings).toHaveLength(1)
+  await store.close()
+  expect((await readdir(`${folder}.damaged`)).length).toBeGreaterThan(0)
 })
 
 test('changes of which the database says nothing, as they are damaged in its own log, are warned of', async () => {
   const folder = join(await temporary(), 'tables')
   let store = await TableStore.open(folder, openLevelDatabase)
   const table = new PlainTable('t')
-  for (let index = 1; index <= 5; index++) {
+  await store.cut(1, [table])()
+  await store.close()
+  store = await TableStore.open(folder, openLevelDatabase)
+  for (let index = 2; index <= 5; index++) {
     table.set('k', `value ${index}`)
     await store.cut(index, [table])()
   }
