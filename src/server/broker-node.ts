@@ -6,13 +6,15 @@
  */
 import { deferred } from '../lib/deferred.ts'
 import { refusal } from '../broker/common/errors.ts'
-import { errorMessage, faultText, toError } from '../lib/errors.ts'
+import { errorCode, errorMessage, faultText, toError } from '../lib/errors.ts'
 import type { Command, Proposals } from '../broker/common/ports.ts'
 import { ProvingClient } from '../remoting/node-proof.ts'
 import { AccessCheck } from '../broker/auth/access-check.ts'
 import { AutoCreate } from '../broker/metadata/auto-create.ts'
 import { isModeCommand } from '../broker/metadata/group-mode.ts'
 import { Leadership } from '../broker/replication/leadership.ts'
+import type { LeaderPlace } from '../broker/cluster/leader-locator.ts'
+import { isNameMismatch } from '../broker/peers/peer-handshake.ts'
 import { announced } from './advertised-role.ts'
 import { MetadataInit } from './metadata-init.ts'
 import { NamesrvRegistration } from './namesrv-registration.ts'
@@ -34,6 +36,7 @@ import type { DataFolder } from '../store/directory/data-directory.ts'
 import { AuthThrottle } from '../net/auth-throttle.ts'
 
 const LOCK_LEASE_MS = 60_000
+const RESYNC_LEADER_WAIT_MS = 10_000
 const DRAIN_MS = 1_000
 const RETRY_REGISTRATION_MS = 500
 
@@ -75,6 +78,8 @@ export class BrokerNode implements RunningBroker {
       parts,
       identity: () => ({
         group: options.dLegerGroup,
+        brokerName: options.brokerName,
+        brokerClusterName: options.brokerClusterName,
         id: options.nodeId,
         clusterId: this.#folder?.clusterId ?? undefined,
         incarnation,
@@ -136,11 +141,26 @@ export class BrokerNode implements RunningBroker {
       })
       this.#build(this.#folder, this.#state, tables)
     } catch (error) {
+      const leader = errorCode(error) === 'STORE_TABLES_LOST' ? await this.#leaderToResyncFrom() : undefined
       await this.#network.close(0)
       await this.#state?.abandon()
-      await this.#folder.close()
-      throw error
+      try {
+        if (leader !== undefined) await this.#folder.leaveForNew()
+      } finally {
+        await this.#folder.close()
+      }
+      if (leader === undefined) throw error
+      const message = 'the tables are lost: the data is moved to former/ and this node is refilled from its leader'
+      this.#parts.log.error({ leader: leader.id, reason: errorMessage(error) }, message)
+      throw refusal('BROKER_OUTVOTED', message)
     }
+  }
+
+  /** A leader that is elected without this node has everything committed. Without one, this log may be the only copy. */
+  #leaderToResyncFrom(): Promise<LeaderPlace | undefined> {
+    const { peers, locator } = this.#network
+    const hasPeers = this.#options.role !== 'slave' && peers.ids.length > 0
+    return new Promise((resolve) => locator.locate(hasPeers ? RESYNC_LEADER_WAIT_MS : 0, undefined, resolve))
   }
 
   close(): Promise<void> {
@@ -233,7 +253,10 @@ export class BrokerNode implements RunningBroker {
       controlsAccess: this.#accessCheck !== undefined,
       namesrvs: () => options.namesrvAddr.map(formatAddress),
       leadership: announced(leadership, { isFormed: () => founding.isDone, isSlave: options.role === 'slave' }),
-      isWhole: () => core.replica.status().filled,
+      // A group that cannot form because its names differ registers anyway, so that `raftmq status` can report it.
+      isWhole: () =>
+        core.replica.status().filled ||
+        (leadership.view.leader === null && network.peers.refusals.some(({ reason }) => isNameMismatch(reason))),
       logId: () => core.replica.clusterId,
       topics: tables.topics,
       changed: () => this.#tell(),

@@ -102,6 +102,7 @@ export class NodeServices {
       peers,
       isReplacing: () => core.isReplacing,
       timed: this.#timed,
+      pops: this.#pop.retention,
       status: () => replica.status(),
       startMoved: () => replica.logStartMoved(),
       clock,
@@ -168,6 +169,7 @@ export class NodeServices {
         nodeRuntime({
           ...this.#deps,
           bootTimestampMs: this.#bootMs,
+          peerRefusals: network.peers.refusals,
           cutQueues: this.#clients.cutQueues,
           stats: this.#stats,
         }),

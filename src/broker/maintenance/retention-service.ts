@@ -24,6 +24,7 @@ import { logStartCommands, type LogStartTable } from '../metadata/log-start-tabl
 import type { Leadership } from '../replication/leadership.ts'
 import type { Proposals } from '../common/ports.ts'
 import type { PeerServices } from '../peers/peers.ts'
+import type { PopRetention } from '../pop/pop-retention.ts'
 import type { ScheduleServices } from '../schedule/schedule-services.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
 import { ForcedDeletion } from './forced-deletion.ts'
@@ -59,6 +60,8 @@ export interface RetentionServiceDeps {
   readonly peers: PeerServices
   /** Messages that wait for a time of their own, or for the end of their transaction. */
   readonly timed: Pick<ScheduleServices, 'waitsBefore' | 'keepBefore' | 'storedAgainBytes'>
+  /** Popped messages that are not acknowledged yet. */
+  readonly pops: Pick<PopRetention, 'keepBefore'>
   /** Who leads, and what a leader knows of the others. */
   readonly status: () => Pick<ReplicaStatus, 'leader' | 'members' | 'progress'>
   /** The log let go of its front: Raft must know its new start. */
@@ -292,10 +295,11 @@ export class RetentionService {
    * before which nobody waits for anything.
    */
   async #keepBefore(offset: number, freeBytes: number): Promise<number> {
-    const { timed, state } = this.#deps
+    const { timed, pops, state } = this.#deps
+    const needsSpace = this.#isPressed || this.#sendRoom.isUsedUp
     const before = timed.storedAgainBytes
     for (const { endOffset } of state.log.segments()) {
-      const kept = await timed.keepBefore(endOffset)
+      const kept = Math.min(await timed.keepBefore(endOffset), await pops.keepBefore(endOffset, needsSpace))
       if (kept < endOffset || endOffset >= offset) return kept
       if (timed.storedAgainBytes - before > freeBytes * ROOM_SHARE) return endOffset
     }

@@ -3,7 +3,7 @@ import { frameTimestampMs } from '../../message/entry-frame.ts'
 import type { Role } from '../../raft/protocol/types.ts'
 import type { TruncatedQueues } from '../consume/truncated-queues.ts'
 import type { Leadership } from '../replication/leadership.ts'
-import type { NamesrvRejections } from '../../remoting/bodies/namesrv.ts'
+import type { NamesrvRejections, PeerRefusals } from '../../remoting/bodies/namesrv.ts'
 import type { NodeCore } from '../../server/node-core.ts'
 import type { NodeState } from '../../server/node-state.ts'
 import type { NodeTables } from '../replication/node-tables.ts'
@@ -21,6 +21,7 @@ export interface NodeRuntimeDeps {
   readonly leadership: Leadership
   readonly bootTimestampMs: number
   readonly namesrvRejections: () => NamesrvRejections
+  readonly peerRefusals: PeerRefusals
   readonly cutQueues: Pick<TruncatedQueues, 'all'>
   readonly stats: Pick<BrokerStats, 'sums'>
 }
@@ -99,6 +100,7 @@ function raftRows(
     badRanges: log.badRanges().length,
     namesrvsRejecting: deps.namesrvRejections().length,
     namesrvRejections: JSON.stringify(deps.namesrvRejections()),
+    peerRefusals: JSON.stringify(deps.peerRefusals),
     diskFull: String(log.isDiskFull || state.reserve.isGiven),
     followers: JSON.stringify(followers),
     // What elections may have lost (losses.ts), oldest first.

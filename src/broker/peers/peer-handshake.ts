@@ -7,7 +7,13 @@ import { COMMAND_VERSION, PEER_FORMAT_VERSION } from './peer-wire.ts'
 
 export type Lane = 'raft' | 'service'
 
-export interface Hello {
+/** The names under which a node registers. All nodes of a group must agree; earlier versions do not send them. */
+interface RouteNames {
+  readonly brokerName?: string | undefined
+  readonly brokerClusterName?: string | undefined
+}
+
+export interface Hello extends RouteNames {
   readonly formatVersion: number
   readonly commandVersion: number
   readonly group: string
@@ -26,7 +32,7 @@ export interface Hello {
   readonly nowMs: number | undefined
 }
 
-export interface Identity {
+export interface Identity extends RouteNames {
   readonly group: string
   readonly id: string
   readonly clusterId: string | undefined
@@ -55,6 +61,8 @@ export function helloOf(own: Identity, to: string, lane: Lane): Hello {
     formatVersion: PEER_FORMAT_VERSION,
     commandVersion: COMMAND_VERSION,
     group: own.group,
+    brokerName: own.brokerName,
+    brokerClusterName: own.brokerClusterName,
     clusterId: own.clusterId,
     from: own.id,
     to,
@@ -70,6 +78,8 @@ const isHello = struct<Hello>({
   formatVersion: isCount,
   commandVersion: between(1, Number.MAX_SAFE_INTEGER),
   group: isString,
+  brokerName: maybe(isString),
+  brokerClusterName: maybe(isString),
   clusterId: maybe(isString),
   from: isNodeId,
   to: isString,
@@ -94,8 +104,20 @@ type Reason = readonly [
   text: (own: Identity, hello: Hello) => string,
 ]
 
+const differsIn = (key: keyof RouteNames): Reason => [
+  (own, hello) => hello[key] !== undefined && hello[key] !== own[key],
+  (own, hello) =>
+    `${key} is ${hello[key]} on ${hello.from} but ${own[key]} on ${own.id}: set the same ${key} on all nodes of a group`,
+]
+
+/** Whether `reason` is that of a refusal because `brokerName` or `brokerClusterName` differ. */
+export const isNameMismatch = (reason: string): boolean => /^broker(?:Cluster)?Name is /.test(reason)
+
 const reasons: readonly Reason[] = [
   [(_, hello) => hello.formatVersion !== PEER_FORMAT_VERSION, (_, hello) => otherFormat(hello.formatVersion)],
+  // Before the group, whose name defaults to brokerName.
+  differsIn('brokerName'),
+  differsIn('brokerClusterName'),
   [(own, hello) => hello.group !== own.group, (own, hello) => `group ${hello.group}, here ${own.group}`],
   [(own, hello) => hello.to !== own.id, (own, hello) => `it looks for node ${hello.to}, this is ${own.id}`],
   [(own, hello) => hello.from === own.id, (own) => `it has the id of this node, ${own.id}`],

@@ -118,6 +118,11 @@ export class PeerLink {
     return this.#open
   }
 
+  /** Why the latest handshake failed; undefined once one has succeeded. */
+  get refusal(): string | undefined {
+    return this.#lastRefusal === '' ? undefined : this.#lastRefusal
+  }
+
   start(): void {
     void this.#dial()
   }

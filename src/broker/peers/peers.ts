@@ -122,6 +122,14 @@ export class Peers {
     this.#links.start()
   }
 
+  /** Peers whose latest handshake with this node failed, and why. */
+  get refusals(): { readonly peer: string; readonly reason: string }[] {
+    return this.ids.flatMap((peer) => {
+      const reason = this.#links.raft(peer)?.refusal
+      return reason === undefined ? [] : [{ peer, reason }]
+    })
+  }
+
   get ids(): readonly string[] {
     return this.#links.ids
   }

@@ -16,6 +16,7 @@ import { BlockedQueues } from './blocked-queues.ts'
 import { PopHold } from './pop-hold.ts'
 import { Pops, type PopsDeps } from './pops.ts'
 import { PopProposer } from './checkpoint-proposer.ts'
+import { PopRetention } from './pop-retention.ts'
 import { PopRevival } from './revival.ts'
 
 export interface PopServicesDeps {
@@ -47,6 +48,7 @@ export class PopServices {
   readonly popHold: PopHold
   readonly pops: Pops
   readonly proposer: PopProposer
+  readonly retention: PopRetention
   readonly acks = new AcksInFlight()
   readonly #revival: PopRevival
   readonly #closed: BlockedQueues
@@ -59,6 +61,7 @@ export class PopServices {
     const claims = new Claims<string>(deps.leadership)
     this.pops = new Pops({ ...deps, checkpoints, offsets, topics, groups, proposer: this.proposer, claims })
     this.#revival = new PopRevival({ ...deps, checkpoints, acks, claims: new Claims<string>(deps.leadership) })
+    this.retention = new PopRetention({ ...deps, checkpoints, revival: this.#revival })
     const { popHold, proposer } = this
     this.#closed = new BlockedQueues({ ...deps, ordered: checkpoints.ordered, proposer, popHold })
   }

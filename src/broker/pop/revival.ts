@@ -66,19 +66,24 @@ export class PopRevival {
     this.#timer = deps.clock.every(PERIOD_MS, () => void this.run())
   }
 
-  /** On a ready leader: lets come again what is due. Never rejects: what could not be done is due at the next run. */
-  async run(): Promise<void> {
+  /**
+   * On a ready leader: redelivers what is due or, given `isSelected`, the messages it selects whatever their invisible time.
+   * Never rejects: what fails is left for the next run.
+   */
+  async run(isSelected?: (checkpoint: Checkpoint, queueOffset: number) => Promise<boolean>): Promise<void> {
     const { checkpoints, leadership, log, clock } = this.#deps
     if (this.#isRunning || !leadership.isReady) return
     this.#isRunning = true
     try {
-      const due = this.#seen.over(Array.from(checkpoints.all()))
+      const all = Array.from(checkpoints.all())
+      const due = isSelected === undefined ? this.#seen.over(all) : all
       // Timers ring before sockets are read: after this leader stood still, acknowledgements that came in time wait there.
       if (due.length > 0) await nextTurn(clock)
       let gathered: Due[] = []
       let bytes = 0
       for (const checkpoint of due) {
         for (const offset of Array.from(checkpoint.pending)) {
+          if (isSelected !== undefined && !(await isSelected(checkpoint, offset))) continue
           const one = await this.#due(checkpoint, offset)
           if (one === undefined) continue
           gathered.push(one)

@@ -3,7 +3,7 @@ import { Admin, type BrokerNode } from '../../client/admin/admin.ts'
 import { NameServers } from '../../client/admin/name-servers.ts'
 import { textOf } from '../../client/core/java-json.ts'
 import { LEADER_ID } from '../../client/core/topic-route.ts'
-import { NamesrvRejections, type NamesrvReport } from '../../remoting/bodies/namesrv.ts'
+import { NamesrvRejections, type NamesrvReport, PeerRefusals } from '../../remoting/bodies/namesrv.ts'
 import {
   cutQueuesOf,
   type CutQueueStatus,
@@ -276,7 +276,7 @@ function shown(value: number | null): string {
 }
 
 /** The problems that make `raftmq status` exit with code 1. */
-function problemsOf(nodes: readonly BrokerNode[], report: NamesrvReport): string[] {
+export function problemsOf(nodes: readonly BrokerNode[], report: NamesrvReport): string[] {
   if (nodes.length === 0) return ['no broker is registered']
   if (nodes.every(({ runtime }) => runtime === undefined)) return ['no node reported its status']
   const groups = [...new Set(nodes.map(({ brokerName }) => brokerName))]
@@ -286,6 +286,9 @@ function problemsOf(nodes: readonly BrokerNode[], report: NamesrvReport): string
     ...[...rivalled].map((group) => `${group} has conflicting masters`),
     ...nodes.flatMap((node) =>
       rejectionsOf(node).map(({ namesrv, reason }) => `name server ${namesrv} rejects ${node.address}: ${reason}`),
+    ),
+    ...nodes.flatMap((node) =>
+      peerRefusalsOf(node).map(({ peer, reason }) => `${node.address} cannot join its peer ${peer}: ${reason}`),
     ),
   ]
 }
@@ -311,4 +314,8 @@ function leaderProblem(group: string, nodes: readonly BrokerNode[]): string | un
 
 function rejectionsOf({ runtime }: BrokerNode): NamesrvRejections {
   return NamesrvRejections.decode(Buffer.from(runtime?.get('raftmq.namesrvRejections') ?? '[]'))
+}
+
+function peerRefusalsOf({ runtime }: BrokerNode): PeerRefusals {
+  return PeerRefusals.decode(Buffer.from(runtime?.get('raftmq.peerRefusals') ?? '[]'))
 }

@@ -45,3 +45,7 @@ export type NamesrvReport = Of<typeof NamesrvReport>
 /** The row `raftmq.namesrvRejections` of a broker's runtime information. */
 export const NamesrvRejections = bodyOf(listOf(objectOf({ namesrv: required(text), reason: required(text) })))
 export type NamesrvRejections = ReturnType<typeof NamesrvRejections.decode>
+
+/** The row `raftmq.peerRefusals`: members of its group with which a broker's handshake fails. */
+export const PeerRefusals = bodyOf(listOf(objectOf({ peer: required(text), reason: required(text) })))
+export type PeerRefusals = ReturnType<typeof PeerRefusals.decode>

@@ -163,6 +163,7 @@ export function begin({ expired = 0, held = 40, voters = ['n0', 'n1'], maxSegmen
         return Promise.resolve({ meta, payload: Buffer.alloc(0) })
       },
     },
+    pops: { keepBefore: () => Promise.resolve(Infinity) },
     timed: {
       keepBefore: (offset) => Promise.resolve(world.keep(offset)),
       waitsBefore: () => Promise.resolve(world.isWaitedFor),

@@ -1,0 +1,54 @@
+import { expect, test } from 'vitest'
+import { readBrokerOptions } from '../../src/broker/config/options.ts'
+import { problemsOf } from '../../src/cli/commands/status.ts'
+import { Admin } from '../../src/client/index.ts'
+import { unusedPorts } from '../../src/cluster/free-ports.ts'
+import { loadClusterSecret, localSecretFile } from '../../src/host/cluster-secret-file.ts'
+import { startCluster } from '../../src/index.ts'
+import { systemClock } from '../../src/lib/clock.ts'
+import { systemRandom } from '../../src/lib/prng.ts'
+import { propertiesOf } from '../../src/lib/properties.ts'
+import { startBroker } from '../../src/server/main.ts'
+import { machine } from '../support/machine.ts'
+import { opened } from '../support/open.ts'
+import { RecordedLog } from '../support/recorded-log.ts'
+import { temporaryFolder } from '../support/temporary-folder.ts'
+import { until } from '../support/until.ts'
+
+test.each(['brokerName', 'brokerClusterName'])(
+  'nodes of one group that differ in %s say so in their logs and in status',
+  { timeout: 60_000 },
+  async (key) => {
+    const dir = temporaryFolder()
+    const { namesrv } = opened(await startCluster({ nodes: 1, dir }))
+    const ports = await unusedPorts(4, systemRandom)
+    const logs = [new RecordedLog(), new RecordedLog()]
+    for (const [at, log] of logs.entries()) {
+      const properties = {
+        brokerName: 'pair',
+        [key]: `name-${at}`,
+        namesrvAddr: namesrv,
+        clusterSecretFile: localSecretFile(dir),
+        brokerIP1: '127.0.0.1',
+        bindAddress: '127.0.0.1',
+        listenPort: String(ports[at]),
+        storePathRootDir: `${dir}/pair-${at}`,
+        enableDLegerCommitLog: 'true',
+        dLegerGroup: 'pair',
+        dLegerSelfId: `n${at}`,
+        dLegerPeers: `n0-127.0.0.1:${ports[2]};n1-127.0.0.1:${ports[3]}`,
+      }
+      const configuration = readBrokerOptions(propertiesOf(properties, 'a test'), machine)
+      const clusterSecret = loadClusterSecret(configuration.options)
+      const parts = { log, clock: systemClock, random: systemRandom, pid: process.pid, clusterSecret }
+      opened(await startBroker(configuration, parts))
+    }
+    const error = `${key} is name-0 on n0 but name-1 on n1`
+    await until('the error is logged', () => JSON.stringify(logs[0]?.warnings).includes(error))
+    const admin = opened(new Admin({ namesrv }))
+    const report = { rejected: [], authRefusals: new Map<string, number>() }
+    const problems = async (): Promise<string> => problemsOf(await admin.nodes(), report).join('\n')
+    await until('status reports it', async () => (await problems()).includes(error))
+    expect(await problems()).toContain(`cannot join its peer n1: ${error}`)
+  },
+)

@@ -1,0 +1,44 @@
+import { expect, test } from 'vitest'
+import { RequestCode } from '../../src/remoting/codes.ts'
+import { bodiesOf, quietGroup } from './scripted-requests.ts'
+
+const INVISIBLE_MS = 60_000
+
+/** One message is popped, and several segments are written after it. Segments expire at once. */
+async function popped(order = false) {
+  const group = await quietGroup({ nodes: 1, reservedHours: 0 })
+  const { ask, send, wait, operator } = group
+  const queue = { consumerGroup: 'poppers', topic: 'Popped', queueId: 0 }
+  const header = { ...queue, maxMsgNums: 1, invisibleTime: INVISIBLE_MS, pollTime: 0, bornTime: 0, initMode: 0, order }
+  const pop = async (): Promise<string[]> => bodiesOf(await ask(RequestCode.POP_MESSAGE, header))
+  const isDeleted = async (): Promise<boolean> =>
+    (await ask(RequestCode.GET_MIN_OFFSET, queue)).fields.get('offset') === '1'
+  await send('Popped', 'unacknowledged')
+  expect(await pop()).toEqual(['unacknowledged'])
+  for (let i = 0; i < 30; i++) await send('Filler', 'x'.repeat(10_000))
+  operator.dropExpired()
+  await wait(15_000)
+  return { ...group, pop, isDeleted }
+}
+
+test.each([false, true])(
+  'a popped message outlasts retention and is redelivered on time (ordered: %s)',
+  async (order) => {
+    const { pop, wait, isDeleted, operator } = await popped(order)
+    expect([await pop(), await isDeleted()]).toEqual([[], false])
+    await wait(INVISIBLE_MS)
+    expect(await pop()).toEqual(['unacknowledged'])
+    operator.dropExpired()
+    await wait(15_000)
+    // An ordered message is in flight in its own queue again; any other has moved to the retry topic.
+    expect(await isDeleted()).toBe(!order)
+  },
+  60_000,
+)
+
+test('a popped message is redelivered early when the disk needs its segment', async () => {
+  const { cluster, pop, wait, isDeleted } = await popped()
+  for (const { disk } of cluster.machines) disk.faults.capacityBytes = disk.usedBytes / 0.8
+  await wait(15_000)
+  expect([await isDeleted(), await pop()]).toEqual([true, ['unacknowledged']])
+}, 60_000)

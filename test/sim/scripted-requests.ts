@@ -1,0 +1,36 @@
+/** A simulated group without background traffic, and single requests to it. */
+import { onTestFinished } from 'vitest'
+import { within } from '../../sim/node/calm.ts'
+import type { ClusterDeps } from '../../sim/node/cluster.ts'
+import { addressOf, type Machine } from '../../sim/node/machine.ts'
+import { clearAway, makeScene } from '../../sim/node/scene.ts'
+import { present } from '../../src/lib/assert.ts'
+import { decodeRecords } from '../../src/message/record.ts'
+import { RequestCode } from '../../src/remoting/codes.ts'
+import type { RemotingCommand } from '../../src/remoting/command.ts'
+
+type Header = Readonly<Record<string, string | number | boolean>>
+
+export async function quietGroup(deps: Pick<ClusterDeps, 'nodes'> & Partial<ClusterDeps>) {
+  const modes = { flush: 'sync', replication: 'sync' } as const
+  const scene = makeScene({ seed: 1, modes, unlucky: 0, features: [], ...deps })
+  const { cluster, host, messages } = scene
+  onTestFinished(() => clearAway(scene))
+  await cluster.startNameServers()
+  for (const machine of cluster.machines) cluster.boot(machine)
+  await within(cluster, 20_000, 'the group forms', messages.prepare())
+  const ask = (code: number, header: Header, body?: Buffer, to?: Machine): Promise<RemotingCommand> => {
+    const address = addressOf(to ?? present(cluster.leader, 'a leader'))
+    return within(cluster, 30_000, 'a response', host.invoke(address, { code, header, ...(body && { body }) }))
+  }
+  const send = (topic: string, body: string, to?: Machine): Promise<RemotingCommand> => {
+    const queue = { topic, queueId: 0, defaultTopic: 'TBW102', defaultTopicQueueNums: 1 }
+    const header = { ...queue, producerGroup: 'p', sysFlag: 0, bornTimestamp: 0, flag: 0 }
+    return ask(RequestCode.SEND_MESSAGE, header, Buffer.from(body), to)
+  }
+  const wait = (ms: number): Promise<unknown> => cluster.run(cluster.scheduler.nowMs + ms)
+  return { ...scene, ask, send, wait }
+}
+
+export const bodiesOf = ({ code, body }: RemotingCommand): string[] =>
+  code === 0 ? decodeRecords(body).map((message) => message.body.toString()) : []
