@@ -5,8 +5,10 @@
 import {
   arrayOf,
   between,
+  either,
   type Guard,
   isBoolean,
+  isCount,
   isInteger,
   isObject,
   isString,
@@ -16,6 +18,7 @@ import {
   tupleOf,
 } from '../../lib/guards.ts'
 import { groupFault } from '../../message/topic-name.ts'
+import { isNodeId } from '../../raft/protocol/message-guards.ts'
 import type { Command } from '../common/ports.ts'
 import { subscriptionGroup } from '../metadata/subscription-groups.ts'
 import { digestRows } from '../metadata/table-rows.ts'
@@ -49,11 +52,21 @@ function isOffsetCommit(commit: unknown): commit is unknown {
   return commit.every((value, at) => (at < 2 ? isString(value) : isInteger(value)))
 }
 
+const isModeChange = literal('sync', 'async', null)
+
+/** `[term, node, messages, bytes, corruptBytes?]`. */
+const isLossReport = either(
+  tupleOf(isCount, isNodeId, isCount, isCount),
+  tupleOf(isCount, isNodeId, isCount, isCount, isCount),
+)
+
 const argumentsOf: ReadonlyMap<string, Guard<unknown>> = new Map<string, Guard<unknown>>([
   ['topics create', tupleOf(isTopic)],
   ['topics update', tupleOf(arrayOf(isTopic), tupleOf())],
   ['subscriptionGroups create', tupleOf(isDefaultGroup)],
   ['consumerOffsets commit', tupleOf(arrayOf(isOffsetCommit))],
+  ['mode set', tupleOf(isModeChange, isModeChange)],
+  ['losses seen', isLossReport],
 ])
 
 export function isForwardable({ table, op, args }: Command): boolean {

@@ -1,6 +1,9 @@
 import { unpack } from 'msgpackr'
 import { expect, test } from 'vitest'
+import { isForwardable } from '../../../src/broker/cluster/forwardable-commands.ts'
 import { forwardCommands } from '../../../src/broker/cluster/forwarded-commands.ts'
+import { modeCommands } from '../../../src/broker/metadata/group-mode.ts'
+import { lossCommands } from '../../../src/broker/metadata/losses.ts'
 
 const refused = (): Promise<never> => Promise.reject(new Error('it does not lead'))
 
@@ -20,6 +23,18 @@ test('a node that was upgraded first proposes by way of a leader that was not: n
     ownId: 'n0',
     timeoutMs: 1,
   })
-  await proposals.command({ table: 'topics', op: 'delete', args: ['T'] })
-  expect(sent).toEqual([[1, 'topics', 'delete', ['T']]])
+  await proposals.command({ table: 'consumerOffsets', op: 'commit', args: [[]] })
+  expect(sent).toEqual([[1, 'consumerOffsets', 'commit', [[]]]])
+})
+
+test('mode changes and loss reports arise on followers and are forwarded, if they are well-formed', () => {
+  const report = { node: 'n0', messages: 1, bytes: 2 }
+  for (const command of [
+    modeCommands.set({ flush: 'async' }),
+    lossCommands.seen(1, report),
+    lossCommands.seen(1, { ...report, rottenBytes: 3 }),
+  ]) {
+    expect(isForwardable(command)).toBe(true)
+    expect(isForwardable({ ...command, args: command.args.with(0, 'other') })).toBe(false)
+  }
 })
