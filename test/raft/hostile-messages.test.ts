@@ -28,7 +28,7 @@ async function formed(): Promise<ScriptedGroup> {
 
 /** As the transport does: only what passes the guard is delivered. */
 async function inject(group: ScriptedGroup, message: unknown, payload: readonly Uint8Array[] = []): Promise<string[]> {
-  return isMessage(message) ? group.inject({ message, payload }) : []
+  return isMessage(message) && ids.includes(message.to) ? group.inject({ message, payload }) : []
 }
 
 /** Lets time pass until one entry is committed on all nodes. Returns everything that happened. */
@@ -135,6 +135,12 @@ test('arbitrary messages stop no replica and do not prevent elections', { timeou
   await fc.assert(property, { numRuns: Number(process.env['RAFTMQ_PROPERTY_RUNS'] ?? 150) })
 })
 
+test('a follower that claims to be stuck at entry 0 does not stop its leader', async () => {
+  const reply = { type: 'heartbeatReply', from: 'n1', to: 'n0', term: 1, session: 2, round: 0, filling: 0 }
+  const lines = await inject(await formed(), { ...reply, sent: 0, received: 0, match: 0, durable: 0, stuckAt: 0 })
+  expect(stops(lines)).toEqual([])
+})
+
 describe('terms', () => {
   const vote = { type: 'vote', from: 'n9', lastIndex: 3, lastTerm: 1, transfer: true }
 
@@ -184,7 +190,7 @@ describe('a forged leader', () => {
   test('truncates nothing by announcing entries that it does not send', async () => {
     const group = await formed()
     for (const command of ['propose n0', 'deliver n0>n1', 'sync n1']) await group.run(command)
-    expect(await inject(group, { ...append, runs: [run] })).toEqual([])
+    expect(await inject(group, { ...append, runs: [run] })).toEqual([expect.stringContaining('frames end at 3')])
     expect(await inject(group, { ...append, runs: [run] }, framesOf([run]))).toContain('n1 truncates after 3')
   })
 

@@ -49,6 +49,8 @@ export function messageFault(core: RaftCore, message: Message, wallMs: () => num
 function answerFault(message: Answer, lastIndex: number, round: number): string | undefined {
   if (message.type === 'resetReply') return undefined
   if (message.type === 'heartbeatReply' && message.round > round) return `read round ${message.round} has not begun`
+  // It would ask for a snapshot of a log that was never compacted.
+  if (message.type === 'heartbeatReply' && message.stuckAt === 0) return 'there is no entry 0 to be stuck at'
   const echoed =
     message.type === 'appendReply' ? message.end : message.type === 'appendReject' ? message.prevIndex : message.sent
   return echoed > lastIndex ? `entry ${echoed} was never sent` : undefined
