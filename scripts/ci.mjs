@@ -26,6 +26,7 @@ const inRealTime = [
   { name: 'integration', minutes: 35, command: () => script('test', '--project=integration') },
   { name: 'interop', minutes: 45, command: () => script('test-interop', '--quick') },
   { name: 'chaos', minutes: 20, command: () => script('chaos', '--smoke') },
+  { name: 'fuzz', minutes: 10, command: () => script('fuzz', '--seconds', '30') },
 ]
 
 /** These steps are CPU-bound and deterministic, so they run in the background at low priority. */

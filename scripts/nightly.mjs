@@ -37,7 +37,13 @@ const chaosModes = [
   },
 ]
 
-const suites = { tests, simulation, chaos, 'chaos-modes': chaosModes }
+const fuzz = [
+  { name: 'fuzz', args: ['--seconds', '1800'] },
+  { name: 'fuzz', args: ['--seconds', '600', '--tls'] },
+  { name: 'fuzz', args: ['--seconds', '600', '--open'] },
+]
+
+const suites = { tests, simulation, chaos, 'chaos-modes': chaosModes, fuzz }
 const names = Object.keys(suites)
 
 const USAGE = `npm run nightly: runs the long suites (${names.join(', ')}); set NIGHTLY_SUITE to run only one`

@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [tests, simulation, chaos, chaos-modes]
+        suite: [tests, simulation, chaos, chaos-modes, fuzz]
     steps:
       - uses: actions/checkout@v6
       - uses: ./.github/actions/setup

@@ -4,6 +4,7 @@ import { adminEndless } from './admin-endless.ts'
 import { adminRefusals } from './admin-refusals.ts'
 import { adminTable } from './admin-table.ts'
 import { administer } from './administer.ts'
+import { configFiles } from './config-files.ts'
 import { consume } from './consume.ts'
 import { differential } from './differential.ts'
 import { failover } from './failover.ts'
@@ -49,6 +50,7 @@ export const together: readonly Scenario[] = [
   ...differential,
   ...go,
   ...spring,
+  ...configFiles,
   ...proxy,
   ...features,
   ...timed,

@@ -34,7 +34,9 @@ async function withPair(
   { masterRole, broker }: Kind,
   use: (pair: Pair) => Promise<void>,
 ): Promise<void> {
-  const pair = await makePair({ namesrv: context.target.namesrv, masterRole, broker })
+  const { namesrv, clusterSecretFile = '' } = context.target
+  const more = `clusterSecretFile=${clusterSecretFile.replaceAll('\\', '/')}\n`
+  const pair = await makePair({ namesrv, masterRole, broker, more })
   try {
     await use(pair)
   } finally {

@@ -148,6 +148,7 @@ export async function startRaftmq({ fillBytes = 0, settings = [] }: RaftmqOption
       name: 'raftmq',
       namesrv: ready.namesrv,
       cluster: 'DefaultCluster',
+      clusterSecretFile: join(folder, 'cluster.secret'),
       brokers: [...new Set(ready.nodes.map(({ broker }) => broker))],
       nodes: ready.nodes.length,
       said: () => said,

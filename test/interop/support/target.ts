@@ -4,6 +4,8 @@ export interface Target {
   /** `host:port` of the name server. */
   readonly namesrv: string
   readonly cluster: string
+  /** What a further broker needs to register with the name server; stock servers have none. */
+  readonly clusterSecretFile?: string
   readonly brokers: readonly string[]
   /** Nodes per broker group. */
   readonly nodes: number
