@@ -62,12 +62,17 @@ export const troubles = {
   failSync({ cluster }, random) {
     anyOrLeader(cluster, random).disk.faults.failingSyncs = 1
   },
+  /** One disk, or all of them: then the leader is read-only. */
   fillDisk({ cluster }, random) {
-    const { disk } = any(cluster, random)
-    disk.faults.capacityBytes = disk.usedBytes + random.integer(0, 20_000)
-    cluster.scheduler.after(random.next() * 2000, () => {
-      disk.faults.capacityBytes = Infinity
-    })
+    const fill = ({ disk }: Machine): void => {
+      disk.faults.capacityBytes = disk.usedBytes + random.integer(0, 20_000)
+      cluster.scheduler.after(random.next() * 2000, () => {
+        disk.faults.capacityBytes = Infinity
+      })
+    }
+    const first = any(cluster, random)
+    fill(first)
+    if (random.next() < 0.4) for (const machine of cluster.machines) if (machine !== first) fill(machine)
   },
   readOnlyDisk({ cluster }, random) {
     const { disk } = any(cluster, random)

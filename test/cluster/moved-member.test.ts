@@ -5,6 +5,8 @@ import { expect, test } from 'vitest'
 import { startBroker } from '../../src/server/main.ts'
 import { readBrokerOptions } from '../../src/broker/config/options.ts'
 import { unusedPorts } from '../../src/cluster/free-ports.ts'
+import { localSecretFile } from '../../src/cluster/cluster-directory.ts'
+import { loadClusterSecret } from '../../src/host/cluster-secret-file.ts'
 import { thisMachine } from '../../src/host/machine.ts'
 import { Admin } from '../../src/client/index.ts'
 import { startCluster } from '../../src/index.ts'
@@ -41,7 +43,8 @@ test('a member rejoins at a new address after a move, without restarting the oth
     vipChannel: 'false',
     listenPort: String(listenPort),
   }
-  const parts = { log: silentLog, clock: systemClock, random: systemRandom, pid: process.pid }
+  const clusterSecret = loadClusterSecret({ clusterSecretFile: localSecretFile(join(dir, '..', '..')) })
+  const parts = { clusterSecret, log: silentLog, clock: systemClock, random: systemRandom, pid: process.pid }
   const node = opened(await startBroker(readBrokerOptions(propertiesOf(properties, 'a test'), thisMachine()), parts))
   expect(node.status.leader).toBeNull()
   await admin.changeMembers('broker-a', { change: 'move', id, place })

@@ -157,7 +157,7 @@ const untilCommitted = (master: Node, slave: Node): Promise<unknown> =>
   })
 
 async function logOf({ folder }: Node): Promise<Buffer> {
-  const names = (await readdir(join(folder, 'commitlog'))).sort()
+  const names = (await readdir(join(folder, 'commitlog'))).filter((name) => name !== 'reserve').sort()
   const bytes = Buffer.concat(await Promise.all(names.map((name) => readFile(join(folder, 'commitlog', name)))))
   return unpadded(bytes)
 }

@@ -76,6 +76,7 @@ async function groupOn(machine: Machine): Promise<Group> {
     hard: state.stableStore.load(),
   }
   await state.abandon()
+  await state.folder.close()
   return found
 }
 

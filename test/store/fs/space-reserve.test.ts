@@ -43,15 +43,22 @@ test('while segments are let go of the log takes no entries, also where that fai
   expect([seen, reserve.isLent]).toEqual([[true], false])
 })
 
+test('it takes at most an eighth of a small disk', async () => {
+  disk.capacityBytes = 4 * MIB
+  expect(await grown(3)).toBe(MIB / 2)
+})
+
 test('none is taken from a disk that has little else', async () => {
   disk.capacityBytes = 4 * MIB
+  disk.put('other', Buffer.alloc(3.5 * MIB))
   expect(await grown(3)).toBeUndefined()
   expect([await reserve.give(), reserve.isGiven]).toEqual([false, false])
 })
 
 test('what is given away is not kept back again before there is other room, and counts as given till then', async () => {
   await grown(3)
-  disk.capacityBytes = 3 * MIB
+  disk.put('other', Buffer.alloc(21 * MIB))
+  disk.capacityBytes = 24 * MIB
   expect(await reserve.give()).toBe(true)
   expect(await grown(3)).toBe(0)
   expect([reserve.isGiven, await reserve.give()]).toEqual([true, false])
@@ -59,7 +66,7 @@ test('what is given away is not kept back again before there is other room, and 
   reserve = new SpaceReserve({ fileSystem: disk, folder: 'log', bytes: 3 * MIB })
   await reserve.open()
   expect(reserve.isGiven).toBe(true)
-  disk.capacityBytes = 5 * MIB
+  disk.capacityBytes = 26 * MIB
   expect(await grown(1)).toBeGreaterThan(0)
   expect(reserve.isGiven).toBe(false)
 })

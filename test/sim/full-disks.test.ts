@@ -1,0 +1,52 @@
+import { expect, test } from 'vitest'
+import { present } from '../../src/lib/assert.ts'
+import { RequestCode } from '../../src/remoting/codes.ts'
+import { bodiesOf, quietGroup } from './scripted-requests.ts'
+
+const queue = { consumerGroup: 'readers', topic: 'Stored', queueId: 0 }
+const pull = { ...queue, queueOffset: 0, maxMsgNums: 1, commitOffset: 0, suspendTimeoutMillis: 0, subVersion: 0 }
+
+test.each([
+  { nodes: 1, restarts: false },
+  { nodes: 1, restarts: true },
+  { nodes: 3, restarts: false },
+  { nodes: 3, restarts: true },
+])(
+  'with all $nodes disks full, reads continue and sends fail with "disk full" (leader restarts: $restarts)',
+  { timeout: 60_000 },
+  async ({ nodes, restarts }) => {
+    const { cluster, ask, send, wait } = await quietGroup({ nodes })
+    const read = async (machine = cluster.machines[0]): Promise<string[]> =>
+      bodiesOf(await ask(RequestCode.PULL_MESSAGE, { ...pull, sysFlag: 4, subscription: '*' }, undefined, machine))
+    expect((await send('Stored', 'kept')).code).toBe(0)
+    // The node sets up its space reserve meanwhile.
+    await wait(3_000)
+    expect(await read()).toEqual(['kept'])
+
+    const leader = present(cluster.leader, 'a leader')
+    for (const { disk } of cluster.machines) disk.faults.capacityBytes = disk.usedBytes
+    const large = 'x'.repeat(20_000)
+    // The first sends may fit into space that was preallocated or released.
+    const sendUntilFull = async (): Promise<void> => {
+      while ((await send('Stored', large, leader).catch(() => undefined))?.code === 0);
+    }
+    await sendUntilFull()
+    if (restarts) {
+      cluster.kill(leader)
+      cluster.boot(leader)
+      await wait(5_000)
+      await sendUntilFull()
+    }
+    await wait(10_000)
+    for (const machine of cluster.machines) {
+      expect((await send('Stored', large, machine)).remark).toMatch(/disk full/)
+      expect(await read(machine)).toEqual(['kept'])
+      const end = await ask(RequestCode.GET_MAX_OFFSET, queue, undefined, machine)
+      expect(Number(end.fields.get('offset'))).toBeGreaterThan(0)
+    }
+
+    for (const { disk } of cluster.machines) disk.faults.capacityBytes = Infinity
+    await wait(15_000)
+    expect((await send('Stored', large)).code).toBe(0)
+  },
+)
