@@ -1,4 +1,4 @@
-// Several messages in one request: they are stored together, at places one after the other, or not at all.
+// Sends a batch: the messages are stored atomically at consecutive offsets.
 // npm start; node examples/batch.mjs [namesrv]
 import process from 'node:process'
 import { Producer, PullConsumer } from 'raftmq/client'
@@ -10,8 +10,8 @@ const producer = new Producer({ namesrv, group: 'example-tills' })
 await producer.start()
 const items = ['bread', 'milk', 'salt']
 const results = await producer.sendBatch(items.map((item) => ({ topic, body: item, keys: 'receipt-1' })))
-const places = results.map(({ queueOffset }) => queueOffset - results[0].queueOffset)
-console.log(`stored at: ${places.join(', ')} behind the first`)
+const offsets = results.map(({ queueOffset }) => queueOffset - results[0].queueOffset)
+console.log(`relative offsets: ${offsets.join(', ')}`)
 await producer.close()
 
 const consumer = new PullConsumer({ namesrv, group: 'example-books', from: 'first' }).subscribe(topic)

@@ -1,4 +1,4 @@
-// Every member of the group takes every message, and keeps in a file of its own how far it is.
+// Broadcast consumption: every member receives every message and stores its offsets in a local file.
 // npm start; node examples/broadcast.mjs [namesrv]
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -14,15 +14,15 @@ await producer.start()
 await producer.send({ topic, body: 'language=de' })
 await producer.close()
 
-// An application keeps the file where it survives a restart.
-const folder = mkdtempSync(join(tmpdir(), 'example-broadcast-'))
+// A real application would use a persistent path.
+const directory = mkdtempSync(join(tmpdir(), 'example-broadcast-'))
 for (const name of ['kitchen', 'office']) {
   const options = { namesrv, group: 'example-displays', model: 'broadcast', from: 'first' }
-  const consumer = new PushConsumer({ ...options, offsetFile: join(folder, `${name}.json`) }).subscribe(topic)
+  const consumer = new PushConsumer({ ...options, offsetFile: join(directory, `${name}.json`) }).subscribe(topic)
   for await (const message of consumer) {
     console.log(`${name}: ${message.body.toString()}`)
     break
   }
   await consumer.close()
 }
-rmSync(folder, { recursive: true })
+rmSync(directory, { recursive: true })

@@ -1,4 +1,4 @@
-// Messages in order that count as consumed only when the program says so, several at once: as the rows of one transaction of a database.
+// Manual commit: ordered messages are committed or rolled back together, like the rows of a database transaction.
 // npm start; node examples/commit.mjs [namesrv]
 import process from 'node:process'
 import { Producer, PushConsumer } from 'raftmq/client'
@@ -24,7 +24,7 @@ await consumer.run((message, context) => {
     console.log(`not saved: ${sum}`)
     isDiskFull = false
     sum = saved
-    // All since the last commit comes again, in order.
+    // Redelivers every message since the last commit, in order.
     context.rollback()
   } else {
     console.log(`saved: ${sum}`)

@@ -1,4 +1,4 @@
-// Messages for a time of their own, and one that is taken back.
+// Schedules messages for later delivery and recalls one of them.
 // npm start; node examples/delay.mjs [namesrv]
 import process from 'node:process'
 import { Producer, PushConsumer } from 'raftmq/client'
@@ -9,7 +9,7 @@ const topic = 'ExampleReminders'
 const producer = new Producer({ namesrv, group: 'example-reminders' })
 await producer.start()
 await producer.send({ topic, body: 'in two seconds', delayMs: 2_000 })
-await producer.send({ topic, body: 'at a time', deliverAt: new Date(Date.now() + 1_000) })
+await producer.send({ topic, body: 'at a fixed time', deliverAt: new Date(Date.now() + 1_000) })
 const { recallHandle } = await producer.send({ topic, body: 'never', delayMs: 1_500 })
 await producer.recall({ topic, recallHandle })
 

@@ -1,4 +1,4 @@
-// Only some of the messages: by tag, and by SQL over properties (enablePropertyFilter, on in a local cluster).
+// Filters by tag and by SQL expression. SQL needs enablePropertyFilter, which the local cluster enables.
 // npm start; node examples/filter.mjs [namesrv]
 import process from 'node:process'
 import { Producer, PushConsumer, sql, tag } from 'raftmq/client'

@@ -1,4 +1,4 @@
-// A message is found again: by its key, by its id, and by its place in its queue (`raftmq message`).
+// Looks up a message by key, by ID and by queue offset, like `raftmq message`.
 // npm start; node examples/find.mjs [namesrv]
 import process from 'node:process'
 import { AdminConnection, Messages, Producer } from 'raftmq/client'
@@ -15,9 +15,9 @@ await producer.close()
 const admin = new AdminConnection({ namesrv })
 const messages = new Messages(admin)
 let byKey = []
-// Keys are found once they are indexed.
+// Keys are indexed asynchronously.
 while (byKey.length === 0) byKey = await messages.byKey({ topic, key })
 console.log(`by key: ${byKey[0].body.toString()}`)
 console.log(`by id: ${(await messages.byId(messageId, topic)).body.toString()}`)
-console.log(`by place: ${(await messages.at(queue, queueOffset)).body.toString()}`)
+console.log(`by offset: ${(await messages.byOffset(queue, queueOffset)).body.toString()}`)
 admin.close()

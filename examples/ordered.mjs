@@ -1,4 +1,4 @@
-// Messages with one key stay in order.
+// Messages with the same sharding key are consumed in order.
 // npm start; node examples/ordered.mjs [namesrv]
 import process from 'node:process'
 import { Producer, PushConsumer } from 'raftmq/client'

@@ -1,4 +1,4 @@
-// While what handlers need is away the consumer takes nothing: its messages wait, and do not fail one after the other.
+// Pauses consumption while a dependency is down, so that messages do not exhaust their retries.
 // npm start; node examples/pause.mjs [namesrv]
 import process from 'node:process'
 import { Producer, PushConsumer } from 'raftmq/client'
@@ -10,21 +10,21 @@ const producer = new Producer({ namesrv, group: 'example-shelves' })
 await producer.start()
 for (const body of ['1', '2', '3']) await producer.send({ topic, body })
 
-// Stands for a database that is away.
-let isThere = false
+// Simulates a database outage.
+let isAvailable = false
 let saved = 0
 let finish
 const finished = new Promise((resolve) => (finish = resolve))
 const consumer = new PushConsumer({ namesrv, group: 'example-stock', from: 'first' }).subscribe(topic)
 await consumer.run((message, context) => {
-  if (!isThere) {
+  if (!isAvailable) {
     console.log('no database: paused')
     consumer.pause()
     setTimeout(() => {
-      isThere = true
+      isAvailable = true
       consumer.resume()
     }, 100)
-    // The one that found out comes again after a second.
+    // Retry this message after one second.
     context.delayLevel = 1
     throw new Error('no database')
   }

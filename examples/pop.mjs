@@ -1,4 +1,4 @@
-// Consumers without queues of their own: the broker keeps track of every message.
+// POP consumption: the broker tracks each message, and consumers do not own queues.
 // npm start; node examples/pop.mjs [namesrv]
 import process from 'node:process'
 import { PopConsumer, Producer } from 'raftmq/client'

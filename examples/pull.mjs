@@ -1,4 +1,4 @@
-// A program that takes messages at its own pace: it polls, seeks and commits.
+// Polls, seeks and commits with a pull consumer.
 // npm start; node examples/pull.mjs [namesrv]
 import process from 'node:process'
 import { Producer, PullConsumer } from 'raftmq/client'
@@ -16,7 +16,7 @@ const readings = []
 while (readings.length < 3) readings.push(...(await consumer.poll({ timeoutMs: 1_000 })))
 for (const message of readings) console.log(`read: ${message.body.toString()}`)
 
-// Once more from the second one on.
+// Replay from the second message.
 await consumer.seek(readings[1], readings[1].queueOffset)
 for (const message of await consumer.poll()) console.log(`again: ${message.body.toString()}`)
 await consumer.commit()

@@ -1,4 +1,4 @@
-// A handler that fails gets its message again later; what fails too often is kept with the dead letters, and sent again once it can work.
+// A failing message is retried, moved to the dead-letter topic, and resent once the problem is fixed.
 // npm start; node examples/retry.mjs [namesrv]
 import process from 'node:process'
 import { AdminConnection, DeadLetters, Producer, PushConsumer } from 'raftmq/client'
@@ -11,14 +11,14 @@ const producer = new Producer({ namesrv, group: 'example-invoices' })
 await producer.start()
 await producer.send({ topic, body: 'invoice 7' })
 
-let isPaperThere = false
+let hasPaper = false
 const consumer = new PushConsumer({ namesrv, group, from: 'first', maxReconsumeTimes: 1 }).subscribe(topic)
 let finish
 const printed = new Promise((resolve) => (finish = resolve))
 await consumer.run((message, context) => {
-  if (isPaperThere) return finish(message.body.toString())
+  if (hasPaper) return finish(message.body.toString())
   console.log(`no paper, after ${context.deliveries} deliveries`)
-  // RocketMQ's first level, a second. Without it the pauses grow, from ten seconds on.
+  // Delay level 1 is one second. By default, delays start at ten seconds and grow.
   context.delayLevel = 1
   throw new Error('no paper')
 })
@@ -31,9 +31,9 @@ const waiting = async () => {
 }
 let letter
 while (letter === undefined) letter = await waiting()
-console.log(`a dead letter of ${letter.topic}: ${letter.message.body.toString()}`)
+console.log(`dead letter from ${letter.topic}: ${letter.message.body.toString()}`)
 
-isPaperThere = true
+hasPaper = true
 await deadLetters.resend((message) => producer.send(message))
 console.log(`printed: ${await printed}`)
 admin.close()

@@ -1,4 +1,4 @@
-// A slow consumer holds no more than it said, and finishes what it began when it closes; the next one has the rest.
+// Graceful shutdown: a closing consumer finishes its running handlers, and its successor receives the rest.
 // npm start; node examples/shutdown.mjs [namesrv]
 import process from 'node:process'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -13,23 +13,23 @@ await producer.start()
 await producer.sendBatch(Array.from({ length: sent }, (_, at) => ({ topic, body: `box ${at}` })))
 await producer.close()
 
-// Pulling of a queue pauses at either limit, until handlers have made room.
+// Pulling from a queue pauses while either buffer limit is reached.
 const options = { namesrv, group: 'example-packers', from: 'first', maxMessagesPerQueue: 8, maxBytesPerQueue: 65_536 }
 const consumer = new PushConsumer({ ...options, concurrency: 2, closeTimeoutMs: 5_000 }).subscribe(topic)
 const packed = new Set()
-let begun = 0
+let started = 0
 let stop
 const stopped = new Promise((resolve) => (stop = resolve))
 await consumer.run(async (message) => {
-  begun += 1
-  if (begun === 5) stop()
+  started += 1
+  if (started === 5) stop()
   await sleep(50)
   packed.add(message.body.toString())
 })
 await stopped
-// In a program: process.once('SIGTERM', () => consumer.close())
+// In an application: process.once('SIGTERM', () => consumer.close())
 await consumer.close()
-console.log(`closed: ${begun - packed.size} handlers were cut off`)
+console.log(`closed: ${started - packed.size} handlers interrupted`)
 
 const next = new PushConsumer(options).subscribe(topic)
 await new Promise((resolve) => {

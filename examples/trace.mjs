@@ -1,4 +1,4 @@
-// What became of a message: who sent it, who handled it (RocketMQ's message trace; `raftmq message trace`, `mqadmin queryMsgTraceById`).
+// Reads a message's trace, like `raftmq message trace` and `mqadmin queryMsgTraceById`.
 // npm start; node examples/trace.mjs [namesrv]
 import process from 'node:process'
 import { AdminConnection, Producer, PushConsumer, traceOf } from 'raftmq/client'
@@ -20,7 +20,7 @@ await producer.close()
 
 const admin = new AdminConnection({ namesrv })
 let events = []
-// The rows are found once they are indexed.
+// Trace records are indexed asynchronously.
 while (events.length < 3) events = await traceOf(admin, messageId)
-for (const { what, group, isSuccess } of events) console.log(`${what}: ${group}${isSuccess ? ', well' : ''}`)
+for (const { type, group, isSuccess } of events) console.log(`${type}: ${group}${isSuccess ? ', ok' : ''}`)
 admin.close()

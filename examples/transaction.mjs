@@ -1,17 +1,17 @@
-// A message that is delivered if, and only if, something else succeeded.
+// A transactional message is delivered only if the local transaction commits.
 // npm start; node examples/transaction.mjs [namesrv]
 import process from 'node:process'
 import { PushConsumer, TransactionProducer } from 'raftmq/client'
 
 const namesrv = process.argv[2] ?? '127.0.0.1:9876'
 const topic = 'ExamplePayments'
-// Stands for a database: what was paid.
+// Simulates a database of paid orders.
 const paid = new Set()
 
 const producer = new TransactionProducer({
   namesrv,
   group: 'example-payments',
-  // Asked for what was left open, here or in another process of the group: only what both can see counts.
+  // Resolves undecided transactions. It may run in any producer of the group, so it must read shared state.
   check: (message) => (paid.has(message.body.toString()) ? 'commit' : 'rollback'),
 })
 await producer.start()

@@ -1,4 +1,4 @@
-// Payloads with a type: JSON that is checked on its way in.
+// Sends and receives typed JSON payloads, validated on receipt.
 // npm start; node examples/typed.mjs [namesrv]
 import process from 'node:process'
 import { json, Producer, PushConsumer, TypedTopic } from 'raftmq/client'
@@ -6,7 +6,7 @@ import { json, Producer, PushConsumer, TypedTopic } from 'raftmq/client'
 const namesrv = process.argv[2] ?? '127.0.0.1:9876'
 
 function payment(value) {
-  if (typeof value?.amount !== 'number') throw new Error('a payment has an amount')
+  if (typeof value?.amount !== 'number') throw new Error('amount must be a number')
   return value
 }
 const payments = new TypedTopic('ExampleTypedPayments', json(payment))

@@ -1,6 +1,6 @@
 /**
- * RaftMQ in the caller's process: a whole cluster for test suites and tools. Producers and consumers are in
- * `raftmq/client`, the Raft core alone in `raftmq/raft`.
+ * Runs a RaftMQ cluster in the current process, for tests and tools. Producers and consumers are exported by
+ * `raftmq/client`, and the Raft core by `raftmq/raft`.
  */
 export { startCluster } from './cluster/in-process-cluster.ts'
 export type { ClusterNode } from './cluster/cluster-node.ts'

@@ -66,7 +66,7 @@ export class Pops implements Feature {
   }
 
   fault(): string | undefined {
-    return this.#ledger.broken((id) => this.sends.all.get(id)?.mayBeTwice === false)
+    return this.#ledger.broken((id) => this.sends.all.get(id)?.mayBeDuplicate === false)
   }
 
   async close(): Promise<void> {

@@ -10,7 +10,7 @@ export interface SendsDeps extends Pick<FeatureDeps, 'random' | 'tell'> {
   /** Each sends one message after the other. */
   readonly lanes: number
   /** Resolves with the answer. */
-  readonly send: (id: string, lane: number) => Promise<Pick<SentMessage, 'mayBeTwice'>>
+  readonly send: (id: string, lane: number) => Promise<Pick<SentMessage, 'mayBeDuplicate'>>
 }
 
 const LONGEST_PAUSE_MS = 100
@@ -74,11 +74,11 @@ export class Sends {
     const { tell, send } = this.#deps
     tell(`${id} is sent`)
     try {
-      const { mayBeTwice } = await send(id, lane)
-      this.#all.set(id, { isLasting: true, mayBeTwice })
-      tell(`${id} is acknowledged${mayBeTwice ? ', and may lie twice' : ''}`)
+      const { mayBeDuplicate } = await send(id, lane)
+      this.#all.set(id, { isLasting: true, mayBeDuplicate })
+      tell(`${id} is acknowledged${mayBeDuplicate ? ', and may lie twice' : ''}`)
     } catch (error) {
-      this.#all.set(id, { isLasting: false, mayBeTwice: true })
+      this.#all.set(id, { isLasting: false, mayBeDuplicate: true })
       tell(`${id} is not acknowledged: ${errorCode(error)}`)
     }
   }

@@ -19,7 +19,7 @@ async function change(scene: Scene, what: GroupChange): Promise<void> {
 
 async function grow(scene: Scene): Promise<FaultyNode> {
   const node = await scene.cluster.add()
-  await change(scene, { change: 'add', id: node.id, place: `127.0.0.1:${node.plan.ports.peer}` })
+  await change(scene, { change: 'add', id: node.id, peerAddress: `127.0.0.1:${node.plan.ports.peer}` })
   await change(scene, { change: 'promote', id: node.id })
   return node
 }
@@ -71,7 +71,7 @@ export const memberScenarios: readonly Scenario[] = [
       scene.note(`kill -9 ${dead.id}`)
       await dead.kill()
       const node = await scene.cluster.add()
-      await change(scene, { change: 'add', id: node.id, place: `127.0.0.1:${node.plan.ports.peer}` })
+      await change(scene, { change: 'add', id: node.id, peerAddress: `127.0.0.1:${node.plan.ports.peer}` })
       await change(scene, { change: 'replace', id: dead.id, by: node.id })
       dead.isGone = true
       dead.start()
@@ -90,8 +90,8 @@ export const memberScenarios: readonly Scenario[] = [
       'A leader that is killed at each step of a change leaves a group that finishes or drops it, and loses nothing.',
     fault: async (scene) => {
       const node = await scene.cluster.add()
-      const place = `127.0.0.1:${node.plan.ports.peer}`
-      await whileLeaderDies(scene, () => change(scene, { change: 'add', id: node.id, place }))
+      const peerAddress = `127.0.0.1:${node.plan.ports.peer}`
+      await whileLeaderDies(scene, () => change(scene, { change: 'add', id: node.id, peerAddress }))
       await scene.cluster.led()
       await whileLeaderDies(scene, () => change(scene, { change: 'promote', id: node.id }))
       const old = present(

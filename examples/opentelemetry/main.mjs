@@ -1,11 +1,11 @@
-// One trace from an order, over the message, to what its handler does, with the OpenTelemetry that a program has anyway.
-// npm start; in this folder: npm install && npm start [namesrv]
+// Propagates an OpenTelemetry trace from a producer to its consumers.
+// npm start; then, in this directory: npm install && npm start [namesrv]
 import process from 'node:process'
 import { SpanKind, trace } from '@opentelemetry/api'
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-node'
 import { Producer, PullConsumer, PushConsumer } from 'raftmq/client'
 
-// A program would export to its collector.
+// A real application would export to a collector.
 const exporter = new InMemorySpanExporter()
 const provider = new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] })
 provider.register()
@@ -21,7 +21,7 @@ await tracer.startActiveSpan('order', async (span) => {
   span.end()
 })
 
-// A handler runs inside the span of its message: whatever it begins is a child of it.
+// Handlers run in the message's span, so spans started there become its children.
 const consumer = new PushConsumer({ namesrv, group: 'example-bakery', from: 'first' }).subscribe(topic)
 let finish
 const finished = new Promise((resolve) => (finish = resolve))
@@ -32,12 +32,12 @@ await consumer.run(() => {
 await finished
 await consumer.close()
 
-// Who takes messages at a pace of its own says what belongs to which.
+// With polling, activate each message's span explicitly.
 const auditor = new PullConsumer({ namesrv, group: 'example-audit', from: 'first' }).subscribe(topic)
 let messages = []
 while (messages.length === 0) messages = await auditor.poll()
 for (const message of messages) {
-  auditor.within(message, () => tracer.startActiveSpan('audit', (span) => span.end()))
+  auditor.withSpan(message, () => tracer.startActiveSpan('audit', (span) => span.end()))
 }
 await auditor.commit()
 await auditor.close()

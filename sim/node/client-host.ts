@@ -1,6 +1,6 @@
 /** The machine that all clients of a run are on: its clock, its connections, and requests to any node of the group. */
 import { Admin } from '../../src/client/admin/admin.ts'
-import type { Invoke } from '../../src/client/core/broker-api.ts'
+import type { Invoke } from '../../src/client/core/broker-client.ts'
 import type { ClientOptions } from '../../src/client/core/options.ts'
 import { PushConsumer } from '../../src/client/consumer/push-consumer.ts'
 import type { ProducerOptions } from '../../src/client/producer/producer-options.ts'

@@ -17,7 +17,7 @@ const SMALL_BYTES = 200
 const LARGE_BYTES = 3000
 /** A send that certainly stored nothing. */
 const CERTAIN = new Set([
-  'CLIENT_REFUSED',
+  'CLIENT_REJECTED',
   'CLIENT_OVERLOADED',
   'CLIENT_NO_LEADER',
   'CLIENT_NO_ROUTE',
@@ -42,7 +42,7 @@ export class Messages {
     this.#producer = new Producer({
       ...host.producing('writers'),
       sendTimeoutMs: 4000,
-      retryUndecided: host.random.next() < 0.7,
+      retryUnknownOutcome: host.random.next() < 0.7,
     })
   }
 
@@ -77,8 +77,8 @@ export class Messages {
     const begun = copies.began(id)
     try {
       const result = await this.#producer.send({ topic: TOPIC, body: bodyOf(id) })
-      const { queue, queueOffset, mayBeTwice } = result
-      sent.mayBeTwice = mayBeTwice
+      const { queue, queueOffset, mayBeDuplicate } = result
+      sent.mayBeTwice = mayBeDuplicate
       this.#cluster.note(`${id} is acknowledged at ${queue.queueId}/${queueOffset}`)
       this.#cluster.guard(() => {
         ledger.acked(sent, `${queue.topic}/${queue.queueId}`, queueOffset, nowMs())

@@ -69,7 +69,7 @@ export class Operator {
     const voters = there.map(({ id }) => id)
     // Whoever does not answer is told again, as by a person.
     for (const machine of there)
-      void this.#host.patiently(() => this.#host.admin.acceptDoubt(addressOf(machine), voters))
+      void this.#host.patiently(() => this.#host.admin.acceptUntrustedVotes(addressOf(machine), voters))
   }
 
   /** One more voter. */
@@ -109,7 +109,7 @@ export class Operator {
     if (isFull || machines.length >= this.#machinesMax) return undefined
     const machine = this.#cluster.addMachine()
     this.#cluster.boot(machine)
-    const isAdded = await this.#change({ change: 'add', id: machine.id, place: `${machine.host}:${PEER_PORT}` })
+    const isAdded = await this.#change({ change: 'add', id: machine.id, peerAddress: `${machine.host}:${PEER_PORT}` })
     return isAdded ? machine : undefined
   }
 

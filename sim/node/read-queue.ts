@@ -1,5 +1,5 @@
 /** A queue from its beginning to its end, as one node serves it to whoever asks that very node. */
-import { pull, type PullAnswer } from '../../src/client/core/broker-api.ts'
+import { pull, type PullResponse } from '../../src/client/core/broker-client.ts'
 import { receivedMessages, type ReceivedMessage } from '../../src/client/core/received-message.ts'
 import { subscriptionOf } from '../../src/client/core/subscription.ts'
 import { errorCode } from '../../src/lib/errors.ts'
@@ -14,7 +14,7 @@ export interface Queue {
 
 /** Damage is being repaired, or the connection was to a process that is gone. */
 const mayPass: ReadonlySet<string> = new Set([
-  'CLIENT_REFUSED',
+  'CLIENT_REJECTED',
   'REMOTING_CONNECTION_CLOSED',
   'REMOTING_CONNECT_FAILED',
   'REMOTING_TIMEOUT',
@@ -67,7 +67,7 @@ async function pullFrom(
   machine: Machine,
   { topic, queueId }: Queue,
   queueOffset: number,
-): Promise<PullAnswer | undefined> {
+): Promise<PullResponse | undefined> {
   const request = {
     group: 'auditors',
     queue: { topic, brokerName: BROKER, queueId },

@@ -233,7 +233,7 @@ class InProcessCluster implements Cluster {
     this.#lastId.set(broker, last + 1)
     const member = new Member(plan)
     await this.#withAdmin((admin) =>
-      admin.changeMembers(broker, { change: 'add', id: plan.id, place: `${HOST}:${peer}` }),
+      admin.changeMembers(broker, { change: 'add', id: plan.id, peerAddress: `${HOST}:${peer}` }),
     )
     this.#members = [...this.#members, member]
     await this.#run(member)

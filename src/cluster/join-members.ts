@@ -65,7 +65,7 @@ export class Joining {
       for (const { id, ports } of plans.filter((plan) => plan.broker === broker && !done.includes(plan.id))) {
         if (this.#isStopped) return true
         name = `${broker} ${id}`
-        await this.#admin.changeMembers(broker, { change: 'add', id, place: `${HOST}:${ports.peer}` })
+        await this.#admin.changeMembers(broker, { change: 'add', id, peerAddress: `${HOST}:${ports.peer}` })
         await this.#admin.changeMembers(broker, { change: 'promote', id })
         say(`${name} joined its group`)
       }

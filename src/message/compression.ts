@@ -76,7 +76,7 @@ export function restoreBody(body: Buffer, sysFlag: number, maxBytes: number): Bu
   return restored
 }
 
-export const compressionTypes: readonly string[] = Object.keys(codecs)
+export const compressionTypes: readonly CompressionType[] = ['lz4', 'zstd', 'zlib']
 
 /** Whether the codec for `type` can be loaded. */
 export function isCompressionSupported(type: CompressionType): boolean {

@@ -84,5 +84,5 @@ test('authenticates with the credentials from the environment', { timeout: 30_00
   expect((await as('sender', 'p', ['produce', '-t', 'lines'], 'one\n')).error).toContain('no permission')
   await root('acl', 'set', 'sender', 'Topic:lines', '--actions', 'Pub,Create')
   expect((await as('sender', 'p', ['produce', '-t', 'lines'], 'one\n')).notes).toContain('1 message')
-  expect((await as('sender', '', ['user', 'list'])).error).toContain('accessKey and secretKey: one needs the other')
+  expect((await as('sender', '', ['user', 'list'])).error).toContain('accessKey and secretKey must be set together')
 })

@@ -147,7 +147,7 @@ describe('group', () => {
     )
     const queue = ['--broker', 'broker-a', '--queue', '0']
     expect((await run('group', 'reset', 'mover', '-t', 'G', '--to', '99', ...queue)).error).toMatch(
-      /^refused with code 1: .*99 not in consume queue range/,
+      /^request rejected with SYSTEM_ERROR: .*99 not in consume queue range/,
     )
   })
 })
@@ -191,7 +191,7 @@ describe('dlq', () => {
     expect((await run('dlq', 'list', '-g', 'careful')).out).toBe('careful has no dead letters\n')
     expect((await run('dlq', 'resend', '-g', 'careful')).notes).toBe('resent 0 messages to group careful\n')
     expect((await run('dlq', 'resend', '-g', 'careful', '--id', 'X')).error).toBe(
-      'X is not among the dead letters of careful',
+      'message X is not a dead letter of group careful',
     )
   })
 })
@@ -220,27 +220,32 @@ describe('import', () => {
     const words = ['import', ...paths, '--broker', 'broker-a']
     const rows = await json(...words)
     expect(rows).toEqual([
-      { kind: 'topic', name: '%RETRY%old', result: 'skipped', detail: 'it is made when its group needs it' },
+      { kind: 'topic', name: '%RETRY%old', result: 'skipped', detail: 'created on demand for its group' },
       { kind: 'topic', name: 'Compacted', result: 'skipped', detail: 'compaction is not supported' },
       { kind: 'topic', name: 'Moved', result: 'changed', detail: '2 queues, perm 6, ordered, message.type=NORMAL' },
       {
         kind: 'topic',
         name: 'RMQ_SYS_ROCKSDB_TRANS_HALF_TOPIC',
         result: 'skipped',
-        detail: 'brokers make it themselves',
+        detail: 'system topic',
       },
-      { kind: 'topic', name: 'TBW102', result: 'skipped', detail: 'brokers make it themselves' },
-      { kind: 'group', name: 'TOOLS_CONSUMER', result: 'skipped', detail: 'brokers know it by themselves' },
-      { kind: 'group', name: 'old', result: 'made', detail: '5 redeliveries' },
-      { kind: 'offset', name: 'old Gone/0', result: 'skipped', detail: 'there is no such topic here' },
-      { kind: 'offset', name: ' Moved/0', result: 'skipped', detail: 'that is no topic@group' },
-      { kind: 'offset', name: 'old Moved/0', result: 'made', detail: '1' },
-      { kind: 'offset', name: 'old Moved/1', result: 'made', detail: '0: the messages up to 900 are not here' },
-      { kind: 'offset', name: 'old Moved/7', result: 'skipped', detail: 'the topic has 2 queues here' },
+      { kind: 'topic', name: 'TBW102', result: 'skipped', detail: 'system topic' },
+      { kind: 'group', name: 'TOOLS_CONSUMER', result: 'skipped', detail: 'system group' },
+      { kind: 'group', name: 'old', result: 'created', detail: '5 redeliveries' },
+      { kind: 'offset', name: 'old Gone/0', result: 'skipped', detail: 'topic does not exist' },
+      { kind: 'offset', name: ' Moved/0', result: 'skipped', detail: 'invalid topic@group key' },
+      { kind: 'offset', name: 'old Moved/0', result: 'created', detail: '1' },
+      {
+        kind: 'offset',
+        name: 'old Moved/1',
+        result: 'created',
+        detail: '0: messages up to offset 900 were not migrated',
+      },
+      { kind: 'offset', name: 'old Moved/7', result: 'skipped', detail: 'topic has only 2 queues' },
     ])
     const again = await run(...words)
-    expect(again.notes).toBe('0 made, 0 changed, 3 there already, 9 skipped\n')
-    expect(again.out).toMatch(/^topic {3}Moved +there already +2 queues/m)
+    expect(again.notes).toBe('0 created, 0 changed, 3 unchanged, 9 skipped\n')
+    expect(again.out).toMatch(/^topic {3}Moved +unchanged +2 queues/m)
     expect(await json('group', 'show', 'old')).toMatchObject({ lag: 0 })
   })
 
@@ -260,9 +265,13 @@ describe('import', () => {
       return Array.isArray(rows) ? rows.at(-1) : rows
     }
     const row = { kind: 'offset', name: 'late Fresh/0' }
-    expect(await offsetOf()).toEqual({ ...row, result: 'made', detail: '0: the messages up to 2 are not here' })
+    expect(await offsetOf()).toEqual({
+      ...row,
+      result: 'created',
+      detail: '0: messages up to offset 2 were not migrated',
+    })
     for (const body of ['a', 'b', 'c']) await producer.send({ topic: 'Fresh', body })
-    expect(await offsetOf()).toEqual({ ...row, result: 'skipped', detail: 'the group is at 0 here already' })
+    expect(await offsetOf()).toEqual({ ...row, result: 'skipped', detail: 'group already has offset 0' })
     expect(await json('group', 'show', 'late')).toMatchObject({ lag: 3 })
   })
 
@@ -271,12 +280,12 @@ describe('import', () => {
     for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text)
     const words = ['--broker', 'broker-a']
     expect((await run('import', join(folder, 'a.json'), ...words)).error).toMatch(
-      /a\.json is none of RocketMQ’s tables: it has no topicConfigTable, subscriptionGroupTable, offsetTable$/,
+      /a\.json is not a RocketMQ metadata file: expected one of topicConfigTable, subscriptionGroupTable, offsetTable$/,
     )
     expect((await run('import', join(folder, 'b.json'), ...words)).error).toMatch(/b\.json is no JSON$/)
     expect((await run('import', join(folder, 'none.json'), ...words)).error).toContain('no such file')
     expect((await run('import', join(folder, 'topics.json'), '--broker', 'nope')).error).toBe(
-      'there is no broker group nope',
+      'no broker group nope is registered',
     )
   })
 })
@@ -291,10 +300,10 @@ describe('export', () => {
     )
     const files = ['topics.json', 'subscriptionGroup.json', 'consumerOffset.json'].map((name) => join(dir, name))
     const { notes, out } = await run('import', ...files, '--broker', 'broker-a')
-    expect(notes).toMatch(/^0 made, 0 changed, \d+ there already, \d+ skipped\n$/)
-    expect(out).toMatch(/^topic +Exported +there already +3 queues/m)
-    expect(out).toMatch(/^group +exported +there already/m)
-    expect((await run('export', '--broker', 'nope', '--dir', dir)).error).toBe('there is no broker group nope')
+    expect(notes).toMatch(/^0 created, 0 changed, \d+ unchanged, \d+ skipped\n$/)
+    expect(out).toMatch(/^topic +Exported +unchanged +3 queues/m)
+    expect(out).toMatch(/^group +exported +unchanged/m)
+    expect((await run('export', '--broker', 'nope', '--dir', dir)).error).toBe('no broker group nope is registered')
   })
 
   test('fails if the output directory cannot be created', async () => {
@@ -330,14 +339,16 @@ describe('config', () => {
     expect((await run('config', 'show', '--broker', 'broker-a')).out).toMatch(/^transactionCheckMax=7$/m)
     expect((await run('config', 'show')).out).toMatch(/^listenPort=\d+$/m)
     expect((await run('config', 'set', '--broker', 'broker-a', 'brokerName=x')).error).toMatch(
-      /^refused with code 29: brokerName /,
+      /^request rejected with INVALID_PARAMETER: brokerName /,
     )
     expect((await run('config', 'set', '--broker', 'broker-a', 'foo=1')).error).toBe(
-      'refused with code 29: a broker has no foo',
+      'request rejected with INVALID_PARAMETER: a broker has no foo',
     )
-    expect((await run('config', 'set', 'foo=1')).error).toBe('refused with code 1: a name server has no foo')
+    expect((await run('config', 'set', 'foo=1')).error).toBe(
+      'request rejected with SYSTEM_ERROR: a name server has no foo',
+    )
     expect((await run('config', 'set', 'what')).error).toContain('It must have the form key=value.')
-    expect((await run('config', 'show', '--broker', 'nope')).error).toBe('there is no broker group nope')
+    expect((await run('config', 'show', '--broker', 'nope')).error).toBe('no broker group nope is registered')
   })
 })
 
@@ -365,7 +376,7 @@ describe('kv', () => {
     '%s fails if no name server is reachable',
     async (words) => {
       expect((await commands(['kv', ...words.split(' '), '-n', '127.0.0.1:1'])).error).toBe(
-        'no name server answers at 127.0.0.1:1: nothing listens there',
+        'cannot reach a name server at 127.0.0.1:1: connection refused',
       )
     },
   )
@@ -380,7 +391,7 @@ describe('permission', () => {
     expect((await run('permission', 'restore', '--broker', 'broker-a')).notes).toMatch(
       /^broker-a: write permission restored, \d+ topics\n$/,
     )
-    expect((await run('permission', 'wipe', '--broker', 'nope')).error).toBe('there is no broker group nope')
+    expect((await run('permission', 'wipe', '--broker', 'nope')).error).toBe('no broker group nope is registered')
   })
 })
 
@@ -400,7 +411,7 @@ describe('producers and stats', () => {
     expect(await json('stats', '-t', 'S')).toMatchObject([{ topic: 'S', group: 'readers', lag: 0 }])
     expect((await run('stats')).out).toMatch(/ in 24 h +out 24 h\n(.*\n)*S +readers +0 /)
     expect((await run('stats', '-t', 'Nowhere')).error).toBe('the topic Nowhere does not exist')
-    await producer.introduce('S')
+    await producer.register('S')
     const rows = await until('the producer', async () => {
       const found = await json('producers', '-g', 'p')
       return Array.isArray(found) && found.length > 0 && found

@@ -156,10 +156,10 @@ describe('startup checks', () => {
   test.each(commands)('%s %s fails fast if no name server is reachable', async (...words) => {
     const at = terminal()
     expect((await run([...words, '-n', '127.0.0.1:1', '-t', 'T'], at)).error).toBe(
-      'no name server answers at 127.0.0.1:1: nothing listens there',
+      'cannot reach a name server at 127.0.0.1:1: connection refused',
     )
     expect((await run([...words, '-n', 'no-such-host.invalid:1', '-t', 'T'], terminal())).error).toMatch(
-      /^no name server answers at no-such-host\.invalid:1: (no such host|the name of the host cannot be looked up now)$/,
+      /^cannot reach a name server at no-such-host\.invalid:1: (host not found|temporary DNS failure)$/,
     )
   })
 
@@ -174,7 +174,7 @@ describe('startup checks', () => {
       const fake = await clusterWithTopic()
       const broker = fake.nodes[0]?.address ?? ''
       fake.fault = (call, node) => (node === fake.nodes[0] ? { code: 3, remark: `code ${call.code}?` } : undefined)
-      expect((await run([...words, '-n', broker])).error).toBe(`${broker}: that is not a name server`)
+      expect((await run([...words, '-n', broker])).error).toBe(`${broker} is not a name server`)
     },
   )
 })
@@ -326,7 +326,7 @@ describe('topic', () => {
     const fake = await clusterWithTopic()
     expect((await run(['topic', 'create', 'a b', '-n', fake.namesrv])).error).toContain('illegal characters')
     expect((await run(['topic', 'create', 'A', '--broker', 'nope', '-n', fake.namesrv])).error).toBe(
-      'there is no broker group nope',
+      'no broker group nope is registered',
     )
   })
 })
@@ -356,7 +356,7 @@ describe('transfer-leader', () => {
     const fake = await clusterWithTopic()
     const at = ['transfer-leader', '-n', fake.namesrv, '--broker', 'broker-a', '--to']
     expect((await run([...at, 'n1'])).notes).toMatch(/^broker-a: leadership transferred to n1 in \d+ ms\n$/)
-    expect((await run([...at, 'n9'])).error).toBe('refused with code 1: no node n9')
+    expect((await run([...at, 'n9'])).error).toBe('request rejected with SYSTEM_ERROR: no node n9')
     expect(fake.transfers).toEqual(['n1', 'n9'])
   })
 })

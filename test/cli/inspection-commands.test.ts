@@ -72,7 +72,9 @@ describe('group clients', () => {
 
   test('reports a group or client that is not connected', async () => {
     expect((await run('group', 'clients', 'idle')).notes).toBe('group idle has no connected clients\n')
-    expect((await run('group', 'clients', 'nobody', '--client', 'c')).error).toBe('c is not connected as nobody')
+    expect((await run('group', 'clients', 'nobody', '--client', 'c')).error).toBe(
+      'client c is not connected to group nobody',
+    )
   })
 })
 
@@ -106,10 +108,14 @@ describe('group config and mode', () => {
     )
     expect((await run('group', 'set', 'kept', 'consumeEnable=1')).error).toBe('consumeEnable: 1 is no true or false')
     expect((await run('group', 'set', 'kept', 'what')).error).toContain('It must have the form key=value.')
-    expect((await run('group', 'set', 'nobody', 'retryMaxTimes=1')).error).toMatch(/^refused with code 26: /)
-    expect((await run('group', 'config', 'nobody')).error).toMatch(/^refused with code 26: /)
+    expect((await run('group', 'set', 'nobody', 'retryMaxTimes=1')).error).toMatch(
+      /^request rejected with SUBSCRIPTION_GROUP_NOT_EXIST: /,
+    )
+    expect((await run('group', 'config', 'nobody')).error).toMatch(
+      /^request rejected with SUBSCRIPTION_GROUP_NOT_EXIST: /,
+    )
     const words = ['group', 'mode', 'popping', '-t', 'Nowhere', '--mode', 'pop']
-    expect((await run(...words)).error).toBe('refused with code 17: topic[Nowhere] not exist')
+    expect((await run(...words)).error).toBe('request rejected with TOPIC_NOT_EXIST: topic[Nowhere] not exist')
   })
 })
 
@@ -126,7 +132,7 @@ describe('group lag', () => {
     expect((await run(...lags, '--min-lag', '1000')).notes).toBe(
       'no consumer groups with a lag of at least 1000 on broker-a\n',
     )
-    expect((await run('group', 'lag', '--broker', 'nope')).error).toBe('there is no broker group nope')
+    expect((await run('group', 'lag', '--broker', 'nope')).error).toBe('no broker group nope is registered')
   })
 })
 
@@ -167,7 +173,7 @@ describe('topic', () => {
     expect((await run('topic', 'order', 'O', '--delete')).notes).toBe('O has no fixed queue layout\n')
     expect(await json('topic', 'order', 'O')).toEqual({ topic: 'O', queues: null })
     expect((await run('topic', 'order', 'O', '--set', 'many')).error).toBe(
-      'many is not of the form broker-a:4;broker-b:4',
+      'queues must have the form broker-a:4;broker-b:4, got many',
     )
     expect((await run('topic', 'order', 'O', '--set', 'a:1', '--delete')).error).toContain(
       '--set and --delete cannot be used together',
@@ -266,9 +272,11 @@ describe('queue', () => {
   })
 
   test('rejects an unknown topic or broker group', async () => {
-    expect((await run('queue', '-t', 'Nowhere', ...at)).error).toMatch(/^refused with code 1: 0@Nowhere is not exist/)
+    expect((await run('queue', '-t', 'Nowhere', ...at)).error).toMatch(
+      /^request rejected with SYSTEM_ERROR: 0@Nowhere is not exist/,
+    )
     expect((await run('queue', '-t', 'Q', '--broker', 'nope', '--queue', '0')).error).toBe(
-      'there is no broker group nope',
+      'no broker group nope is registered',
     )
   })
 })
@@ -296,7 +304,7 @@ describe('probe', () => {
     expect((await run('probe', '--cluster', 'nope')).error).toBe('there is no cluster nope')
     await run('topic', 'create', 'Later', '--queues', '1', '--type', 'DELAY')
     const { out, error } = await run('probe', '-t', 'Later', '--count', '1')
-    expect(out).toContain('refused with code 13')
+    expect(out).toContain('request rejected with MESSAGE_ILLEGAL')
     expect(error).toBe('1 of 1 sends failed')
   })
 })
@@ -343,10 +351,7 @@ describe('message trace', () => {
     await recalling.close()
     expect(await told(committed.messageId)).toMatchObject([{ event: 'sent' }, { event: 'committed', group: 'tx' }])
     expect(await told(rolledBack.messageId)).toMatchObject([{ event: 'sent' }, { event: 'rolled back', group: 'tx' }])
-    expect(await told(messageId)).toMatchObject([
-      { event: 'sent' },
-      { event: 'taken back', group: 'r', isSuccess: true },
-    ])
+    expect(await told(messageId)).toMatchObject([{ event: 'sent' }, { event: 'recalled', group: 'r', isSuccess: true }])
   })
 
   test('includes the handling of popped messages', async () => {
@@ -359,8 +364,8 @@ describe('message trace', () => {
     await until('the message', () => count === 1)
     await consumer.close()
     expect(await told(messageId)).toMatchObject([
-      { event: 'handler began', group: 'popped', redeliveries: 0 },
-      { event: 'handler ended', group: 'popped', isSuccess: true },
+      { event: 'consume started', group: 'popped', redeliveries: 0 },
+      { event: 'consume finished', group: 'popped', isSuccess: true },
     ])
   })
 })

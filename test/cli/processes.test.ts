@@ -339,7 +339,7 @@ test('a command that retries eventually reports the unreachable name server', as
   const nowhere = `127.0.0.1:${await freePorts(1)}`
   const run = raftmq('member', 'list', '--broker', 'broker-a', '-n', nowhere)
   expect(await run.exit).toBe(1)
-  expect(run.errors()).toContain(`raftmq: no name server answers at ${nowhere}`)
+  expect(run.errors()).toContain(`raftmq: cannot reach a name server at ${nowhere}`)
 }, 60_000)
 
 test('the client loads native addons lazily', async () => {

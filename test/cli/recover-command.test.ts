@@ -26,7 +26,7 @@ beforeEach(async () => {
   })
   cluster.fault = (call, node) => {
     if (call.code !== RaftmqCode.ACCEPT_DOUBT) return undefined
-    if (broken.includes(node)) return 'cut'
+    if (broken.includes(node)) return 'disconnect'
     told.push(node)
     deciding.add(call.fields.get('voters'))
     return { code: 0 }

@@ -6,7 +6,7 @@ import { expect, test } from 'vitest'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 
 const root = fileURLToPath(new URL('../../', import.meta.url))
-/** The one that a tool of `npm run check` brings: as most programs have it, and not as the sources are checked by. */
+/** TypeScript 5, installed as a transitive dependency. Most applications use it, unlike this repository. */
 const typescript5 = join(root, 'node_modules/@arethetypeswrong/core/node_modules/typescript/bin/tsc')
 
 const sample = `
@@ -19,14 +19,14 @@ await producer.send(message, async () => {
   return 'commit'
 })
 await producer.send(message, () => 'rollback')
-await producer.send(message, async ({ mayBeTwice }) => (mayBeTwice ? 'unknown' : 'commit'))
+await producer.send(message, async ({ mayBeDuplicate }) => (mayBeDuplicate ? 'unknown' : 'commit'))
 // @ts-expect-error: no state
 await producer.send(message, async () => 'comit')
 // @ts-expect-error: no state
 await producer.send(message, () => 'comit')
 `
 
-test('what a transaction returns is read as a state by TypeScript 5, too, and a misspelt one is found', () => {
+test('TypeScript 5 infers transaction states and rejects a misspelled one', () => {
   const dir = temporaryFolder()
   const compilerOptions = {
     target: 'es2022',

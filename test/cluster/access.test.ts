@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path'
 import { afterEach, expect, onTestFinished, test } from 'vitest'
 import { Access, Admin, AdminConnection, Producer, PushConsumer } from '../../src/client/index.ts'
 import { GroupSettings } from '../../src/client/admin/group-settings.ts'
-import { topicShapes } from '../../src/client/admin/topic-configs.ts'
+import { topicSettings } from '../../src/client/admin/topic-configs.ts'
 import { startCluster, type Cluster } from '../../src/index.ts'
 import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
 import { withRemoting } from './admin-calls.ts'
@@ -59,7 +59,7 @@ test('enforces user permissions before and after a failover', {
   )
 
   const anywhere = { sourceIps: [], decision: 'Allow' } as const
-  await access.setRights('app', [
+  await access.setAcl('app', [
     { resource: 'Topic:ord*', actions: ['Pub', 'Sub'], ...anywhere },
     { resource: 'Group:readers', actions: ['Sub'], ...anywhere },
   ])
@@ -77,7 +77,7 @@ test('enforces user permissions before and after a failover', {
   for await (const _ of consumer) if (++received === 2) break
   await consumer.close()
 
-  await access.deleteRights('app', undefined)
+  await access.deleteAcl('app', undefined)
   expect(await send(namesrv, app, 'orders')).toContain('no matched policies')
   await access.deleteUser('app')
   expect(await send(namesrv, app, 'orders')).toContain('check signature failed.')
@@ -150,7 +150,7 @@ test('a rolling restart enables access control without interrupting sends', {
   const access = new Access(before)
   await access.createUser('app', { password: app.secretKey })
   const anywhere = { sourceIps: [], decision: 'Allow' } as const
-  await access.setRights('app', [{ resource: 'Topic:*', actions: ['Pub'], ...anywhere }])
+  await access.setAcl('app', [{ resource: 'Topic:*', actions: ['Pub'], ...anywhere }])
   before.close()
   const producer = new Producer({ namesrv, group: 'senders', ...app })
   await producer.start()
@@ -175,19 +175,19 @@ test('the Create permission is enough to update a topic or a group', {
   const [rootAt, at] = [new AdminConnection({ namesrv, ...root }), new AdminConnection({ namesrv, ...app })]
   const access = new Access(rootAt)
   await access.createUser('app', { password: app.secretKey })
-  await access.setRights('app', [
+  await access.setAcl('app', [
     { resource: 'Topic:app-*', actions: ['Create'], sourceIps: [], decision: 'Allow' },
     { resource: 'Group:app-*', actions: ['Create'], sourceIps: [], decision: 'Allow' },
   ])
-  expect(await topicShapes(at, 'app-orders', {})).toEqual([])
+  expect(await topicSettings(at, 'app-orders', {})).toEqual([])
   await new Admin(at).createTopic({ topic: 'app-orders', queues: 3, permission: 'r' })
-  expect(await topicShapes(at, 'app-orders', {})).toMatchObject([{ readQueues: 3, writeQueues: 3, permission: 'r' }])
+  expect(await topicSettings(at, 'app-orders', {})).toMatchObject([{ readQueues: 3, writeQueues: 3, permission: 'r' }])
   const settings = new GroupSettings(at)
   expect([await settings.create('app-readers'), await settings.create('app-readers')]).toEqual([true, false])
   await settings.change('app-readers', { retryMaxTimes: '3' })
   expect(await settings.get('app-readers')).toMatchObject({ retryMaxTimes: 3 })
 
-  await expect(topicShapes(at, 'others', {})).rejects.toThrow('no permission to access Topic:others')
+  await expect(topicSettings(at, 'others', {})).rejects.toThrow('no permission to access Topic:others')
   await expect(settings.get('others')).rejects.toThrow('no permission to access Group:others')
   await expect(new Admin(at).groups()).rejects.toThrow('no permission to access Cluster:')
   rootAt.close()

@@ -89,12 +89,12 @@ async function damaged(harm: (segment: Buffer) => void): Promise<Grown> {
     admin,
     leader,
     async add(id) {
-      await admin.changeMembers('broker-a', { change: 'add', id, place: placeOf(id) })
+      await admin.changeMembers('broker-a', { change: 'add', id, peerAddress: placeOf(id) })
       return start(fileOf(id))
     },
     async isFilled(id) {
       const row = (await admin.members('broker-a')).members.find((member) => member.id === id)
-      return row?.isFilled === true && row.lagEntries === 0
+      return row?.isInitialSyncComplete === true && row.lagEntries === 0
     },
   }
 }

@@ -194,7 +194,9 @@ test('a slave whose master is lost recovers as a single-node group', { timeout: 
   const admin = opened(new Admin({ namesrv: namesrvAddr }))
   await until('the slave has caught up', async () => {
     const rows = (await admin.members('broker-a')).members
-    return rows.some(({ role, isFilled, lagEntries }) => role === 'learner' && isFilled && lagEntries === 0)
+    return rows.some(
+      ({ role, isInitialSyncComplete, lagEntries }) => role === 'learner' && isInitialSyncComplete && lagEntries === 0,
+    )
   })
   for (const node of [master, slave]) {
     node.kill()

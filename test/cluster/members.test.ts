@@ -93,7 +93,7 @@ describe('membership changes under traffic, without failed requests', () => {
     const sent = await traffic.stop()
     expect(await rolesOf()).not.toHaveProperty(dead.id)
     await expect(
-      admin?.changeMembers('broker-a', { change: 'add', id: dead.id, place: '127.0.0.1:9' }),
+      admin?.changeMembers('broker-a', { change: 'add', id: dead.id, peerAddress: '127.0.0.1:9' }),
     ).rejects.toMatchObject({ code: 'RAFT_ID_USED' })
     expect(await missing(of.namesrv, sent)).toBe(0)
     await until('the replicas converge', () => converged(of))
@@ -147,8 +147,8 @@ describe('rejected membership changes', () => {
     const of = await start()
     const change = admin?.changeMembers.bind(admin)
     if (change === undefined) throw new Error('no admin')
-    const place = '127.0.0.1:9'
-    await change('broker-a', { change: 'add', id: 'n3', place })
+    const peerAddress = '127.0.0.1:9'
+    await change('broker-a', { change: 'add', id: 'n3', peerAddress })
     // No node runs at that address, so the learner cannot catch up.
     await expect(change('broker-a', { change: 'promote', id: 'n3' }, 0)).rejects.toMatchObject({
       code: 'RAFT_NOT_CAUGHT_UP',
@@ -156,8 +156,8 @@ describe('rejected membership changes', () => {
     await expect(change('broker-a', { change: 'promote', id: 'n9' })).rejects.toMatchObject({
       code: 'RAFT_UNKNOWN_MEMBER',
     })
-    await expect(change('broker-a', { change: 'add', id: 'n4', place })).rejects.toMatchObject({
-      code: 'CLIENT_REFUSED',
+    await expect(change('broker-a', { change: 'add', id: 'n4', peerAddress })).rejects.toMatchObject({
+      code: 'CLIENT_REJECTED',
       message: expect.stringContaining('is the address of another member') as unknown,
     })
     const [dead, alive] = of.nodes.filter(({ id }) => id !== of.leader()?.id)

@@ -30,12 +30,14 @@ test('a member rejoins at a new address after a move, without restarting the oth
   await until('its data directory is unlocked', () => !existsSync(join(dir, 'store', 'lock', 'holder')))
 
   const [listenPort = 0, peerPort = 0] = await unusedPorts(2, systemRandom)
-  const place = `127.0.0.1:${peerPort}`
+  const peerAddress = `127.0.0.1:${peerPort}`
   const properties = {
     brokerName: 'broker-a',
     enableDLegerCommitLog: 'true',
     dLegerSelfId: id,
-    dLegerPeers: members.map((member) => `${member.id}-${member.id === id ? place : member.place}`).join(';'),
+    dLegerPeers: members
+      .map((member) => `${member.id}-${member.id === id ? peerAddress : member.peerAddress}`)
+      .join(';'),
     storePathRootDir: join(dir, 'store'),
     namesrvAddr: of.namesrv,
     brokerIP1: '127.0.0.1',
@@ -47,10 +49,12 @@ test('a member rejoins at a new address after a move, without restarting the oth
   const parts = { clusterSecret, log: silentLog, clock: systemClock, random: systemRandom, pid: process.pid }
   const node = opened(await startBroker(readBrokerOptions(propertiesOf(properties, 'a test'), thisMachine()), parts))
   expect(node.status.leader).toBeNull()
-  await admin.changeMembers('broker-a', { change: 'move', id, place })
+  await admin.changeMembers('broker-a', { change: 'move', id, peerAddress })
   await until('it follows the leader', () => node.status.leader === of.leader()?.id)
   await until('it has caught up', async () => {
     const row = (await admin.members('broker-a')).members.find((member) => member.id === id)
-    return row?.place === place && row.isFilled && row.lagEntries === 0 && row.lastContactMs < 1_000
+    return (
+      row?.peerAddress === peerAddress && row.isInitialSyncComplete && row.lagEntries === 0 && row.lastContactMs < 1_000
+    )
   })
 })

@@ -66,7 +66,7 @@ async function start(
   onTestFinished(() => cluster.close())
   const admin = new Admin({ namesrv: cluster.namesrv, ...root })
   const { members } = await admin.members('broker-a').finally(() => admin.close())
-  return { cluster, ports: new Map(members.map(({ id, place }) => [id, Number(place?.split(':')[1])])) }
+  return { cluster, ports: new Map(members.map(({ id, peerAddress }) => [id, Number(peerAddress?.split(':')[1])])) }
 }
 
 async function expectWorking(cluster: Cluster): Promise<void> {

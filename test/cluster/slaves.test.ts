@@ -138,7 +138,10 @@ async function send(body: string, shardingKey = body): Promise<SendResult> {
 const followers = async (): Promise<string> => {
   const members = (await admin?.members('broker-a').catch(() => undefined))?.members ?? []
   return members
-    .map(({ id, role, isFilled, lagEntries }) => `${id} ${role} ${isFilled && lagEntries === 0 ? 'synced' : 'behind'}`)
+    .map(
+      ({ id, role, isInitialSyncComplete, lagEntries }) =>
+        `${id} ${role} ${isInitialSyncComplete && lagEntries === 0 ? 'synced' : 'behind'}`,
+    )
     .join(', ')
 }
 
@@ -203,7 +206,7 @@ async function foundMessages(): Promise<readonly string[]> {
   try {
     const found: string[] = []
     for await (const { messageId, brokerName, queueId, queueOffset, body } of messages.range({ topic: 'traffic' })) {
-      const byPlace = await messages.at({ topic: 'traffic', brokerName, queueId }, queueOffset)
+      const byPlace = await messages.byOffset({ topic: 'traffic', brokerName, queueId }, queueOffset)
       const byId = await messages.byId(messageId, 'traffic')
       if (byPlace?.messageId === messageId && byId?.messageId === messageId) found.push(body.toString())
     }
@@ -414,7 +417,7 @@ describe('master and slave configured by RocketMQ files', () => {
     await node('SLAVE', { haMasterAddress: `127.0.0.1:${master.properties['haListenPort']}` })
     await untilFollowing('n1')
     const members = (await admin?.members('broker-a'))?.members ?? []
-    expect(members[0]?.place).toBe(`192.0.2.1:${master.properties['haListenPort']}`)
+    expect(members[0]?.peerAddress).toBe(`192.0.2.1:${master.properties['haListenPort']}`)
   })
 
   test('a slave keeps its log and does not follow a master that lost its disk', {

@@ -75,7 +75,7 @@ test('a group that enforces TLS uses it on all ports and rejects plaintext clien
   const admin = new Admin({ namesrv: cluster.namesrv, tls })
   onTestFinished(() => admin.close())
   const { members } = await admin.members('broker-a')
-  for (const { place } of members) await endsInTheClear(place ?? '')
+  for (const { peerAddress } of members) await endsInTheClear(peerAddress ?? '')
 
   // The launcher changes the membership with a server's certificate.
   await cluster.addNode()
@@ -89,7 +89,7 @@ test('a group that enforces TLS uses it on all ports and rejects plaintext clien
   onTestFinished(() => clear.close())
   await expect(clear.topics()).rejects.toMatchObject({
     code: 'CLIENT_NO_NAMESRV',
-    message: expect.stringContaining('cut off, as by one that takes clients by TLS alone'),
+    message: expect.stringContaining('it may require TLS'),
   })
 }, 60_000)
 

@@ -3,74 +3,74 @@ import process from 'node:process'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { startCluster, type Cluster } from '../../src/index.ts'
 
-/** What each example prints, in any order. `raftmq/client` is the source here (vitest.config.ts). */
+/** The expected output of each example, sorted. vitest.config.ts maps `raftmq/client` to the sources. */
 const printed: Readonly<Record<string, readonly string[]>> = {
-  'batch.mjs': ['booked: bread, milk, salt', 'stored at: 0, 1, 2 behind the first'],
+  'batch.mjs': ['booked: bread, milk, salt', 'relative offsets: 0, 1, 2'],
   'broadcast.mjs': ['kitchen: language=de', 'office: language=de'],
   'commit.mjs': ['not saved: 12', 'saved: 10', 'saved: 12'],
-  'delay.mjs': ['delivered: at a time', 'delivered: in two seconds'],
+  'delay.mjs': ['delivered: at a fixed time', 'delivered: in two seconds'],
   'filter.mjs': ['example-between: card 120', 'example-cash: cash 900'],
-  'find.mjs': ['by id: dear reader', 'by key: dear reader', 'by place: dear reader'],
+  'find.mjs': ['by id: dear reader', 'by key: dear reader', 'by offset: dear reader'],
   'ordered.mjs': ['alice: emptied', 'alice: filled', 'alice: opened', 'bob: emptied', 'bob: filled', 'bob: opened'],
   'pause.mjs': ['no database: paused', 'saved: 1', 'saved: 2', 'saved: 3'],
   'pop.mjs': ['done: dust', 'done: mop', 'done: sweep'],
   'pull.mjs': ['again: 21 °C', 'again: 22 °C', 'read: 20 °C', 'read: 21 °C', 'read: 22 °C'],
-  'request.mjs': ['answered: HOW ARE YOU'],
+  'request.mjs': ['reply: HOW ARE YOU'],
   'retry.mjs': [
-    'a dead letter of ExampleInvoices: invoice 7',
+    'dead letter from ExampleInvoices: invoice 7',
     'no paper, after 0 deliveries',
     'no paper, after 1 deliveries',
     'printed: invoice 7',
   ],
-  'shutdown.mjs': ['closed: 0 handlers were cut off', 'packed: 20 of 20'],
+  'shutdown.mjs': ['closed: 0 handlers interrupted', 'packed: 20 of 20'],
   'trace.mjs': [
-    'handler began: example-couriers',
-    'handler ended: example-couriers, well',
-    'sent: example-senders, well',
+    'consume finished: example-couriers, ok',
+    'consume started: example-couriers',
+    'sent: example-senders, ok',
   ],
   'transaction.mjs': ['paid: order-1'],
   'typed.mjs': ['booked: 12.5 CHF'],
 }
 
-const folder = new URL('../../examples/', import.meta.url)
+const directory = new URL('../../examples/', import.meta.url)
 let cluster: Cluster
 beforeAll(async () => {
   cluster = await startCluster()
 }, 60_000)
 afterAll(() => cluster.close())
 
-test('every example is run', () => {
-  // A folder has dependencies of its own: it is run with the package installed (test/interop/scenarios/package.ts).
-  const files = readdirSync(folder, { withFileTypes: true }).filter((entry) => entry.isFile())
+test('every example has an expected output', () => {
+  // Directories have their own dependencies and run against the installed package in the interop tests.
+  const files = readdirSync(directory, { withFileTypes: true }).filter((entry) => entry.isFile())
   expect(files.map(({ name }) => name).sort()).toEqual(Object.keys(printed))
 })
 
-// What a run leaves behind, as a message that it gave back, the next one sees.
+// Runs twice, because the second run sees any state that the first leaves behind.
 test.each(Object.entries(printed))(
-  '%s does what it says, as often as it is run',
+  '%s prints the expected output on repeated runs',
   { timeout: 60_000 },
   async (file, lines) => {
     for (const run of ['first', 'second']) expect((await linesOf(`${file}?${run}`)).toSorted()).toEqual(lines)
   },
 )
 
-test('ordered.mjs prints the steps of an account in order, as often as it is run', { timeout: 60_000 }, async () => {
+test('ordered.mjs prints each account’s steps in order on repeated runs', { timeout: 60_000 }, async () => {
   for (const run of ['third', 'fourth', 'fifth']) {
     const lines = await linesOf(`ordered.mjs?${run}`)
     for (const account of ['alice', 'bob']) {
       const steps = ['opened', 'filled', 'emptied'].map((step) => `${account}: ${step}`)
-      expect(lines.filter((line) => line.startsWith(account))).toEqual(steps)
+      expect(lines.filter((network) => network.startsWith(account))).toEqual(steps)
     }
   }
 })
 
 async function linesOf(example: string): Promise<readonly string[]> {
   const lines: string[] = []
-  const log = vi.spyOn(console, 'log').mockImplementation((line: string) => void lines.push(line))
+  const log = vi.spyOn(console, 'log').mockImplementation((network: string) => void lines.push(network))
   const argument = process.argv[2]
   process.argv[2] = cluster.namesrv
   try {
-    await import(new URL(example, folder).href)
+    await import(new URL(example, directory).href)
   } finally {
     process.argv[2] = argument ?? ''
     log.mockRestore()

@@ -139,7 +139,7 @@ test('a client presents a renewed certificate on its next connection', async () 
   expect(await ask()).toBe(1)
   who = undefined
   expect(await ask()).toBe(1)
-  expect(log.texts).toEqual(['what the option tls gives cannot be used: the former is'])
+  expect(log.texts).toEqual(['failed to reload the tls option; using the previous value'])
   who = clientAs('stranger')
   await expect(ask()).rejects.toThrow('closed')
   who = clientAs('node')

@@ -1,6 +1,6 @@
 /**
- * A name server and a broker in one, as simple as can be: queues are arrays, offsets a map. Tests tell it to misbehave
- * through `fault`. One `FakeCluster` may have several nodes that share the data, one of them the leader.
+ * A minimal in-memory name server and broker group. Its nodes share their data, and one of them is the leader. Tests
+ * inject failures through `fault`.
  */
 import { field } from '../../src/client/core/java-json.ts'
 import { systemClock } from '../../src/lib/clock.ts'
@@ -21,8 +21,8 @@ export interface FakeTopic {
   readonly queues: Buffer[][]
 }
 
-/** What a node does with a request instead of handling it. Undefined: handle it. */
-export type Fault = (call: Call, node: FakeNode) => Reply | 'silence' | 'cut' | undefined
+/** Overrides a request: respond with a reply, never respond, or disconnect. Undefined handles it normally. */
+export type Fault = (call: Call, node: FakeNode) => Reply | 'silence' | 'disconnect' | undefined
 
 interface Parked {
   readonly call: Call
@@ -32,8 +32,8 @@ interface Parked {
   readonly max: number
 }
 
-/** Requests that a follower answers too. */
-const everywhere: ReadonlySet<number> = new Set([
+/** Requests that followers also serve. */
+const followerRequests: ReadonlySet<number> = new Set([
   RequestCode.HEART_BEAT,
   RequestCode.UNREGISTER_CLIENT,
   RequestCode.GET_BROKER_RUNTIME_INFO,
@@ -48,7 +48,7 @@ export class FakeCluster {
   readonly offsets = new Map<string, number>()
   readonly sentBack: { group: string; offset: number; delayLevel: number; maxReconsumeTimes: number }[] = []
   readonly requests: number[] = []
-  /** clientId → the connections and data of its last heartbeat. */
+  /** Client ID → its connections and latest heartbeat. */
   readonly clients = new Map<string, { readonly data: unknown; readonly connections: Set<Origin> }>()
   readonly unregistered: string[] = []
   readonly locks = new FakeLocks()
@@ -56,9 +56,9 @@ export class FakeCluster {
   leader: FakeNode | undefined
   fault: Fault | undefined
   autoCreate = true
-  /** What the name server says of the queues that ordered topics keep. */
+  /** The `orderTopicConf` returned in routes. */
   orderTopicConf: string | undefined
-  /** What answers to heartbeats say of who is there; undefined: nothing, as stock brokers do. */
+  /** The membership digest in heartbeat responses. Undefined omits it, like a stock broker. */
   groupMembers: string | undefined
   #parked: Parked[] = []
   #logEnd = 0
@@ -89,7 +89,7 @@ export class FakeCluster {
     return node
   }
 
-  /** The node is gone, as after kill -9: every connection is cut. */
+  /** Simulates a crash by closing all of the node's connections. */
   async kill(node: FakeNode): Promise<void> {
     if (this.leader === node) this.leader = undefined
     await node.server.close(0)
@@ -140,7 +140,7 @@ export class FakeCluster {
     return this.#byOffset.get(offset)
   }
 
-  /** Everything stored for the topic, in the order of the log. */
+  /** All records of a topic, in log order. */
   drafts(topic: string): RecordDraft[] {
     return [...this.#byOffset.values()].filter((draft) => draft.topic === topic)
   }
@@ -153,8 +153,8 @@ export class FakeCluster {
     return this.offsets.get(`${group} ${topic} ${queueId}`)
   }
 
-  /** Sends a request to every client that gave a heartbeat. */
-  tellClients(code: number, header: Record<string, string | number | boolean>, body?: Buffer): void {
+  /** Sends a one-way request to every registered client. */
+  notifyClients(code: number, header: Record<string, string | number | boolean>, body?: Buffer): void {
     for (const connection of this.connections()) connection.invokeOneway({ code, header, body })
   }
 
@@ -218,16 +218,16 @@ export class FakeCluster {
 
   #handle(call: Call, node: FakeNode): void {
     this.requests.push(call.code)
-    const misbehaviour = this.fault?.(call, node)
-    if (misbehaviour === 'silence') return
-    if (misbehaviour === 'cut') {
+    const fault = this.fault?.(call, node)
+    if (fault === 'silence') return
+    if (fault === 'disconnect') {
       if (call.connection instanceof Connection) call.connection.close()
       return
     }
-    if (misbehaviour !== undefined) return call.respond(misbehaviour)
+    if (fault !== undefined) return call.respond(fault)
     const handler = this.#handlers.get(call.code)
     if (handler === undefined) return call.respond({ code: 3, remark: `fake broker: ${call.code}` })
-    if (node !== this.leader && !everywhere.has(call.code)) {
+    if (node !== this.leader && !followerRequests.has(call.code)) {
       return call.respond({ code: ResponseCode.SERVICE_NOT_AVAILABLE, remark: 'not leader' })
     }
     const reply = handler(call, node)
@@ -251,9 +251,9 @@ export class FakeCluster {
     [
       RequestCode.QUERY_CONSUMER_OFFSET,
       (call) => {
-        // A young queue begins at 0 for whoever does not ask otherwise, as in RocketMQ.
-        const young = text(call, 'setZeroIfNotFound') === 'false' ? undefined : 0
-        const offset = this.offsets.get(offsetKey(call)) ?? young
+        // Like RocketMQ, default to offset 0 unless the client opts out.
+        const fallback = text(call, 'setZeroIfNotFound') === 'false' ? undefined : 0
+        const offset = this.offsets.get(offsetKey(call)) ?? fallback
         return offset === undefined ? { code: ResponseCode.QUERY_NOT_FOUND } : { code: 0, header: { offset } }
       },
     ],
@@ -342,10 +342,10 @@ export class FakeCluster {
           maxReconsumeTimes: number(call, 'maxReconsumeTimes'),
         })
         const draft = this.#byOffset.get(number(call, 'offset'))
-        const isHopeless =
+        const isDeadLetter =
           number(call, 'delayLevel') < 0 || (draft?.reconsumeTimes ?? 0) >= number(call, 'maxReconsumeTimes')
-        const topic = `${isHopeless ? '%DLQ%' : '%RETRY%'}${text(call, 'group')}`
-        if (isHopeless && !this.topics.has(topic)) this.createTopic(topic, 1)
+        const topic = `${isDeadLetter ? '%DLQ%' : '%RETRY%'}${text(call, 'group')}`
+        if (isDeadLetter && !this.topics.has(topic)) this.createTopic(topic, 1)
         if (draft !== undefined) {
           const retryTopic = draft.properties.includes('RETRY_TOPIC') ? '' : `RETRY_TOPIC\u0001${draft.topic}\u0002`
           this.store({
@@ -361,7 +361,7 @@ export class FakeCluster {
     ],
   ])
 
-  /** Keys of the runtime information of a node. */
+  /** Supplies a node's runtime information. */
   runtime: (node: FakeNode) => Record<string, string> = () => ({})
   readonly transfers: string[] = []
 
@@ -452,7 +452,7 @@ export class FakeCluster {
     this.clients.set(clientId, { data, connections })
     for (const group of groupsOf(data)) {
       if (!this.topics.has(`%RETRY%${group}`)) this.createTopic(`%RETRY%${group}`, 1)
-      if (isNew) this.tellClients(RequestCode.NOTIFY_CONSUMER_IDS_CHANGED, { consumerGroup: group })
+      if (isNew) this.notifyClients(RequestCode.NOTIFY_CONSUMER_IDS_CHANGED, { consumerGroup: group })
     }
     return { code: 0, header: { groupMembers: this.groupMembers } }
   }
@@ -463,7 +463,7 @@ export class FakeCluster {
     const known = this.clients.get(clientId)
     this.clients.delete(clientId)
     for (const group of groupsOf(known?.data)) {
-      this.tellClients(RequestCode.NOTIFY_CONSUMER_IDS_CHANGED, { consumerGroup: group })
+      this.notifyClients(RequestCode.NOTIFY_CONSUMER_IDS_CHANGED, { consumerGroup: group })
     }
     return { code: 0 }
   }
@@ -491,7 +491,7 @@ export class FakeNode {
     this.server = server
   }
 
-  /** Kept when the node is killed: the route may still name it. */
+  /** Remains available after the node is killed, because routes may still refer to it. */
   get address(): string {
     if (this.server.port !== 0) this.#address = `127.0.0.1:${this.server.port}`
     return this.#address

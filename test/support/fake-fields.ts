@@ -1,4 +1,4 @@
-/** What the fake broker reads of requests, and how it writes answers. */
+/** Request and response helpers for the fake broker. */
 import { field, listOf, textOf } from '../../src/client/core/java-json.ts'
 import type { Call, Reply } from '../../src/remoting/route.ts'
 

@@ -1,4 +1,4 @@
-/** Locks of queues at the fake broker. Tests set `clientOf` to give a lock to somebody else. */
+/** Queue locks of the fake broker. Tests modify `clientOf` to assign a lock to another client. */
 import { RequestCode } from '../../src/remoting/codes.ts'
 import { LockBatchRequestBody, LockBatchResponseBody } from '../../src/remoting/bodies/queue.ts'
 import type { Call, Reply } from '../../src/remoting/route.ts'

@@ -1,4 +1,7 @@
-/** Sends to many queues (700_021) at a fake broker: stock ones do not know them, so tests hand this in as a `fault`. */
+/**
+ * SEND_TO_MANY_QUEUES support for the fake broker. Like a stock broker it has no built-in support, so tests install
+ * this as a `fault`.
+ */
 import { decodeBatch } from '../../src/message/batch.ts'
 import { encodeOffsetMessageId } from '../../src/message/message-id.ts'
 import { decodeSendParts, encodePartAnswers, type PartAnswer, type SendPart } from '../../src/message/send-parts.ts'
@@ -8,22 +11,24 @@ import type { FakeCluster } from './fake-broker.ts'
 
 const host = { ip: Uint8Array.of(127, 0, 0, 1), port: 10911 }
 
-/** Stores the parts, but those for which `refuse` has an answer. */
+/** Stores each part unless `reject` returns a response for it. */
 export function storeParts(
   fake: FakeCluster,
   call: Call,
-  refuse: (part: SendPart) => PartAnswer | undefined = () => undefined,
+  reject: (part: SendPart) => PartAnswer | undefined = () => undefined,
 ): Reply {
-  const answers = decodeSendParts(call.body).map((part): PartAnswer => refuse(part) ?? storePart(fake, call.body, part))
+  const responses = decodeSendParts(call.body).map(
+    (part): PartAnswer => reject(part) ?? storePart(fake, call.body, part),
+  )
   return {
     code: 0,
     header: { storeHost: encodeOffsetMessageId(host, 0).slice(0, -16) },
-    body: encodePartAnswers(answers),
+    body: encodePartAnswers(responses),
   }
 }
 
-/** Has the broker take sends to many queues; tells whether one came. */
-export function takeParts(fake: FakeCluster): () => boolean {
+/** Enables multi-queue requests and returns a function that reports whether one was received. */
+export function enableMultiQueue(fake: FakeCluster): () => boolean {
   fake.fault = (call) => (call.code === RaftmqCode.SEND_TO_MANY_QUEUES ? storeParts(fake, call) : undefined)
   return () => fake.requests.includes(RaftmqCode.SEND_TO_MANY_QUEUES)
 }

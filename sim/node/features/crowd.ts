@@ -2,7 +2,7 @@
  * More pulls and sends at once than a node holds. Verifies what the nodes of such a run, whose bounds are low, say right
  * behind them (`memory-bounds.ts`); what has no room is refused, or answered at once, which is as good as any answer here.
  */
-import { pull } from '../../../src/client/core/broker-api.ts'
+import { pull } from '../../../src/client/core/broker-client.ts'
 import { subscriptionOf } from '../../../src/client/core/subscription.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import { addressOf, BROKER } from '../machine.ts'

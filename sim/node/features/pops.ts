@@ -72,7 +72,7 @@ export class Pops implements Feature {
 
   check(_machine: Machine, { isSettled }: Verdict): Promise<void> {
     if (!isSettled || this.#deps.cluster.isTimeShifted) return Promise.resolve()
-    const isOnce = (id: string): boolean => this.#sends.all.get(id)?.mayBeTwice === false
+    const isOnce = (id: string): boolean => this.#sends.all.get(id)?.mayBeDuplicate === false
     const broken = this.#ledger.broken(isOnce)
     return broken === undefined ? Promise.resolve() : Promise.reject(new Violation('pop', broken))
   }

@@ -13,13 +13,13 @@ export interface OneSent {
    */
   readonly isLasting: boolean
   /** It may be stored more than once: an answer was lost. */
-  mayBeTwice: boolean
+  mayBeDuplicate: boolean
 }
 
 /** What is read of the answer to a send. */
 interface Stored {
   readonly offsetMessageId: string
-  readonly mayBeTwice: boolean
+  readonly mayBeDuplicate: boolean
 }
 
 export class Sends {
@@ -61,14 +61,14 @@ export class Sends {
       get isLasting() {
         return isStrict || (isAcknowledged && !modes.wasAsync.replication && !mayHaveForgotten(cluster))
       },
-      mayBeTwice: true,
+      mayBeDuplicate: true,
     }
     this.#all.set(id, sent)
     try {
       const stored = await work()
       isAcknowledged = true
       isStrict = sent.epoch !== undefined && sent.epoch === modes.strictEpoch
-      sent.mayBeTwice = stored.mayBeTwice
+      sent.mayBeDuplicate = stored.mayBeDuplicate
       this.#cluster.note(`${id} is acknowledged`)
       this.#cluster.guard(() => copies.acknowledged(begun, stored))
     } catch {

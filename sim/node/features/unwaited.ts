@@ -97,8 +97,8 @@ export class Unwaited implements Feature {
     try {
       const message = { topic: TOPIC, body: bodyOf(id), properties: { WAIT: 'false' } }
       const result = await this.#producer.send(message)
-      const { queue, queueOffset, mayBeTwice } = result
-      sent.mayBeTwice = mayBeTwice
+      const { queue, queueOffset, mayBeDuplicate } = result
+      sent.mayBeTwice = mayBeDuplicate
       cluster.note(`${id} is acknowledged early at ${queue.queueId}/${queueOffset}`)
       cluster.guard(() => {
         this.#ledger.acked(sent, `${queue.topic}/${queue.queueId}`, queueOffset, scheduler.nowMs)

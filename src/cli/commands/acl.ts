@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
-import { Access, nameOf } from '../../client/admin/access.ts'
-import type { Which } from '../../client/admin/connection.ts'
+import { Access, usernameOf } from '../../client/admin/access.ts'
+import type { BrokerSelector } from '../../client/admin/connection.ts'
 import type { AclInfo } from '../../remoting/bodies/auth.ts'
 import {
   counted,
@@ -16,7 +16,7 @@ import {
 } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
 
-interface AclFlags extends Which {
+interface AclFlags extends BrokerSelector {
   readonly namesrv: string
   readonly json?: boolean
 }
@@ -42,10 +42,10 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     acl.command(words).description(description).addOption(namesrvOption()).addOption(jsonOption())
 
   withWhich(command('list', 'list the permissions of all users')).action((flags: AclFlags) =>
-    withConnection(flags, io, async (at) => show(io, flags, await new Access(at).rights(flags))),
+    withConnection(flags, io, async (at) => show(io, flags, await new Access(at).acls(flags))),
   )
   withWhich(command('show <user>', 'show the permissions of one user')).action((user: string, flags: AclFlags) =>
-    withConnection(flags, io, async (at) => show(io, flags, [await new Access(at).rightsOf(user, flags)])),
+    withConnection(flags, io, async (at) => show(io, flags, [await new Access(at).acl(user, flags)])),
   )
   withWhich(
     command(
@@ -70,7 +70,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
         const { actions, source: sourceIps, deny = false } = flags
         const decision = deny ? 'Deny' : 'Allow'
         const rights = resources.map((resource) => ({ resource, actions, sourceIps, decision }) as const)
-        await new Access(at).setRights(user, rights, flags)
+        await new Access(at).setAcl(user, rights, flags)
         const line = `${user} ${deny ? 'denied' : 'allowed'} ${actions.join(', ')}: ${resources.join(', ')}`
         await tell(io, flags, line, { command: 'acl set', user, rights })
       }),
@@ -79,7 +79,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     command('delete <user> [resource]', 'delete the rules of a user for one resource, or for all resources'),
   ).action((user: string, resource: string | undefined, flags: AclFlags) =>
     withConnection(flags, io, async (at) => {
-      await new Access(at).deleteRights(user, resource, flags)
+      await new Access(at).deleteAcl(user, resource, flags)
       const line = `deleted the ACL rules of ${user}${resource === undefined ? '' : ` for ${resource}`}`
       await tell(io, flags, line, { command: 'acl delete', user, resource })
     }),
@@ -89,7 +89,7 @@ export function register(program: Command, io: ClientIo = processIo()): void {
     .requiredOption('--to <broker>', 'destination broker group')
     .action((names: readonly string[], { from, to, ...flags }: CopyFlags) =>
       withConnection(flags, io, async (at) => {
-        const users = await new Access(at).copyRights(names, from, to)
+        const users = await new Access(at).copyAcls(names, from, to)
         const line = `copied the ACL rules of ${counted(users.length, 'user')} to ${to}`
         await tell(io, flags, line, { command: 'acl copy', users, from, to })
       }),
@@ -101,7 +101,7 @@ const words = (text: string): readonly string[] => text.split(',').map((word) =>
 async function show(io: ClientIo, { json = false }: AclFlags, acls: readonly AclInfo[]): Promise<void> {
   const rights = acls.flatMap(({ subject, policies }) =>
     policies.flatMap(({ policyType, entries }) =>
-      entries.map((entry) => ({ user: nameOf(subject), policyType, ...entry })),
+      entries.map((entry) => ({ user: usernameOf(subject), policyType, ...entry })),
     ),
   )
   if (json) return print(io, `${JSON.stringify(rights)}\n`)

@@ -1,7 +1,7 @@
 import { Argument } from 'commander'
 import type { Command } from 'commander'
-import { clean, cleanable } from '../../client/admin/cleanup.ts'
-import type { Cleaned } from '../../client/admin/cleanup.ts'
+import { clean, cleanupTargets } from '../../client/admin/cleanup.ts'
+import type { CleanupTarget } from '../../client/admin/cleanup.ts'
 import { jsonOption, namesrvOption, processIo, tell, withConnection } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
 
@@ -12,7 +12,7 @@ interface CleanFlags {
   readonly json?: boolean
 }
 
-const done: Readonly<Record<Cleaned, string>> = {
+const done: Readonly<Record<CleanupTarget, string>> = {
   log: 'expired CommitLog segments deleted',
   queues: 'expired consume queues deleted',
   topics: 'queues of deleted topics removed',
@@ -25,12 +25,12 @@ export function register(program: Command, io: ClientIo = processIo()): void {
       'Run retention now instead of waiting for deleteWhen. "log" deletes expired CommitLog segments. "queues" and "topics" only affect ' +
         'stock RocketMQ brokers in the same cluster, because RaftMQ removes that data automatically.',
     )
-    .addArgument(new Argument('<target>', 'data to clean up').choices(cleanable))
+    .addArgument(new Argument('<target>', 'data to clean up').choices(cleanupTargets))
     .addOption(namesrvOption())
     .option('--broker <name>', 'limit to this broker group')
     .option('--cluster <name>', 'limit to this cluster')
     .addOption(jsonOption())
-    .action((what: Cleaned, { broker, cluster, ...flags }: CleanFlags) =>
+    .action((what: CleanupTarget, { broker, cluster, ...flags }: CleanFlags) =>
       withConnection(flags, io, async (at) => {
         const brokers = await clean(at, what, { broker, cluster })
         await tell(io, flags, `${brokers.join(', ')}: ${done[what]}`, { command: 'clean', target: what, brokers })

@@ -3,7 +3,7 @@ import type { Command } from 'commander'
 import { Admin } from '../../client/admin/admin.ts'
 import { BrokerStats } from '../../client/admin/broker-stats.ts'
 import { NameServers } from '../../client/admin/name-servers.ts'
-import { untoldMembers } from '../../client/admin/node-settings.ts'
+import { unregisteredVoters } from '../../client/admin/node-settings.ts'
 import { jsonOption, namesrvOption, print, processIo, tell, withConnection } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
 
@@ -61,7 +61,7 @@ function set(pairs: readonly Pair[], { broker, ...flags }: ConfigFlags, io: Clie
     else await new NameServers(at).updateConfig(pairs.map(([key, value]) => `${key}=${value}\n`).join(''))
     const line = `${broker ?? 'name servers'}: ${pairs.map(([key, value]) => `${key}=${value}`).join(', ')}`
     await tell(io, flags, line, { command: 'config set', broker: broker ?? null, changes })
-    const untold = broker === undefined ? [] : await untoldMembers(at, broker, changes)
+    const untold = broker === undefined ? [] : await unregisteredVoters(at, broker, changes)
     if (untold.length === 0) return
     throw new Error(
       `the change was not applied to unregistered nodes: ${untold.join(', ')}. Repeat the command when they are back online`,

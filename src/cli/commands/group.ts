@@ -9,7 +9,7 @@ import { GroupSettings } from '../../client/admin/group-settings.ts'
 import { integerArgument, misused, parseTime } from '../support/arguments.ts'
 import { brokerLags } from '../../client/admin/broker-lags.ts'
 import type { QueueLag } from '../../client/admin/broker-lags.ts'
-import { groupClients, subscribeAlike } from '../../client/admin/group-clients.ts'
+import { groupClients, haveSameSubscriptions } from '../../client/admin/group-clients.ts'
 import type { ClientState } from '../../client/admin/group-clients.ts'
 import { setRequestMode } from '../../client/admin/request-modes.ts'
 import {
@@ -232,7 +232,7 @@ function clients(
 async function printClients(group: string, found: readonly ClientState[], io: ClientIo): Promise<void> {
   if (found.length === 0) return note(io, `group ${group} has no connected clients`)
   for (const client of found) await print(io, clientText(client))
-  if (!subscribeAlike(found)) {
+  if (!haveSameSubscriptions(found)) {
     note(
       io,
       'warning: the clients have inconsistent subscriptions, so some messages may be assigned to a client that does not subscribe to them',
@@ -240,44 +240,45 @@ async function printClients(group: string, found: readonly ClientState[], io: Cl
   }
 }
 
-function clientJson({ member, properties, queues, paces: rates, ...state }: ClientState): object {
+function clientJson({ member, properties, queues, ...state }: ClientState): object {
   return {
     ...member,
     properties: Object.fromEntries(properties),
-    queues: queues.map(({ queue, waiting: bufferedMessages, ...held }) => ({ ...queue, ...held, bufferedMessages })),
-    rates,
+    queues: queues.map(({ queue, ...held }) => ({ ...queue, ...held })),
     ...state,
   }
 }
 
 function clientText(client: ClientState): string {
-  const { member, properties, subscriptions, queues, paces, stacks, error } = client
+  const { member, properties, subscriptions, queues, rates, stacks, error } = client
   const head = `${member.clientId} at ${member.address} (${member.language})`
   if (error !== undefined) return `${head}: ${error}\n`
   const parts = [`${head}\n`, ...[...properties].map(([name, value]) => `  ${name}=${value}\n`)]
   for (const { topic, expression } of subscriptions) parts.push(`  subscribes to ${topic} (${expression})\n`)
   if (queues.length > 0) parts.push(indented(queueTable(client)))
-  if (paces.length > 0) parts.push(indented(paceTable(client)))
+  if (rates.length > 0) parts.push(indented(paceTable(client)))
   if (stacks !== undefined && stacks !== '') parts.push(`${stacks}\n`)
   return parts.join('')
 }
 
 function queueTable({ queues }: ClientState): string {
-  const rows = queues.map(({ queue, commitOffset, waiting, isLocked, isPopped, lastPullMs, lastConsumeMs }) => [
-    queue.topic,
-    queue.brokerName,
-    queue.queueId,
-    isPopped ? '–' : commitOffset,
-    waiting,
-    isPopped ? 'popped' : isLocked ? 'locked' : 'pulled',
-    timeText(lastPullMs),
-    timeText(lastConsumeMs),
-  ])
+  const rows = queues.map(
+    ({ queue, commitOffset, bufferedMessages, isLocked, isPopped, lastPullMs, lastConsumeMs }) => [
+      queue.topic,
+      queue.brokerName,
+      queue.queueId,
+      isPopped ? '–' : commitOffset,
+      bufferedMessages,
+      isPopped ? 'popped' : isLocked ? 'locked' : 'pulled',
+      timeText(lastPullMs),
+      timeText(lastConsumeMs),
+    ],
+  )
   return table(['topic', 'broker', 'queue', 'committed', 'buffered', 'mode', 'last pull', 'last consumed'], rows)
 }
 
-function paceTable({ paces }: ClientState): string {
-  const rows = paces.map((row) => [
+function paceTable({ rates }: ClientState): string {
+  const rows = rates.map((row) => [
     row.topic,
     row.pulledPerSecond.toFixed(1),
     row.pullMs.toFixed(1),
@@ -403,7 +404,7 @@ function mode(
 ): Promise<void> {
   return withConnection(flags, io, async (at) => {
     const asked = how === 'pop' ? 'POP' : 'PULL'
-    const brokers = await setRequestMode(at, { group, topic, mode: asked, sharers: popShareQueueNum, broker })
+    const brokers = await setRequestMode(at, { group, topic, mode: asked, popShareQueueNum, broker })
     const line = `group ${group} now consumes ${topic} in ${asked} mode on ${brokers.join(', ')}`
     await tell(io, flags, line, { command: 'group mode', group, topic, mode: how, popShareQueueNum, brokers })
   })

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import type { Command } from 'commander'
 import { TableImport } from '../../client/admin/table-import.ts'
-import type { Imported } from '../../client/admin/table-import.ts'
+import type { ImportResult } from '../../client/admin/table-import.ts'
 import { jsonOption, namesrvOption, note, print, processIo, table, withConnection } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
 
@@ -32,7 +32,7 @@ async function importFiles(
 ): Promise<void> {
   const files = await Promise.all(paths.map(async (path) => ({ name: path, text: await readFile(path) })))
   await withConnection(flags, io, async (at) => {
-    const rows: Imported[] = []
+    const rows: ImportResult[] = []
     for await (const row of new TableImport(at).into(broker, files)) rows.push(row)
     if (json) await print(io, `${JSON.stringify(rows)}\n`)
     else {
@@ -46,7 +46,7 @@ async function importFiles(
   })
 }
 
-function summary(rows: readonly Imported[]): string {
-  const results = ['made', 'changed', 'there already', 'skipped'] as const
+function summary(rows: readonly ImportResult[]): string {
+  const results = ['created', 'changed', 'unchanged', 'skipped'] as const
   return results.map((result) => `${rows.filter((row) => row.result === result).length} ${result}`).join(', ')
 }

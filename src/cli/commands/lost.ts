@@ -129,7 +129,7 @@ interface LostSenderDeps {
 
 /** Errors specific to one message. Resending continues with the next message. */
 const ownFaults: ReadonlySet<string | undefined> = new Set([
-  'CLIENT_REFUSED',
+  'CLIENT_REJECTED',
   'CLIENT_MESSAGE_ILLEGAL',
   'MESSAGE_BAD_COMPRESSION',
   'MESSAGE_COMPRESSION_UNSUPPORTED',

@@ -38,12 +38,12 @@ export function register(program: Command, io: ClientIo = processIo()): void {
   change('add', 'add a node as a learner (non-voting member)')
     .requiredOption('--address <host:port>', 'peer address of the node, as in dLegerPeers')
     .action((flags: ChangeFlags & { readonly address: string }) =>
-      make({ ...flags, timeout: 0 }, { change: 'add', id: flags.id, place: flags.address }, io),
+      make({ ...flags, timeout: 0 }, { change: 'add', id: flags.id, peerAddress: flags.address }, io),
     )
   change('move', 'change the peer address of a node')
     .requiredOption('--address <host:port>', 'peer address of the node, as in dLegerPeers')
     .action((flags: ChangeFlags & { readonly address: string }) =>
-      make({ ...flags, timeout: 0 }, { change: 'move', id: flags.id, place: flags.address }, io),
+      make({ ...flags, timeout: 0 }, { change: 'move', id: flags.id, peerAddress: flags.address }, io),
     )
   withTimeout(change('promote', 'promote a learner to a voter after it has caught up')).action((flags: ChangeFlags) =>
     make(flags, { change: 'promote', id: flags.id }, io),
@@ -86,7 +86,7 @@ function sentenceOf(change: GroupChange, { broker, members }: GroupMembers): str
     if (members.some((row) => row.id === id && row.role === 'voter')) return `${id} is already a voter in ${broker}`
     return `added ${id} to ${broker} as a learner; start it with dLegerSelfId=${id} and all members in dLegerPeers, then promote it`
   }
-  if (change.change === 'move') return `changed the peer address of ${id} in ${broker} to ${change.place}`
+  if (change.change === 'move') return `changed the peer address of ${id} in ${broker} to ${change.peerAddress}`
   if (change.change === 'promote') return `promoted ${id} to a voter in ${broker}`
   if (change.change === 'remove')
     return `removed ${id} from ${broker}; the node shuts down and its data directory can be deleted`
@@ -94,19 +94,12 @@ function sentenceOf(change: GroupChange, { broker, members }: GroupMembers): str
 }
 
 async function show(members: GroupMembers, { json = false }: MemberFlags, io: ClientIo): Promise<void> {
-  if (json) {
-    const nodes = members.members.map(({ place: peerAddress, isFilled: isInitialSyncComplete, ...node }) => ({
-      ...node,
-      peerAddress,
-      isInitialSyncComplete,
-    }))
-    return print(io, `${JSON.stringify({ ...members, members: nodes })}\n`)
-  }
+  if (json) return print(io, `${JSON.stringify(members)}\n`)
   const rows = members.members.map((row) => [
     row.id,
     row.isLeader ? 'leader' : row.role,
-    row.place ?? '–',
-    row.isFilled ? 'yes' : 'no',
+    row.peerAddress ?? '–',
+    row.isInitialSyncComplete ? 'yes' : 'no',
     row.lagEntries,
     row.isLeader ? '–' : `${row.lastContactMs} ms ago`,
   ])

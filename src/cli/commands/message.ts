@@ -82,7 +82,7 @@ function showById(id: string, { topic, ...flags }: Flags & { readonly topic?: st
 
 function showAt({ topic, broker, queue, offset, ...flags }: PlaceFlags, io: ClientIo): Promise<void> {
   return withConnection(flags, io, async (at) => {
-    const found = await new Messages(at).at({ topic, brokerName: broker, queueId: queue }, offset)
+    const found = await new Messages(at).byOffset({ topic, brokerName: broker, queueId: queue }, offset)
     if (found === undefined) throw new Error(`no message at offset ${offset} of queue ${topic}/${queue} on ${broker}`)
     await show(found, flags, io)
   })
@@ -119,12 +119,12 @@ function trace(id: string, { json = false, ...flags }: Flags, io: ClientIo): Pro
   return withConnection(flags, io, async (at) => {
     const events = await traceOf(at, id)
     if (json)
-      return print(io, `${JSON.stringify(events.map(({ what: event, ...details }) => ({ event, ...details })))}\n`)
+      return print(io, `${JSON.stringify(events.map(({ type: event, ...details }) => ({ event, ...details })))}\n`)
     if (events.length === 0)
       return note(io, `no trace found for ${id}; only clients created with trace: true record traces`)
-    const rows = events.map(({ what, atMs, group, isSuccess, costMs, redeliveries, storeHost }) => [
+    const rows = events.map(({ type, atMs, group, isSuccess, costMs, redeliveries, storeHost }) => [
       new Date(atMs).toISOString(),
-      what,
+      type,
       group,
       isSuccess === undefined ? '–' : isSuccess ? 'success' : 'failure',
       costMs === undefined ? '–' : `${costMs} ms`,

@@ -87,7 +87,7 @@ async function queuesOf(
   const targets: MessageQueue[][] = []
   for (const { brokerName } of brokers) {
     // Every broker has a topic named after it (RocketMQ TopicConfigManager).
-    const route = await at.existing(topic ?? brokerName)
+    const route = await at.requireRoute(topic ?? brokerName)
     const queues = route.writeQueues.filter((queue) => queue.brokerName === brokerName).sort(compareQueues)
     if (queues.length > 0) targets.push(queues)
   }

@@ -54,7 +54,7 @@ async function produce(messages: readonly string[], flags: ProduceFlags, io: Cli
   const bodies = messages.length > 0 ? messages.map((text) => Buffer.from(text)) : inputLines(io, interrupted)
   for await (const body of bodies) {
     if (interrupted.aborted) break
-    await producer.whenRoom()
+    await producer.waitForCapacity()
     producer.sendCallback({ topic, body, ...more }, settled)
   }
   await producer.close()

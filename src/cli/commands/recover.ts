@@ -95,7 +95,7 @@ async function tellAll(admin: Admin, nodes: readonly BrokerNode[]): Promise<Read
   const voters = nodes.map((node) => valueOf(node, 'nodeId'))
   const tellOne = async (node: BrokerNode): Promise<void> => {
     try {
-      await admin.acceptDoubt(node.address, voters)
+      await admin.acceptUntrustedVotes(node.address, voters)
     } catch (error) {
       untold.set(valueOf(node, 'nodeId'), errorMessage(error))
     }

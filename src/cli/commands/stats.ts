@@ -43,7 +43,7 @@ async function stats(
   { topic, all = false, json = false }: StatsFlags,
   io: ClientIo,
 ): Promise<void> {
-  if (topic !== undefined) await at.existing(topic)
+  if (topic !== undefined) await at.requireRoute(topic)
   const brokers = await at.brokers()
   const topics = topic === undefined ? await new Admin(at).topics() : [topic]
   const rows: Row[] = []
@@ -65,7 +65,7 @@ async function stats(
 async function rowsOf(at: AdminConnection, topic: string): Promise<Row[]> {
   const figures = new BrokerStats(at)
   const incoming = await figures.incoming(topic)
-  const head = { topic, inPerSecond: incoming.perSecond, inLast24h: incoming.day }
+  const head = { topic, inPerSecond: incoming.perSecond, inLast24h: incoming.last24h }
   const groups = await topicConsumers(at, topic)
   if (groups.length === 0) return [{ ...head, group: null, lag: 0, outPerSecond: 0, outLast24h: 0 }]
   const rows: Row[] = []
@@ -73,7 +73,7 @@ async function rowsOf(at: AdminConnection, topic: string): Promise<Row[]> {
     const outgoing = await figures.outgoing(topic, group)
     const queues = (await new Admin(at).groupStats(group)).filter(({ queue }) => queue.topic === topic)
     const lag = queues.reduce((sum, { lag }) => sum + lag, 0)
-    rows.push({ ...head, group, lag, outPerSecond: outgoing.perSecond, outLast24h: outgoing.day })
+    rows.push({ ...head, group, lag, outPerSecond: outgoing.perSecond, outLast24h: outgoing.last24h })
   }
   return rows
 }

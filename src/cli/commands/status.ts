@@ -140,9 +140,9 @@ function nodeStatus(node: BrokerNode): NodeStatus {
  * The role of a node that reports none: a stock RocketMQ broker, a node that rejected the request, or an unreachable
  * node.
  */
-function roleOfSilent({ brokerId, error, refusedWith }: BrokerNode): string {
+function roleOfSilent({ brokerId, error, responseCode }: BrokerNode): string {
   if (error === undefined) return brokerId === 0 ? 'master' : 'slave'
-  return refusedWith === undefined ? 'unreachable' : 'rejected'
+  return responseCode === undefined ? 'unreachable' : 'rejected'
 }
 
 function followersOf(text: string | null): FollowerStatus[] {
@@ -306,7 +306,7 @@ function reportText({ rejected, authRefusals }: NamesrvReport): string {
 
 function leaderProblem(group: string, nodes: readonly BrokerNode[]): string | undefined {
   const leader = nodes.find(({ brokerName, brokerId }) => brokerName === group && brokerId === LEADER_ID)
-  if (leader?.refusedWith !== undefined) return `the leader of ${group} rejected the status request`
+  if (leader?.responseCode !== undefined) return `the leader of ${group} rejected the status request`
   // Stock brokers report no role.
   const leads = leader?.runtime !== undefined && (leader.runtime.get('raftmq.role') ?? 'leader') === 'leader'
   return leads ? undefined : `${group} has no leader`

@@ -3,7 +3,7 @@ import type { Command } from 'commander'
 import { Admin } from '../../client/admin/admin.ts'
 import type { AdminConnection } from '../../client/admin/connection.ts'
 import { OrderedTopics } from '../../client/admin/ordered-topics.ts'
-import { topicShapes, type TopicShape } from '../../client/admin/topic-configs.ts'
+import { topicSettings, type TopicSettings } from '../../client/admin/topic-configs.ts'
 import { leaderOf } from '../../client/core/topic-route.ts'
 import { integerArgument, misused } from '../support/arguments.ts'
 import { isUserTopic } from '../support/user-topics.ts'
@@ -99,7 +99,7 @@ function queuesText(read: number, write: number): string {
 async function create(at: AdminConnection, topic: string, flags: CreateFlags, io: ClientIo): Promise<void> {
   const { queues, readQueues = queues, writeQueues = queues, broker, type: messageType } = flags
   const where = broker === undefined ? {} : { broker }
-  const before = await topicShapes(at, topic, where)
+  const before = await topicSettings(at, topic, where)
   const shape = {
     readQueues: readQueues ?? asBefore(before, 'readQueues') ?? NEW.queues,
     writeQueues: writeQueues ?? asBefore(before, 'writeQueues') ?? NEW.queues,
@@ -121,7 +121,10 @@ async function create(at: AdminConnection, topic: string, flags: CreateFlags, io
  * The current value of a setting that was not specified. Resetting it to the default could, for example, hide queues
  * that still contain messages.
  */
-function asBefore<Key extends keyof TopicShape>(shapes: readonly TopicShape[], key: Key): TopicShape[Key] | undefined {
+function asBefore<Key extends keyof TopicSettings>(
+  shapes: readonly TopicSettings[],
+  key: Key,
+): TopicSettings[Key] | undefined {
   const [value, ...others] = new Set(shapes.map((shape) => shape[key]))
   if (others.length === 0) return value
   throw new Error(
@@ -219,7 +222,7 @@ function names(text: string): readonly string[] {
 
 function share(topic: string, { clients, strategy, json = false, ...flags }: ShareFlags, io: ClientIo): Promise<void> {
   return withConnection(flags, io, async (at) => {
-    const { readQueues } = await at.existing(topic)
+    const { readQueues } = await at.requireRoute(topic)
     const allocate = allocateQueuesBy(strategy)
     const shares = clients.map((clientId) => ({
       clientId,

@@ -2,7 +2,7 @@ import { Option } from 'commander'
 import type { Command } from 'commander'
 import { Access } from '../../client/admin/access.ts'
 import type { UserSettings } from '../../client/admin/access.ts'
-import type { Which } from '../../client/admin/connection.ts'
+import type { BrokerSelector } from '../../client/admin/connection.ts'
 import { isTerminal, promptSecrets, readSecret } from '../support/secret-input.ts'
 import {
   counted,
@@ -18,7 +18,7 @@ import {
 } from './client-io.ts'
 import type { ClientIo } from './client-io.ts'
 
-interface UserFlags extends Which {
+interface UserFlags extends BrokerSelector {
   readonly namesrv: string
   readonly json?: boolean
 }

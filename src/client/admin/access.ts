@@ -1,9 +1,9 @@
-/** Users of brokers that control access, and what they may do: 3001 to 3010 (RocketMQ ACL 2.0). */
+/** User and ACL administration (RocketMQ ACL 2.0). */
 import { AclInfo, AclInfoList, UserInfo, UserInfoList } from '../../remoting/bodies/auth.ts'
 import { RequestCode } from '../../remoting/codes.ts'
-import { checkText } from '../core/call-options.ts'
 import { clientErrors } from '../core/errors.ts'
-import type { AdminConnection, Which } from './connection.ts'
+import { checkString } from '../core/validation.ts'
+import type { AdminConnection, BrokerSelector } from './connection.ts'
 
 export interface UserSettings {
   readonly password?: string | undefined
@@ -11,130 +11,151 @@ export interface UserSettings {
   readonly userStatus?: 'enable' | 'disable' | undefined
 }
 
-/** One thing that a user may do, or may not. */
-export interface Right {
-  /** `Topic:orders`, `Topic:app-*`, `Group:*`, `Cluster:DefaultCluster` or `*`. */
+/** One ACL rule: allows or denies actions on a resource. */
+export interface AclRule {
+  /** Resource pattern: `Topic:orders`, `Topic:app-*`, `Group:*`, `Cluster:DefaultCluster` or `*`. */
   readonly resource: string
   readonly actions: readonly string[]
-  /** Addresses and ranges; empty: from anywhere. */
+  /** Client IP addresses or CIDR ranges that the rule applies to. An empty array matches every address. */
   readonly sourceIps: readonly string[]
   readonly decision: 'Allow' | 'Deny'
 }
 
-/** Each broker group has users of its own: what is changed, is in all of those that are meant. */
+/**
+ * Manages users and ACLs. Each broker group stores them independently: writes go to every group that matches the
+ * selector, and reads query the first match. Methods throw the errors of {@link AdminConnection}.
+ */
 export class Access {
-  readonly #at: AdminConnection
+  readonly #connection: AdminConnection
 
-  constructor(at: AdminConnection) {
-    this.#at = at
+  constructor(connection: AdminConnection) {
+    this.#connection = connection
   }
 
-  /** As the first of the broker groups has them, sorted by name. */
-  async users(which: Which = {}): Promise<readonly UserInfo[]> {
-    const body = await this.#first(which, { code: RequestCode.AUTH_LIST_USER })
+  /** Lists users, sorted by name. */
+  async users(selector: BrokerSelector = {}): Promise<readonly UserInfo[]> {
+    const body = await this.#queryFirst(selector, { code: RequestCode.AUTH_LIST_USER })
     return body.length === 0 ? [] : UserInfoList.decode(body)
   }
 
-  /** Undefined: there is none. */
-  async user(username: string, which: Which = {}): Promise<UserInfo | undefined> {
-    checkText('username', username)
-    const body = await this.#first(which, { code: RequestCode.AUTH_GET_USER, header: { username } })
+  /** Returns a user, or undefined if the user does not exist. */
+  async user(username: string, selector: BrokerSelector = {}): Promise<UserInfo | undefined> {
+    checkString('username', username)
+    const body = await this.#queryFirst(selector, { code: RequestCode.AUTH_GET_USER, header: { username } })
     return body.length === 0 ? undefined : UserInfo.decode(body)
   }
 
-  async createUser(username: string, settings: UserSettings, which: Which = {}): Promise<void> {
-    await this.#user(RequestCode.AUTH_CREATE_USER, username, settings, which)
+  async createUser(username: string, settings: UserSettings, selector: BrokerSelector = {}): Promise<void> {
+    await this.#writeUser(RequestCode.AUTH_CREATE_USER, username, settings, selector)
   }
 
-  /** What is not named stays. */
-  async updateUser(username: string, settings: UserSettings, which: Which = {}): Promise<void> {
-    await this.#user(RequestCode.AUTH_UPDATE_USER, username, settings, which)
+  /** Updates a user. Omitted settings keep their current values. */
+  async updateUser(username: string, settings: UserSettings, selector: BrokerSelector = {}): Promise<void> {
+    await this.#writeUser(RequestCode.AUTH_UPDATE_USER, username, settings, selector)
   }
 
-  /** With all that it may do. */
-  async deleteUser(username: string, which: Which = {}): Promise<void> {
-    checkText('username', username)
-    await this.#all(which, { code: RequestCode.AUTH_DELETE_USER, header: { username } })
+  /** Deletes a user and the user's ACL. */
+  async deleteUser(username: string, selector: BrokerSelector = {}): Promise<void> {
+    checkString('username', username)
+    await this.#sendToAll(selector, { code: RequestCode.AUTH_DELETE_USER, header: { username } })
   }
 
-  /** What users may do, as the first of the broker groups has it. */
-  async rights(which: Which = {}): Promise<readonly AclInfo[]> {
-    const body = await this.#first(which, { code: RequestCode.AUTH_LIST_ACL })
+  /** Lists the ACLs of all users. */
+  async acls(selector: BrokerSelector = {}): Promise<readonly AclInfo[]> {
+    const body = await this.#queryFirst(selector, { code: RequestCode.AUTH_LIST_ACL })
     return body.length === 0 ? [] : AclInfoList.decode(body)
   }
 
-  /** Errors: `CLIENT_REFUSED` (code 16) when there is no such user. */
-  async rightsOf(username: string, which: Which = {}): Promise<AclInfo> {
+  /**
+   * Returns a user's ACL.
+   * @throws `CLIENT_REJECTED` (NO_PERMISSION) if the user does not exist.
+   */
+  async acl(username: string, selector: BrokerSelector = {}): Promise<AclInfo> {
     const subject = subjectOf(username)
-    const body = await this.#first(which, { code: RequestCode.AUTH_GET_ACL, header: { subject } })
+    const body = await this.#queryFirst(selector, { code: RequestCode.AUTH_GET_ACL, header: { subject } })
     return body.length === 0 ? { subject, policies: [] } : AclInfo.decode(body)
   }
 
-  /** Takes the place of what was said of these resources; what was said of others stays. */
-  async setRights(username: string, rights: readonly Right[], which: Which = {}): Promise<void> {
-    await this.#setPolicies(username, [{ policyType: 'Custom', entries: rights }], which)
+  /** Replaces the user's rules for the given resources. Rules for other resources are kept. */
+  async setAcl(username: string, rules: readonly AclRule[], selector: BrokerSelector = {}): Promise<void> {
+    await this.#setPolicies(username, [{ policyType: 'Custom', entries: rules }], selector)
   }
 
-  /** Without a resource: all that the user may do. */
-  async deleteRights(username: string, resource: string | undefined, which: Which = {}): Promise<void> {
+  /** Deletes the user's rule for `resource`, or the whole ACL if `resource` is undefined. */
+  async deleteAcl(username: string, resource: string | undefined, selector: BrokerSelector = {}): Promise<void> {
     const header = { subject: subjectOf(username), resource }
-    await this.#all(which, { code: RequestCode.AUTH_DELETE_ACL, header })
+    await this.#sendToAll(selector, { code: RequestCode.AUTH_DELETE_ACL, header })
   }
 
-  /** Users of one broker group, those named or all, as they are, in another. Resolves with their names. */
+  /**
+   * Copies the named users (all users if `names` is empty) from one broker group to another and returns their names.
+   * @throws `CLIENT_REJECTED` if the source group does not expose passwords.
+   */
   async copyUsers(names: readonly string[], from: string, to: string): Promise<string[]> {
-    const copied = chosen(await this.users({ broker: from }), names, ({ username }) => username)
+    const copied = filterByName(await this.users({ broker: from }), names, ({ username }) => username)
     if (copied.some(({ password = '' }) => password === '')) {
-      const how = 'restart its nodes with exposeUserPasswords=true and copy as a super user'
-      throw clientErrors.create('CLIENT_REFUSED', `${from} does not reveal passwords, so no user was copied: ${how}`)
+      const hint = 'restart its nodes with exposeUserPasswords=true and copy as a super user'
+      throw clientErrors.create('CLIENT_REJECTED', `${from} does not reveal passwords, so no user was copied: ${hint}`)
     }
-    const there = new Set((await this.users({ broker: to })).map(({ username }) => username))
+    const existing = new Set((await this.users({ broker: to })).map(({ username }) => username))
     for (const { username = '', ...settings } of copied) {
-      const code = there.has(username) ? RequestCode.AUTH_UPDATE_USER : RequestCode.AUTH_CREATE_USER
-      await this.#user(code, username, settings, { broker: to })
+      const code = existing.has(username) ? RequestCode.AUTH_UPDATE_USER : RequestCode.AUTH_CREATE_USER
+      await this.#writeUser(code, username, settings, { broker: to })
     }
     return copied.map(({ username = '' }) => username)
   }
 
-  /** The same with what they may do. */
-  async copyRights(names: readonly string[], from: string, to: string): Promise<string[]> {
-    const copied = chosen(await this.rights({ broker: from }), names, ({ subject }) => nameOf(subject))
-    for (const { subject, policies } of copied) await this.#setPolicies(nameOf(subject), policies, { broker: to })
-    return copied.map(({ subject }) => nameOf(subject))
+  /**
+   * Copies the ACLs of the named users (all users if `names` is empty) to another broker group and returns the user
+   * names.
+   */
+  async copyAcls(names: readonly string[], from: string, to: string): Promise<string[]> {
+    const copied = filterByName(await this.acls({ broker: from }), names, ({ subject }) => usernameOf(subject))
+    for (const { subject, policies } of copied) await this.#setPolicies(usernameOf(subject), policies, { broker: to })
+    return copied.map(({ subject }) => usernameOf(subject))
   }
 
-  async #user(code: number, username: string, settings: Partial<UserInfo>, which: Which): Promise<void> {
-    checkText('username', username)
+  async #writeUser(
+    code: number,
+    username: string,
+    settings: Partial<UserInfo>,
+    selector: BrokerSelector,
+  ): Promise<void> {
+    checkString('username', username)
     const { password, userType, userStatus } = settings
     const body = UserInfo.encode({ username, password, userType, userStatus })
-    await this.#all(which, { code, header: { username }, body })
+    await this.#sendToAll(selector, { code, header: { username }, body })
   }
 
-  async #setPolicies(username: string, policies: AclInfo['policies'], which: Which): Promise<void> {
+  async #setPolicies(username: string, policies: AclInfo['policies'], selector: BrokerSelector): Promise<void> {
     const subject = subjectOf(username)
     const body = AclInfo.encode({ subject, policies })
-    await this.#all(which, { code: RequestCode.AUTH_UPDATE_ACL, header: { subject }, body })
+    await this.#sendToAll(selector, { code: RequestCode.AUTH_UPDATE_ACL, header: { subject }, body })
   }
 
-  async #first(which: Which, request: Parameters<AdminConnection['leader']>[1]): Promise<Buffer> {
-    const [group] = await this.#at.brokersOf(which)
-    return group === undefined ? Buffer.alloc(0) : (await this.#at.leader(group, request)).body
+  async #queryFirst(selector: BrokerSelector, request: Parameters<AdminConnection['leader']>[1]): Promise<Buffer> {
+    const [group] = await this.#connection.brokersOf(selector)
+    return group === undefined ? Buffer.alloc(0) : (await this.#connection.leader(group, request)).body
   }
 
-  async #all(which: Which, request: Parameters<AdminConnection['leader']>[1]): Promise<void> {
-    for (const group of await this.#at.brokersOf(which)) await this.#at.leader(group, request)
+  async #sendToAll(selector: BrokerSelector, request: Parameters<AdminConnection['leader']>[1]): Promise<void> {
+    for (const group of await this.#connection.brokersOf(selector)) await this.#connection.leader(group, request)
   }
 }
 
-export function nameOf(subject = ''): string {
+export function usernameOf(subject = ''): string {
   return subject.replace(/^User:/, '')
 }
 
 function subjectOf(username: string): string {
-  checkText('username', username)
+  checkString('username', username)
   return `User:${username}`
 }
 
-function chosen<Row>(rows: readonly Row[], names: readonly string[], of: (row: Row) => string | undefined): Row[] {
-  return rows.filter((row) => names.length === 0 || names.includes(of(row) ?? ''))
+function filterByName<Row>(
+  rows: readonly Row[],
+  names: readonly string[],
+  nameOfRow: (row: Row) => string | undefined,
+): Row[] {
+  return rows.filter((row) => names.length === 0 || names.includes(nameOfRow(row) ?? ''))
 }

@@ -1,25 +1,30 @@
-/** Administration: topics, groups, brokers. What `raftmq topic`, `group`, `status` and `transfer-leader` stand on. */
+/** Administration of topics, consumer groups and broker groups. */
+import * as z from 'zod/mini'
 import { errorMessage } from '../../lib/errors.ts'
-import { clientErrors, responseCodeOf } from '../core/errors.ts'
+import { Perm } from '../../message/topic-flags.ts'
 import { RaftmqCode, RequestCode } from '../../remoting/codes.ts'
-import { checkText, checkTexts, checkWithin } from '../core/call-options.ts'
-import { succeeded } from '../core/broker-api.ts'
+import { succeeded } from '../core/broker-client.ts'
+import { clientErrors, responseCodeOf } from '../core/errors.ts'
 import { field, integerOf, listOf, parseBody, rowsOf, textOf } from '../core/java-json.ts'
 import { compareQueues, compareText, type MessageQueue } from '../core/message-queue.ts'
 import { checkGroupName, checkTopicName } from '../core/names.ts'
-import { checkKeys, checkOneOf, type ClientOptions } from '../core/options.ts'
+import type { ClientOptions } from '../core/options.ts'
 import type { BrokerGroup, TopicRoute } from '../core/topic-route.ts'
 import {
-  createTopicKeys,
-  transferKeys,
-  type BrokerNode,
-  type CreateTopicOptions,
-  type GroupConfig,
-  type GroupQueueStats,
-  type LeaderTransfer,
-  type QueueStats,
-} from './admin-types.ts'
-import { AdminConnection } from './connection.ts'
+  boolean,
+  checkArgument,
+  checkString,
+  checkStringRecord,
+  INT32_MAX,
+  integer,
+  oneOf,
+  parseOptions,
+  string,
+  unchecked,
+  withDefault,
+  type Fields,
+} from '../core/validation.ts'
+import { AdminConnection, selectorFields } from './connection.ts'
 import {
   changeMembers,
   checkChange,
@@ -30,101 +35,91 @@ import {
 } from './member-admin.ts'
 import { changeSettings } from './node-settings.ts'
 import { OrderedTopics } from './ordered-topics.ts'
-import { Perm } from '../../message/topic-flags.ts'
-
-export type {
-  CreateTopicOptions,
-  LeaderTransfer,
-  QueueStats,
-  GroupQueueStats,
-  GroupConfig,
-  BrokerNode,
-} from './admin-types.ts'
 
 const permissions = { r: Perm.read, w: Perm.write, rw: Perm.read | Perm.write } as const
-const QUEUES = { low: 0, high: 2_147_483_647 }
-const WITHIN = { low: 0, high: 86_400_000 }
+const queueCount = integer(0, INT32_MAX)
 
 /**
- * Errors of every method: `CLIENT_OPTION` and `CLIENT_MESSAGE_ILLEGAL` (of a topic's name) for what it does not take;
- * `CLIENT_NO_NAMESRV`, `CLIENT_NO_LEADER`, `CLIENT_REFUSED`, and as said.
+ * Administration client for topics, consumer groups and broker groups.
+ *
+ * Every method can throw `CLIENT_OPTION` (invalid argument), `CLIENT_MESSAGE_ILLEGAL` (invalid topic name),
+ * `CLIENT_NO_NAMESRV`, `CLIENT_NO_LEADER` and `CLIENT_REJECTED`.
  */
 export class Admin {
-  readonly #at: AdminConnection
-  readonly #memberNeeds: MemberAdminDeps
+  readonly #connection: AdminConnection
+  readonly #memberDeps: MemberAdminDeps
 
-  /** On a connection that is there, or one of its own. */
-  constructor(at: ClientOptions | AdminConnection) {
-    this.#at = at instanceof AdminConnection ? at : new AdminConnection(at)
-    const { invoke, options: resolved } = this.#at
-    this.#memberNeeds = { groupOf: (broker) => this.#at.brokerOf(broker), invoke, clock: resolved.clock }
+  /**
+   * Uses an existing connection, or creates one from client options.
+   * @throws `CLIENT_OPTION` if an option is invalid.
+   */
+  constructor(connection: ClientOptions | AdminConnection) {
+    this.#connection = connection instanceof AdminConnection ? connection : new AdminConnection(connection)
+    const { invoke, options: resolved } = this.#connection
+    this.#memberDeps = { groupOf: (broker) => this.#connection.brokerOf(broker), invoke, clock: resolved.clock }
   }
 
-  /** Closes the connection. */
+  /** Closes the underlying connection. Pending requests fail. */
   close(): void {
-    this.#at.close()
+    this.#connection.close()
   }
 
   [Symbol.dispose](): void {
     this.close()
   }
 
-  /** All topics the name server knows, sorted. */
+  /** Lists all topics registered with the name server, sorted. */
   async topics(): Promise<string[]> {
-    const answer = await this.#at.namesrv({ code: RequestCode.GET_ALL_TOPIC_LIST_FROM_NAMESERVER })
-    return listOf(field(parseBody(answer.body), 'topicList'))
+    const response = await this.#connection.namesrv({ code: RequestCode.GET_ALL_TOPIC_LIST_FROM_NAMESERVER })
+    return listOf(field(parseBody(response.body), 'topicList'))
       .flatMap((topic) => textOf(topic) ?? [])
       .sort(compareText)
   }
 
-  /** Undefined: it does not exist. */
+  /** Returns the topic's route, or undefined if the topic does not exist. */
   route(topic: string): Promise<TopicRoute | undefined> {
-    return this.#at.route(topic)
+    return this.#connection.route(topic)
   }
 
-  /** The broker groups, sorted by name. */
+  /** Lists the broker groups, sorted by name. */
   brokers(): Promise<BrokerGroup[]> {
-    return this.#at.brokers()
+    return this.#connection.brokers()
   }
 
-  /** Every registered node with what it tells of itself. A node that does not answer is in the list all the same. */
+  /** Lists every registered node with its runtime information. Unreachable nodes are included with `error` set. */
   async nodes(): Promise<BrokerNode[]> {
     const groups = await this.brokers()
-    const places = groups.flatMap(({ brokerName, cluster, addresses }) =>
+    const members = groups.flatMap(({ brokerName, cluster, addresses }) =>
       [...addresses].map(([brokerId, address]) => ({ brokerName, cluster, brokerId, address })),
     )
     const nodes = await Promise.all(
-      places.map(async (place): Promise<BrokerNode> => {
+      members.map(async (member): Promise<BrokerNode> => {
         try {
-          return { ...place, runtime: await this.runtimeInfo(place.address), error: undefined }
+          return { ...member, runtime: await this.runtimeInfo(member.address), error: undefined }
         } catch (error) {
-          return { ...place, runtime: undefined, error: errorMessage(error), refusedWith: responseCodeOf(error) }
+          return { ...member, runtime: undefined, error: errorMessage(error), responseCode: responseCodeOf(error) }
         }
       }),
     )
     return nodes.sort((a, b) => compareText(a.brokerName, b.brokerName) || a.brokerId - b.brokerId)
   }
 
-  /** The runtime information of one node, key by key. */
+  /** Returns the runtime information (GET_BROKER_RUNTIME_INFO) of the node at `address` (`host:port`). */
   async runtimeInfo(address: string): Promise<ReadonlyMap<string, string>> {
-    checkText('address', address)
-    const answer = succeeded(await this.#at.invoke(address, { code: RequestCode.GET_BROKER_RUNTIME_INFO }))
-    const rows = rowsOf(field(parseBody(answer.body), 'table'))
+    checkString('address', address)
+    const response = succeeded(await this.#connection.invoke(address, { code: RequestCode.GET_BROKER_RUNTIME_INFO }))
+    const rows = rowsOf(field(parseBody(response.body), 'table'))
     return new Map(rows.map(([key, value]) => [String(key), String(value)]))
   }
 
   /**
-   * Creates the topic, or changes it; of an ordered one the name servers keep the queues that are written, too. Resolves
-   * with the names of the broker groups that have it now.
+   * Creates or updates a topic and returns the names of the affected broker groups. For an ordered topic, also stores
+   * its write queues on the name servers.
    */
   async createTopic(options: CreateTopicOptions): Promise<string[]> {
-    checkKeys(options, 'createTopic', createTopicKeys)
-    const { topic, queues = 4, permission = 'rw', ordered = false, messageType } = options
+    const { queues, permission, ordered, messageType } = parseOptions(createTopicSchema, options, 'createTopic')
+    const { topic } = options
     checkTopicName(topic)
-    checkOneOf('permission', permission, Object.keys(permissions))
-    for (const name of ['queues', 'readQueues', 'writeQueues'] as const) {
-      checkWithin(name, options[name] ?? queues, QUEUES)
-    }
     const header = {
       topic,
       defaultTopic: 'TBW102',
@@ -136,46 +131,52 @@ export class Admin {
       order: ordered,
       attributes: messageType === undefined ? undefined : `+message.type=${messageType}`,
     }
-    const groups = await this.#at.brokersOf(options)
+    const groups = await this.#connection.brokersOf(options)
     await Promise.all(
-      groups.map((group) => this.#at.leader(group, { code: RequestCode.UPDATE_AND_CREATE_TOPIC, header })),
+      groups.map((group) => this.#connection.leader(group, { code: RequestCode.UPDATE_AND_CREATE_TOPIC, header })),
     )
     const names = groups.map((group) => group.brokerName)
-    const made = { brokers: names, queues: header.writeQueueNums, inOneAlone: options.broker !== undefined }
-    if (ordered) await new OrderedTopics(this.#at).made(topic, made)
+    const created = { brokers: names, queues: header.writeQueueNums, isSingleBroker: options.broker !== undefined }
+    if (ordered) await new OrderedTopics(this.#connection).recordCreated(topic, created)
     return names
   }
 
-  /** Deletes the topic and its messages from its brokers, then its route. Errors: `CLIENT_UNDECIDED` if only the first is done. */
+  /**
+   * Deletes a topic and its messages from the brokers, then deletes its route from the name servers.
+   * @throws `CLIENT_NO_ROUTE` if the topic does not exist; `CLIENT_OUTCOME_UNKNOWN` if only the first step succeeded.
+   */
   async deleteTopic(topic: string): Promise<void> {
-    const route = await this.#at.existing(topic)
+    const route = await this.#connection.requireRoute(topic)
     const header = { topic }
     await Promise.all(
       [...route.brokers.values()].map((group) =>
-        this.#at.leader(group, { code: RequestCode.DELETE_TOPIC_IN_BROKER, header }),
+        this.#connection.leader(group, { code: RequestCode.DELETE_TOPIC_IN_BROKER, header }),
       ),
     )
     try {
       await this.#deleteRoute(topic, route)
     } catch (error) {
-      const message = `${topic} was deleted on its brokers but not on every name server, so repeat this: ${errorMessage(error)}`
-      throw clientErrors.create('CLIENT_UNDECIDED', message, error)
+      const message = `${topic} was deleted from its brokers but not from every name server; retry the deletion: ${errorMessage(error)}`
+      throw clientErrors.create('CLIENT_OUTCOME_UNKNOWN', message, error)
     }
   }
 
   async #deleteRoute(topic: string, route: TopicRoute): Promise<void> {
-    const ordered = new OrderedTopics(this.#at)
+    const ordered = new OrderedTopics(this.#connection)
     if ((await ordered.get(topic)) !== undefined) await ordered.delete(topic)
-    // Last, so that the command can be repeated after a failure.
+    // Delete the route last, so that the operation can be retried after a failure.
     for (const clusterName of new Set([...route.brokers.values()].map(({ cluster }) => cluster))) {
-      await this.#at.allNamesrvs({ code: RequestCode.DELETE_TOPIC_IN_NAMESRV, header: { topic, clusterName } })
+      await this.#connection.allNamesrvs({ code: RequestCode.DELETE_TOPIC_IN_NAMESRV, header: { topic, clusterName } })
     }
   }
 
-  /** Lowest and next offset of every queue, sorted. Errors: `CLIENT_NO_ROUTE`. */
+  /**
+   * Returns the offset range of every queue of a topic, sorted by queue.
+   * @throws `CLIENT_NO_ROUTE` if the topic does not exist.
+   */
   async topicStats(topic: string): Promise<QueueStats[]> {
-    const route = await this.#at.existing(topic)
-    const tables = await this.#at.bodies([...route.brokers.values()], {
+    const route = await this.#connection.requireRoute(topic)
+    const tables = await this.#connection.bodies([...route.brokers.values()], {
       code: RequestCode.GET_TOPIC_STATS_INFO,
       header: { topic },
     })
@@ -187,9 +188,11 @@ export class Admin {
     }))
   }
 
-  /** The subscription groups that the brokers know, sorted. */
+  /** Lists the consumer groups of all broker groups, sorted by name. */
   async groups(): Promise<GroupConfig[]> {
-    const tables = await this.#at.bodies(await this.brokers(), { code: RequestCode.GET_ALL_SUBSCRIPTIONGROUP_CONFIG })
+    const tables = await this.#connection.bodies(await this.brokers(), {
+      code: RequestCode.GET_ALL_SUBSCRIPTIONGROUP_CONFIG,
+    })
     const groups = new Map<string, GroupConfig>()
     for (const [name, config] of tables.flatMap((table) => rowsOf(field(table, 'subscriptionGroupTable')))) {
       const group = String(name)
@@ -203,7 +206,7 @@ export class Admin {
     checkGroupName(group)
     const body = Buffer.from(JSON.stringify({ groupName: group }))
     for (const broker of await this.brokers()) {
-      await this.#at.leader(broker, { code: RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, body })
+      await this.#connection.leader(broker, { code: RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, body })
     }
   }
 
@@ -211,15 +214,15 @@ export class Admin {
     checkGroupName(group)
     const header = { groupName: group, cleanOffset: true }
     for (const broker of await this.brokers()) {
-      await this.#at.leader(broker, { code: RequestCode.DELETE_SUBSCRIPTIONGROUP, header })
+      await this.#connection.leader(broker, { code: RequestCode.DELETE_SUBSCRIPTIONGROUP, header })
     }
   }
 
-  /** How far a group is, queue by queue, sorted. Empty for a group that never committed anything. */
+  /** Returns a consumer group's offset and lag per queue. Empty if the group has never committed an offset. */
   async groupStats(group: string): Promise<GroupQueueStats[]> {
     checkGroupName(group)
     const request = { code: RequestCode.GET_CONSUME_STATS, header: { consumerGroup: group } }
-    const tables = await this.#at.bodies(await this.brokers(), request)
+    const tables = await this.#connection.bodies(await this.brokers(), request)
     return offsetRows(tables, (queue, read) => {
       const [brokerOffset, consumerOffset] = [read('brokerOffset'), read('consumerOffset')]
       return { queue, brokerOffset, consumerOffset, lag: brokerOffset - consumerOffset }
@@ -227,45 +230,55 @@ export class Admin {
   }
 
   /**
-   * Lets the node at `address` count the votes of `voters`, which must all be running, also where their logs are in doubt, until somebody leads
-   * (docs/concepts/durability.md).
+   * Disaster recovery: lets the node at `address` count the votes of `voters` until a leader is elected, even if their
+   * logs may be incomplete. All listed voters must be running. Can lose data; see docs/concepts/durability.md.
    */
-  async acceptDoubt(address: string, voters: readonly string[]): Promise<void> {
-    checkText('address', address)
+  async acceptUntrustedVotes(address: string, voters: readonly string[]): Promise<void> {
+    checkString('address', address)
     const header = { voters: voters.join(',') }
-    succeeded(await this.#at.invoke(address, { code: RaftmqCode.ACCEPT_DOUBT, header }))
+    succeeded(await this.#connection.invoke(address, { code: RaftmqCode.ACCEPT_DOUBT, header }))
   }
 
-  /** Changes properties on all nodes of a broker group (code 25): `key → value`, as in a file. */
+  /**
+   * Updates the configuration of every node in a broker group (UPDATE_BROKER_CONFIG). Keys and values are those of the
+   * broker's properties file.
+   */
   async updateConfig(broker: string, properties: Readonly<Record<string, string>>): Promise<void> {
-    checkTexts('properties', properties)
-    await changeSettings(this.#at, broker, properties)
+    checkStringRecord('properties', properties)
+    await changeSettings(this.#connection, broker, properties)
   }
 
-  /** Gives the leadership of a group to one of its nodes. Resolves when the old leader says that it is done. */
+  /** Transfers leadership of a broker group to another node. Resolves when the old leader confirms the transfer. */
   async transferLeader(transfer: LeaderTransfer): Promise<void> {
-    checkKeys(transfer, 'transferLeader', transferKeys)
-    const { broker, to } = transfer
-    checkText('to', to)
-    await this.#at.leader(await this.#at.brokerOf(broker), { code: RaftmqCode.TRANSFER_LEADERSHIP, header: { to } })
+    const { broker, to } = parseOptions(transferSchema, transfer, 'transferLeader')
+    await this.#connection.leader(await this.#connection.brokerOf(broker), {
+      code: RaftmqCode.TRANSFER_LEADERSHIP,
+      header: { to },
+    })
   }
 
-  /** By the leader's word. */
+  /** Returns the Raft membership of a broker group, as reported by its leader. */
   async members(broker: string): Promise<GroupMembers> {
-    checkText('broker', broker)
-    return listMembers(this.#memberNeeds, broker)
+    checkString('broker', broker)
+    return listMembers(this.#memberDeps, broker)
   }
 
-  /** Resolves once it is so (`member-admin.ts`). `withinMs`: how long a node that is to vote may take to catch up. */
-  async changeMembers(broker: string, change: GroupChange, withinMs = 60_000): Promise<void> {
-    checkText('broker', broker)
+  /**
+   * Changes the Raft membership of a broker group and resolves once the change has taken effect. Idempotent.
+   * `timeoutMs` (default 60,000) limits how long a new voter may take to catch up.
+   * @throws A `RAFT_*` error if the leader rejects the change.
+   */
+  async changeMembers(broker: string, change: GroupChange, timeoutMs = 60_000): Promise<void> {
+    checkString('broker', broker)
     checkChange(change)
-    checkWithin('withinMs', withinMs, WITHIN)
-    return changeMembers(this.#memberNeeds, broker, change, withinMs)
+    checkArgument('timeoutMs', integer(0, 86_400_000), timeoutMs)
+    return changeMembers(this.#memberDeps, broker, change, timeoutMs)
   }
 }
 
-/** The rows of the `offsetTable` that each broker answered with, sorted by queue. `read` gives a field of a row, or 0. */
+/**
+ * Maps the `offsetTable` rows of broker responses, sorted by queue. `read` returns a field of the row, or 0 if absent.
+ */
 function offsetRows<Row extends { readonly queue: MessageQueue }>(
   tables: readonly unknown[],
   rowOf: (queue: MessageQueue, read: (name: string) => number) => Row,
@@ -287,4 +300,84 @@ function queueOf(key: unknown): MessageQueue | undefined {
   return topic === undefined || brokerName === undefined || queueId === undefined
     ? undefined
     : { topic, brokerName, queueId }
+}
+
+export interface CreateTopicOptions {
+  readonly topic: string
+  /** Number of read and write queues per broker group. Default 4. */
+  readonly queues?: number | undefined
+  /**
+   * Number of readable queues. Default: `queues`. To shrink a topic, reduce `writeQueues` first, then `readQueues` once
+   * the remaining queues are drained.
+   */
+  readonly readQueues?: number | undefined
+  readonly writeQueues?: number | undefined
+  /** Restricts the operation to one broker group. Default: every group in `cluster`. */
+  readonly broker?: string | undefined
+  readonly cluster?: string | undefined
+  /** Topic permission: read, write or both. Default `rw`. */
+  readonly permission?: 'r' | 'w' | 'rw' | undefined
+  /** Whether this is an ordered topic, whose write queues stay fixed while a broker group is down. Default false. */
+  readonly ordered?: boolean | undefined
+  /**
+   * The `message.type` attribute: NORMAL, FIFO, DELAY or TRANSACTION. Enforced by RocketMQ's proxy, and by brokers with
+   * `enableTopicMessageTypeCheck=true`. Default: unchanged.
+   */
+  readonly messageType?: string | undefined
+}
+
+const createTopicSchema = z.strictObject({
+  topic: unchecked,
+  queues: withDefault(queueCount, 4),
+  readQueues: z.optional(queueCount),
+  writeQueues: z.optional(queueCount),
+  ...selectorFields,
+  permission: withDefault(oneOf(['r', 'w', 'rw']), 'rw'),
+  ordered: withDefault(boolean, false),
+  messageType: z.optional(string),
+} satisfies Fields<CreateTopicOptions>)
+
+export interface LeaderTransfer {
+  readonly broker: string
+  /** ID of the node that becomes the leader. */
+  readonly to: string
+}
+
+const transferSchema = z.strictObject({
+  broker: string,
+  to: string,
+} satisfies Fields<LeaderTransfer>)
+
+export interface QueueStats {
+  readonly queue: MessageQueue
+  readonly minOffset: number
+  readonly maxOffset: number
+  /** Store time of the last message, in Unix milliseconds; 0 if the queue has never been written. */
+  readonly lastUpdateMs: number
+}
+
+export interface GroupQueueStats {
+  readonly queue: MessageQueue
+  readonly brokerOffset: number
+  readonly consumerOffset: number
+  readonly lag: number
+}
+
+export interface GroupConfig {
+  readonly group: string
+  readonly retryMaxTimes: number
+  readonly consumeEnable: boolean
+}
+
+export interface BrokerNode {
+  readonly brokerName: string
+  readonly cluster: string
+  /** 0 for the leader. */
+  readonly brokerId: number
+  readonly address: string
+  /** Runtime information, or undefined if the request failed. */
+  readonly runtime: ReadonlyMap<string, string> | undefined
+  readonly error: string | undefined
+  /** Response code if the node rejected the request, for example NO_PERMISSION (16). */
+  readonly responseCode?: number | undefined
 }

@@ -1,8 +1,7 @@
-/** How far every group of a broker group is (317; RocketMQ BrokerConsumeStatsSubCommand). */
+/** Consumer lag of a broker group (GET_BROKER_CONSUME_STATS; RocketMQ BrokerConsumeStatsSubCommand). */
 import { ConsumeStatsList } from '../../remoting/bodies/queue.ts'
 import { RequestCode } from '../../remoting/codes.ts'
-import { compareQueues, compareText } from '../core/message-queue.ts'
-import type { MessageQueue } from '../core/message-queue.ts'
+import { compareQueues, compareText, type MessageQueue } from '../core/message-queue.ts'
 import type { AdminConnection } from './connection.ts'
 
 export interface QueueLag {
@@ -11,14 +10,22 @@ export interface QueueLag {
   readonly brokerOffset: number
   readonly consumerOffset: number
   readonly lag: number
-  /** When the last message that was consumed had been stored; 0: none was. */
+  /** Store time of the last consumed message, in Unix milliseconds; 0 if nothing was consumed. */
   readonly lastConsumedMs: number
 }
 
-/** Of all groups, queue by queue, sorted; `ordered`: of ordered topics alone. Errors: `CLIENT_OPTION`. */
-export async function brokerLags(at: AdminConnection, brokerName: string, ordered = false): Promise<QueueLag[]> {
+/**
+ * Returns the lag of every consumer group and queue on a broker group, sorted. If `ordered` is true, includes only
+ * ordered topics.
+ * @throws `CLIENT_OPTION` if the broker group does not exist.
+ */
+export async function brokerLags(
+  connection: AdminConnection,
+  brokerName: string,
+  ordered = false,
+): Promise<QueueLag[]> {
   const request = { code: RequestCode.GET_BROKER_CONSUME_STATS, header: { isOrder: ordered } }
-  const { body } = await at.leader(await at.brokerOf(brokerName), request)
+  const { body } = await connection.leader(await connection.brokerOf(brokerName), request)
   return ConsumeStatsList.decode(body)
     .consumeStatsList.flatMap((groups) => [...groups])
     .flatMap(([group, list]) => list.flatMap(({ offsetTable }) => offsetTable.map((row) => [group, ...row] as const)))

@@ -1,12 +1,11 @@
-/** What brokers tell of themselves: their configuration, who produces, how much goes through. */
+/** Broker configuration, connected producers and throughput. */
 import { BrokerStatsData } from '../../remoting/bodies/broker.ts'
 import { ProducerTableInfo } from '../../remoting/bodies/client.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
-import { refusal } from '../core/broker-api.ts'
+import { rejection } from '../core/broker-client.ts'
 import { compareText } from '../core/message-queue.ts'
 import { readConfig } from './config-text.ts'
-import { leaderAddress } from './connection.ts'
-import type { AdminConnection } from './connection.ts'
+import { leaderAddress, type AdminConnection } from './connection.ts'
 
 export interface ConnectedProducer {
   readonly group: string
@@ -16,63 +15,68 @@ export interface ConnectedProducer {
   readonly brokerName: string
 }
 
-/** Messages a second over the last minute, and messages of the last 24 hours. */
-export interface Flow {
+/** Message throughput. */
+export interface Throughput {
   readonly perSecond: number
-  readonly day: number
+  readonly last24h: number
 }
 
-const none: Flow = { perSecond: 0, day: 0 }
+const noTraffic: Throughput = { perSecond: 0, last24h: 0 }
 
 export class BrokerStats {
-  readonly #at: AdminConnection
+  readonly #connection: AdminConnection
 
-  constructor(at: AdminConnection) {
-    this.#at = at
+  constructor(connection: AdminConnection) {
+    this.#connection = connection
   }
 
-  /** Every key of the leader's configuration, as in a file. */
+  /** Returns the configuration of the group's leader, keyed as in the properties file. */
   async config(brokerName: string): Promise<ReadonlyMap<string, string>> {
-    const answer = await this.#at.leader(await this.#at.brokerOf(brokerName), { code: RequestCode.GET_BROKER_CONFIG })
-    return readConfig(answer.body)
+    const response = await this.#connection.leader(await this.#connection.brokerOf(brokerName), {
+      code: RequestCode.GET_BROKER_CONFIG,
+    })
+    return readConfig(response.body)
   }
 
-  /** The producers that are connected, sorted. */
+  /** Lists the connected producers, sorted by producer group and client ID. */
   async producers(): Promise<ConnectedProducer[]> {
-    const found: ConnectedProducer[] = []
-    for (const broker of await this.#at.brokers()) {
-      const answer = await this.#at.leader(broker, { code: RequestCode.GET_ALL_PRODUCER_INFO })
-      for (const [group, clients] of ProducerTableInfo.decode(answer.body).data) {
+    const producers: ConnectedProducer[] = []
+    for (const broker of await this.#connection.brokers()) {
+      const response = await this.#connection.leader(broker, { code: RequestCode.GET_ALL_PRODUCER_INFO })
+      for (const [group, clients] of ProducerTableInfo.decode(response.body).data) {
         for (const { clientId, language, remoteIP } of clients) {
-          found.push({ group, clientId, address: remoteIP, language, brokerName: broker.brokerName })
+          producers.push({ group, clientId, address: remoteIP, language, brokerName: broker.brokerName })
         }
       }
     }
-    return found.sort((a, b) => compareText(a.group, b.group) || compareText(a.clientId, b.clientId))
+    return producers.sort((a, b) => compareText(a.group, b.group) || compareText(a.clientId, b.clientId))
   }
 
-  /** What comes in for a topic, over all broker groups. */
-  incoming(topic: string): Promise<Flow> {
-    return this.#flow('TOPIC_PUT_NUMS', topic)
+  /** Returns the rate at which messages are sent to a topic, summed over all broker groups. */
+  incoming(topic: string): Promise<Throughput> {
+    return this.#throughput('TOPIC_PUT_NUMS', topic)
   }
 
-  /** What a group takes of a topic. */
-  outgoing(topic: string, group: string): Promise<Flow> {
-    return this.#flow('GROUP_GET_NUMS', `${topic}@${group}`)
+  /** Returns the rate at which a consumer group reads a topic, summed over all broker groups. */
+  outgoing(topic: string, group: string): Promise<Throughput> {
+    return this.#throughput('GROUP_GET_NUMS', `${topic}@${group}`)
   }
 
-  async #flow(statsName: string, statsKey: string): Promise<Flow> {
+  async #throughput(statsName: string, statsKey: string): Promise<Throughput> {
     const request = { code: RequestCode.VIEW_BROKER_STATS_DATA, header: { statsName, statsKey } }
-    const flows = await Promise.all(
-      (await this.#at.brokers()).map(async (broker) => {
-        const answer = await this.#at.invoke(leaderAddress(broker), request)
-        // A broker has no figures of what never came by.
-        if (answer.code === ResponseCode.SYSTEM_ERROR) return none
-        if (answer.code !== ResponseCode.SUCCESS) throw refusal(answer)
-        const { statsMinute, statsDay } = BrokerStatsData.decode(answer.body)
-        return { perSecond: statsMinute.tps, day: statsDay.sum }
+    const throughputs = await Promise.all(
+      (await this.#connection.brokers()).map(async (broker) => {
+        const response = await this.#connection.invoke(leaderAddress(broker), request)
+        // Brokers return SYSTEM_ERROR for a key that has had no traffic.
+        if (response.code === ResponseCode.SYSTEM_ERROR) return noTraffic
+        if (response.code !== ResponseCode.SUCCESS) throw rejection(response)
+        const { statsMinute, statsDay } = BrokerStatsData.decode(response.body)
+        return { perSecond: statsMinute.tps, last24h: statsDay.sum }
       }),
     )
-    return flows.reduce((a, b) => ({ perSecond: a.perSecond + b.perSecond, day: a.day + b.day }), none)
+    return throughputs.reduce(
+      (a, b) => ({ perSecond: a.perSecond + b.perSecond, last24h: a.last24h + b.last24h }),
+      noTraffic,
+    )
   }
 }

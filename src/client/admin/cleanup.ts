@@ -1,27 +1,33 @@
-/** Tells leaders to clean up now (306, 316, 329; RocketMQ CleanExpiredCQ, CleanUnusedTopic, DeleteExpiredCommitLog). */
+/** Triggers cleanup on leaders (RocketMQ CleanExpiredCQ, CleanUnusedTopic, DeleteExpiredCommitLog). */
 import { RequestCode } from '../../remoting/codes.ts'
-import { checkOneOf } from '../core/options.ts'
-import { checkWhich } from './connection.ts'
-import type { AdminConnection, Which } from './connection.ts'
+import { checkArgument, oneOf } from '../core/validation.ts'
+import { checkSelector, type AdminConnection, type BrokerSelector } from './connection.ts'
 
 const codes = {
-  /** Segments that have expired, whatever the hour. */
+  /** Expired CommitLog segments, regardless of the configured deletion hour. */
   log: RequestCode.DELETE_EXPIRED_COMMITLOG,
-  /** Of queues what the log has dropped. A group here never has any left; brokers of RocketMQ may. */
+  /** ConsumeQueue entries that point to deleted segments. Only stock RocketMQ brokers accumulate these. */
   queues: RequestCode.CLEAN_EXPIRED_CONSUMEQUEUE,
-  /** Queues of topics that were deleted; the same. */
+  /** Queues of deleted topics. Only stock RocketMQ brokers accumulate these. */
   topics: RequestCode.CLEAN_UNUSED_TOPIC,
 } as const
 
-export type Cleaned = keyof typeof codes
+export type CleanupTarget = keyof typeof codes
 
-export const cleanable = ['log', 'queues', 'topics'] as const satisfies readonly Cleaned[]
+export const cleanupTargets = ['log', 'queues', 'topics'] as const satisfies readonly CleanupTarget[]
 
-/** Resolves with the names of the broker groups once each has done it. Errors: `CLIENT_OPTION`. */
-export async function clean(at: AdminConnection, what: Cleaned, which: Which = {}): Promise<string[]> {
-  checkOneOf('what', what, cleanable)
-  checkWhich('clean', which)
-  const brokers = await at.brokersOf(which)
-  await Promise.all(brokers.map((broker) => at.leader(broker, { code: codes[what] })))
+/**
+ * Runs a cleanup on the selected broker groups and returns their names.
+ * @throws `CLIENT_OPTION` if the target is invalid or no broker group matches.
+ */
+export async function clean(
+  connection: AdminConnection,
+  target: CleanupTarget,
+  selector: BrokerSelector = {},
+): Promise<string[]> {
+  checkArgument('target', oneOf(cleanupTargets), target)
+  checkSelector('clean', selector)
+  const brokers = await connection.brokersOf(selector)
+  await Promise.all(brokers.map((broker) => connection.leader(broker, { code: codes[target] })))
   return brokers.map(({ brokerName }) => brokerName)
 }

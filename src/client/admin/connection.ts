@@ -1,40 +1,55 @@
-/** How administration reaches name servers and brokers: one connection, shared by the classes for each noun. */
-import { knownKeys } from '../../lib/known-keys.ts'
+/** The connection to name servers and brokers that the administration classes share. */
+import * as z from 'zod/mini'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import type { RemotingCommand } from '../../remoting/command.ts'
-import { queryRoute, refusal, succeeded } from '../core/broker-api.ts'
-import type { Invoke, Request } from '../core/broker-api.ts'
-import { checkText } from '../core/call-options.ts'
+import { queryRoute, rejection, succeeded, type Invoke, type Request } from '../core/broker-client.ts'
 import { ClientCore } from '../core/client-core.ts'
 import { clientErrors, noNamesrv, noRoute, responseCodeOf } from '../core/errors.ts'
 import { parseBody } from '../core/java-json.ts'
 import { compareText } from '../core/message-queue.ts'
 import { checkTopicName } from '../core/names.ts'
-import { checkKeys, resolveAdminOptions } from '../core/options.ts'
-import type { ClientOptions, ResolvedClientOptions } from '../core/options.ts'
-import { LEADER_ID, leaderOf, parseBrokerGroups, readerOf } from '../core/topic-route.ts'
-import type { BrokerGroup, TopicRoute } from '../core/topic-route.ts'
+import { resolveAdminOptions, type ClientOptions, type ResolvedClientOptions } from '../core/options.ts'
+import {
+  LEADER_ID,
+  leaderOf,
+  parseBrokerGroups,
+  readerOf,
+  type BrokerGroup,
+  type TopicRoute,
+} from '../core/topic-route.ts'
+import { checkString, parseOptions, string, type Fields } from '../core/validation.ts'
 
-/** Which broker groups: the one of this name, or all of this cluster; all when neither is given. */
-export interface Which {
+/** Selects broker groups by name or by cluster. An empty selector matches all groups. */
+export interface BrokerSelector {
   readonly broker?: string | undefined
   readonly cluster?: string | undefined
 }
 
-/** A part of the tables of those that take a `Which`. */
-export const whichKeys = { broker: true, cluster: true } as const satisfies Record<keyof Which, true>
-const keys = knownKeys<Which>(whichKeys)
+/** @internal */
+export const selectorFields = {
+  broker: z.optional(string),
+  cluster: z.optional(string),
+} satisfies Fields<BrokerSelector>
 
-/** Errors: `CLIENT_OPTION` for what is no `Which`. */
-export function checkWhich(owner: string, which: Which): void {
-  checkKeys(which, owner, keys)
+const schema = z.strictObject(selectorFields)
+
+/** @throws `CLIENT_OPTION` if the selector is invalid. */
+export function checkSelector(owner: string, selector: BrokerSelector): void {
+  parseOptions(schema, selector, owner)
 }
 
-/** Errors of every method: `CLIENT_NO_NAMESRV`, `CLIENT_NO_LEADER`, `CLIENT_REFUSED`, and as said. */
+/**
+ * Connection to name servers and brokers, shared by the administration classes and functions.
+ *
+ * Every method can throw `CLIENT_NO_NAMESRV`, `CLIENT_NO_LEADER` and `CLIENT_REJECTED`.
+ */
 export class AdminConnection {
   readonly #core: ClientCore
 
-  /** Errors: `CLIENT_OPTION`. */
+  /**
+   * Connections are opened on first use.
+   * @throws `CLIENT_OPTION` if an option is invalid.
+   */
   constructor(options: ClientOptions) {
     this.#core = new ClientCore({ options: resolveAdminOptions(options) })
   }
@@ -43,7 +58,7 @@ export class AdminConnection {
     return this.#core.options
   }
 
-  /** One request to one address; a response of any code is an answer. */
+  /** Sends one request to one address and resolves with the response, whatever its code. */
   get invoke(): Invoke {
     return this.#core.invoke
   }
@@ -56,14 +71,18 @@ export class AdminConnection {
     this.close()
   }
 
-  /** The answer of whichever name server gives one. */
+  /** Sends a request to the first reachable name server and returns its successful response. */
   async namesrv(request: Request): Promise<RemotingCommand> {
-    const answer = await this.#core.invokeNamesrv(request)
-    if (answer.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED) throw noNamesrv(this.options.namesrv, refusal(answer))
-    return succeeded(answer)
+    const response = await this.#core.invokeNamesrv(request)
+    if (response.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED)
+      throw noNamesrv(this.options.namesrv, rejection(response))
+    return succeeded(response)
   }
 
-  /** The answer of this name server, whatever its code. Errors: `CLIENT_NO_NAMESRV` where it gives none. */
+  /**
+   * Sends a request to one name server and returns its response, whatever its code.
+   * @throws `CLIENT_NO_NAMESRV` if it does not respond.
+   */
   async namesrvAt(address: string, request: Request): Promise<RemotingCommand> {
     try {
       return await this.invoke(address, request)
@@ -72,72 +91,81 @@ export class AdminConnection {
     }
   }
 
-  /** Tells all name servers, which do not tell each other. Errors: of the first that refused, all having been asked. */
+  /**
+   * Sends a request to every name server, since they do not replicate. Waits for all, then throws the first failure.
+   */
   async allNamesrvs(request: Request): Promise<void> {
-    const asked = this.options.namesrv.map(async (address) => succeeded(await this.namesrvAt(address, request)))
-    for (const result of await Promise.allSettled(asked)) if (result.status === 'rejected') throw result.reason
+    const requests = this.options.namesrv.map(async (address) => succeeded(await this.namesrvAt(address, request)))
+    for (const result of await Promise.allSettled(requests)) if (result.status === 'rejected') throw result.reason
   }
 
-  /** The broker groups, sorted by name. */
+  /** Lists the broker groups, sorted by name. */
   async brokers(): Promise<BrokerGroup[]> {
-    const answer = await this.namesrv({ code: RequestCode.GET_BROKER_CLUSTER_INFO })
-    return parseBrokerGroups(parseBody(answer.body)).sort((a, b) => compareText(a.brokerName, b.brokerName))
+    const response = await this.namesrv({ code: RequestCode.GET_BROKER_CLUSTER_INFO })
+    return parseBrokerGroups(parseBody(response.body)).sort((a, b) => compareText(a.brokerName, b.brokerName))
   }
 
-  /** Errors: `CLIENT_OPTION` when there is none such. */
-  async brokersOf({ broker, cluster }: Which): Promise<BrokerGroup[]> {
+  /**
+   * Lists the broker groups that match a selector.
+   * @throws `CLIENT_OPTION` if no group matches.
+   */
+  async brokersOf({ broker, cluster }: BrokerSelector): Promise<BrokerGroup[]> {
     const groups = (await this.brokers()).filter(
       (group) =>
         (broker === undefined || group.brokerName === broker) && (cluster === undefined || group.cluster === cluster),
     )
     if (groups.length > 0) return groups
-    const what =
+    const description =
       broker === undefined ? (cluster === undefined ? 'broker group' : `cluster ${cluster}`) : `broker group ${broker}`
-    throw clientErrors.create('CLIENT_OPTION', `there is no ${what}`)
+    throw clientErrors.create('CLIENT_OPTION', `no ${description} is registered`)
   }
 
   async brokerOf(broker: string): Promise<BrokerGroup> {
-    checkText('broker', broker)
+    checkString('broker', broker)
     const [group] = await this.brokersOf({ broker })
-    if (group === undefined) throw clientErrors.create('CLIENT_OPTION', `there is no broker group ${broker}`)
+    if (group === undefined) throw clientErrors.create('CLIENT_OPTION', `no broker group ${broker} is registered`)
     return group
   }
 
   /**
-   * Undefined: the topic does not exist, as all name servers say that answer; one that was started a moment ago knows none.
-   * Errors: `CLIENT_MESSAGE_ILLEGAL` for what is no name.
+   * Returns the topic's route, or undefined if no reachable name server has one. Queries each server in turn because
+   * one that has just started has no routes yet.
+   * @throws `CLIENT_MESSAGE_ILLEGAL` if the topic name is invalid.
    */
   async route(topic: string): Promise<TopicRoute | undefined> {
     checkTopicName(topic)
     const { namesrv } = this.options
     let failure: unknown
-    let silent = 0
+    let failures = 0
     for (const address of namesrv) {
       try {
         const route = await queryRoute(this.invoke, address, topic)
         if (route !== undefined) return route
       } catch (error) {
         failure = error
-        silent += 1
+        failures += 1
       }
     }
-    if (silent === namesrv.length) throw noNamesrv(namesrv, failure)
+    if (failures === namesrv.length) throw noNamesrv(namesrv, failure)
     return undefined
   }
 
-  /** Errors: `CLIENT_NO_ROUTE`. */
-  async existing(topic: string): Promise<TopicRoute> {
+  /**
+   * Returns the topic's route.
+   * @throws `CLIENT_NO_ROUTE` if the topic does not exist.
+   */
+  async requireRoute(topic: string): Promise<TopicRoute> {
     const route = await this.route(topic)
     if (route === undefined) throw noRoute(topic)
     return route
   }
 
-  /** What the leader of a group answers. */
+  /** Sends a request to the leader of a broker group and returns its successful response. */
   async leader(group: BrokerGroup, request: Request): Promise<RemotingCommand> {
     return succeeded(await this.invoke(leaderAddress(group), request))
   }
 
-  /** The JSON answers of all leaders; a broker that says "not found" has nothing to add. */
+  /** Sends a request to each group's leader and returns the parsed JSON bodies, skipping TOPIC_NOT_EXIST responses. */
   async bodies(groups: readonly BrokerGroup[], request: Request): Promise<unknown[]> {
     const bodies = await Promise.all(
       groups.map(async (group) => {
@@ -153,14 +181,17 @@ export class AdminConnection {
   }
 }
 
-/** Errors: `CLIENT_NO_LEADER`. */
+/** @throws `CLIENT_NO_LEADER` */
 export function leaderAddress(group: BrokerGroup): string {
   const address = leaderOf(group)
   if (address !== undefined) return address
-  throw clientErrors.create('CLIENT_NO_LEADER', `${group.brokerName} has no leader now (brokerId ${LEADER_ID})`)
+  throw clientErrors.create('CLIENT_NO_LEADER', `${group.brokerName} has no leader (brokerId ${LEADER_ID})`)
 }
 
-/** Where stored messages of a group are read (`readerOf`). Errors: `CLIENT_NO_LEADER`. */
+/**
+ * The address to read stored messages from (see `readerOf`).
+ * @throws `CLIENT_NO_LEADER`
+ */
 export function readAddress(group: BrokerGroup): string {
   return readerOf(group) ?? leaderAddress(group)
 }

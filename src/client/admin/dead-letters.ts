@@ -1,17 +1,13 @@
-/**
- * The dead letters of a group: messages that it failed at too often. They are read from `%DLQ%group`, and sent again to
- * the group alone, through its retry topic, or to all groups of the topic they came from.
- */
-import { knownKeys } from '../../lib/known-keys.ts'
-import { PropertyName } from '../../message/properties.ts'
+/** Lists and resends the messages in a consumer group's dead-letter topic, `%DLQ%group`. */
+import * as z from 'zod/mini'
 import { popRetryTopics } from '../../message/pop-retries.ts'
+import { PropertyName } from '../../message/properties.ts'
 import { dlqTopic, retryTopic } from '../../message/topic-name.ts'
 import { clientErrors } from '../core/errors.ts'
+import { queueKey, type MessageQueue } from '../core/message-queue.ts'
 import { checkGroupName } from '../core/names.ts'
-import { checkFunction, checkKeys } from '../core/options.ts'
-import { queueKey } from '../core/message-queue.ts'
-import type { MessageQueue } from '../core/message-queue.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
+import { boolean, checkFunction, parseOptions, string, withDefault, type Fields } from '../core/validation.ts'
 import { Admin } from './admin.ts'
 import type { AdminConnection } from './connection.ts'
 import { GroupOffsets } from './group-offsets.ts'
@@ -19,13 +15,13 @@ import { Messages } from './messages.ts'
 
 export interface DeadLetter {
   readonly message: ReceivedMessage
-  /** The topic it came from. */
+  /** The topic that the message was originally sent to. */
   readonly topic: string
   readonly isResent: boolean
 }
 
-/** What is sent again. */
-export interface Resent {
+/** A dead letter prepared for resending. Can be passed to `Producer.send`. */
+export interface ResendMessage {
   readonly topic: string
   readonly body: Buffer
   readonly flag: number
@@ -33,19 +29,25 @@ export interface Resent {
 }
 
 export interface ResendOptions {
-  /** Only these ids; those that were sent again before, too. Default: all that were not. */
+  /** Resends only these message IDs, even if they were resent before. Default: every dead letter not yet resent. */
   readonly ids?: readonly string[] | undefined
-  /** True: to the topic they came from, for all its groups. Default: to this group alone. */
+  /**
+   * If true, resends to the original topic, so that every subscribed group receives the message again. Default false:
+   * resends to this group's retry topic.
+   */
   readonly toTopic?: boolean | undefined
 }
 
-const resendKeys = knownKeys<ResendOptions>({ ids: true, toTopic: true })
+const resendSchema = z.strictObject({
+  ids: z.optional(z.array(string, 'an array of strings')),
+  toTopic: withDefault(boolean, false),
+} satisfies Fields<ResendOptions>)
 
-/** How far dead letters were sent again is the offset of this group in their queues. */
-const RESENDERS = 'raftmq_dlq'
+/** Consumer group whose offsets record resend progress. */
+const RESEND_GROUP = 'raftmq_dlq'
 
-/** Properties that belong to the way so far: of the next one nobody knows yet. */
-const travelled: ReadonlySet<string> = new Set([
+/** Delivery-specific properties that are stripped before resending. */
+const deliveryProperties: ReadonlySet<string> = new Set([
   PropertyName.DELAY,
   PropertyName.REAL_TOPIC,
   PropertyName.REAL_QID,
@@ -71,27 +73,27 @@ const travelled: ReadonlySet<string> = new Set([
 ])
 
 export class DeadLetters {
-  readonly #at: AdminConnection
+  readonly #connection: AdminConnection
   readonly #group: string
   readonly #offsets: GroupOffsets
 
-  /** Errors: `CLIENT_OPTION` for an impossible name of a group. */
-  constructor(at: AdminConnection, group: string) {
+  /** @throws `CLIENT_OPTION` if the group name is invalid. */
+  constructor(connection: AdminConnection, group: string) {
     checkGroupName(group)
-    this.#at = at
+    this.#connection = connection
     this.#group = group
-    this.#offsets = new GroupOffsets(at)
+    this.#offsets = new GroupOffsets(connection)
   }
 
-  /** Oldest first in each queue; none when the group never had any. */
+  /** Yields the group's dead letters, oldest first within each queue. */
   async *list(): AsyncGenerator<DeadLetter, undefined> {
     const topic = dlqTopic(this.#group)
-    if ((await this.#at.route(topic)) === undefined) return undefined
+    if ((await this.#connection.route(topic)) === undefined) return undefined
     const resentTo = new Map<string, number>()
-    for await (const message of new Messages(this.#at).range({ topic })) {
+    for await (const message of new Messages(this.#connection).range({ topic })) {
       const queue = queueOf(message)
       const key = queueKey(queue)
-      const upTo = resentTo.get(key) ?? (await this.#offsets.committed(RESENDERS, queue)) ?? 0
+      const upTo = resentTo.get(key) ?? (await this.#offsets.committed(RESEND_GROUP, queue)) ?? 0
       resentTo.set(key, upTo)
       yield { message, topic: topicOf(message, this.#group), isResent: message.queueOffset < upTo }
     }
@@ -99,47 +101,47 @@ export class DeadLetters {
   }
 
   /**
-   * Sends them again by `send`, one after the other, and remembers how far. Resolves with how many. What was sent when
-   * `send` rejects stays sent. Errors: `CLIENT_OPTION` for an id that is not among them, `CLIENT_PAYLOAD` when all others
-   * were sent and the bodies of some cannot be read, and those of `send`.
+   * Resends dead letters one at a time through `send`, records the progress and returns the number resent. If `send`
+   * rejects, the error is rethrown and earlier messages remain resent.
+   * @throws `CLIENT_OPTION` if a requested ID is not found; `CLIENT_PAYLOAD`, after resending the rest, if some bodies
+   * are corrupt.
    */
-  async resend(send: (message: Resent) => Promise<unknown>, options: ResendOptions = {}): Promise<number> {
+  async resend(send: (message: ResendMessage) => Promise<unknown>, options: ResendOptions = {}): Promise<number> {
     checkFunction('send', send)
-    checkKeys(options, 'resend', resendKeys)
-    const { ids, toTopic = false } = options
-    const wanted = ids === undefined ? undefined : new Set(ids)
-    if (wanted === undefined) await new Admin(this.#at).createGroup(RESENDERS)
+    const { ids, toTopic } = parseOptions(resendSchema, options, 'resend')
+    const remainingIds = ids === undefined ? undefined : new Set(ids)
+    if (remainingIds === undefined) await new Admin(this.#connection).createGroup(RESEND_GROUP)
     let count = 0
-    let unreadable = 0
-    let firstUnreadable = ''
+    let corrupt = 0
+    let firstCorruptId = ''
     for await (const letter of this.list()) {
       const { message } = letter
-      if (wanted === undefined ? letter.isResent : !wanted.delete(message.messageId)) continue
+      if (remainingIds === undefined ? letter.isResent : !remainingIds.delete(message.messageId)) continue
       const body = bodyOf(message)
       if (body === undefined) {
-        unreadable += 1
-        firstUnreadable ||= message.messageId
+        corrupt += 1
+        firstCorruptId ||= message.messageId
       } else {
-        await send(this.#again(letter, body, toTopic))
+        await send(this.#toResendMessage(letter, body, toTopic))
         count += 1
       }
-      // One by one: whoever is interrupted here sends one message twice, and none never.
-      const place = { queue: queueOf(message), queueOffset: message.queueOffset + 1 }
-      if (wanted === undefined) await this.#offsets.commit(RESENDERS, place)
+      // Commit after every message: an interruption can duplicate one message but never skips any.
+      const position = { queue: queueOf(message), queueOffset: message.queueOffset + 1 }
+      if (remainingIds === undefined) await this.#offsets.commit(RESEND_GROUP, position)
     }
-    const [missing] = wanted ?? []
+    const [missing] = remainingIds ?? []
     if (missing !== undefined) {
-      throw clientErrors.create('CLIENT_OPTION', `${missing} is not among the dead letters of ${this.#group}`)
+      throw clientErrors.create('CLIENT_OPTION', `message ${missing} is not a dead letter of group ${this.#group}`)
     }
-    if (unreadable === 0) return count
-    const others = `${unreadable} have a body that cannot be read, ${firstUnreadable} first`
-    throw clientErrors.create('CLIENT_PAYLOAD', `${count} were sent again; ${others}`)
+    if (corrupt === 0) return count
+    const skipped = `${corrupt} skipped because of a corrupt body (first: ${firstCorruptId})`
+    throw clientErrors.create('CLIENT_PAYLOAD', `${count} resent; ${skipped}`)
   }
 
-  /** Its own id stays, so that consumers can tell it. */
-  #again({ message, topic }: DeadLetter, body: Buffer, toTopic: boolean): Resent {
-    const own = [...message.properties].filter(([name]) => !travelled.has(name))
-    const properties = Object.fromEntries(own)
+  /** Keeps the message ID so that consumers can deduplicate. */
+  #toResendMessage({ message, topic }: DeadLetter, body: Buffer, toTopic: boolean): ResendMessage {
+    const kept = [...message.properties].filter(([name]) => !deliveryProperties.has(name))
+    const properties = Object.fromEntries(kept)
     const { flag } = message
     if (toTopic) return { topic, body, flag, properties }
     const retry = { ...properties, [PropertyName.RETRY_TOPIC]: topic }
@@ -147,7 +149,7 @@ export class DeadLetters {
   }
 }
 
-/** Undefined: it cannot be read, as it was damaged before it was sent. It must not keep back all behind it. */
+/** Returns undefined for a corrupt body, which must not block the messages after it. */
 function bodyOf(message: ReceivedMessage): Buffer | undefined {
   try {
     return message.body
@@ -156,7 +158,7 @@ function bodyOf(message: ReceivedMessage): Buffer | undefined {
   }
 }
 
-/** Of what a stock broker had given to pops it is known where it lay then: in a retry topic of the group and the topic. */
+/** For a popped message, stock brokers record the POP retry topic as the origin; strip its prefix. */
 function topicOf(message: ReceivedMessage, group: string): string {
   const topic =
     message.property(PropertyName.DLQ_ORIGIN_TOPIC) ?? message.property(PropertyName.RETRY_TOPIC) ?? message.storedTopic

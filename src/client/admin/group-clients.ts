@@ -1,114 +1,125 @@
-/** What the clients of a group say of themselves: the broker asks them over its own connections (307; RocketMQ ConsumerStatusSubCommand). */
+/**
+ * Runtime state of a group's consumers, which the broker queries over its client connections
+ * (GET_CONSUMER_RUNNING_INFO; RocketMQ ConsumerStatusSubCommand).
+ */
+import * as z from 'zod/mini'
+import { errorMessage } from '../../lib/errors.ts'
 import { ConsumerRunningInfo } from '../../remoting/bodies/client.ts'
 import { RequestCode } from '../../remoting/codes.ts'
-import { errorMessage } from '../../lib/errors.ts'
-import { knownKeys } from '../../lib/known-keys.ts'
 import { clientErrors } from '../core/errors.ts'
-import { compareQueues, compareText } from '../core/message-queue.ts'
-import type { MessageQueue } from '../core/message-queue.ts'
-import { checkKeys } from '../core/options.ts'
+import { compareQueues, compareText, type MessageQueue } from '../core/message-queue.ts'
 import type { BrokerGroup } from '../core/topic-route.ts'
+import { boolean, parseOptions, string, withDefault, type Fields } from '../core/validation.ts'
 import type { AdminConnection } from './connection.ts'
-import { groupMembers } from './group-members.ts'
-import type { GroupMember } from './group-members.ts'
+import { groupMembers, type GroupMember } from './group-members.ts'
 
-/** A queue that a client holds. Times are milliseconds since 1970; 0: not yet. */
-export interface HeldQueue {
+/** A queue assigned to a consumer. Times are Unix milliseconds; 0 means never. */
+export interface AssignedQueue {
   readonly queue: MessageQueue
-  /** Where it commits next. */
+  /** The queue offset that the consumer commits next. */
   readonly commitOffset: number
-  /** Messages that wait in the client; of a queue that is popped, those not acknowledged yet. */
-  readonly waiting: number
+  /** Messages buffered in the consumer; for a popped queue, the unacknowledged messages. */
+  readonly bufferedMessages: number
   readonly isLocked: boolean
   readonly isPopped: boolean
   readonly lastPullMs: number
   readonly lastConsumeMs: number
 }
 
-/** How a topic goes at a client, over its last minute; times in milliseconds. */
-export interface TopicPace {
+/** A consumer's statistics for one topic over the last minute. Durations are averages in milliseconds. */
+export interface TopicRateStats {
   readonly topic: string
   readonly pulledPerSecond: number
   readonly pullMs: number
   readonly consumedPerSecond: number
   readonly failedPerSecond: number
   readonly consumeMs: number
-  /** Over the last hour. */
+  /** Failed messages in the last hour. */
   readonly failed: number
 }
 
 export interface ClientState {
   readonly member: GroupMember
-  /** What the client says of itself: version, order, start time and more, by RocketMQ's names (PROP_…). */
+  /** Version, ordering, start time and other properties, under RocketMQ's names (`PROP_*`). */
   readonly properties: ReadonlyMap<string, string>
   readonly subscriptions: readonly { readonly topic: string; readonly expression: string }[]
-  readonly queues: readonly HeldQueue[]
-  readonly paces: readonly TopicPace[]
-  /** The stacks of its threads, where it was asked for them and has any. */
+  readonly queues: readonly AssignedQueue[]
+  readonly rates: readonly TopicRateStats[]
+  /** Thread stacks, if requested and supported by the consumer. */
   readonly stacks: string | undefined
-  /** Why it did not answer; all the rest is then empty. */
+  /** Set if the query failed, in which case the other fields are empty. */
   readonly error: string | undefined
 }
 
-export interface ClientQuestion {
+export interface ClientQuery {
   readonly group: string
-  /** Default: every client of the group. */
+  /** Queries only this consumer. Default: every consumer in the group. */
   readonly clientId?: string | undefined
   readonly withStacks?: boolean | undefined
 }
 
-const keys = knownKeys<ClientQuestion>({ group: true, clientId: true, withStacks: true })
+const schema = z.strictObject({
+  group: string,
+  clientId: z.optional(string),
+  withStacks: withDefault(boolean, false),
+} satisfies Fields<ClientQuery>)
 
-/** Sorted by client id. Errors: `CLIENT_OPTION` for a client that is not in the group. */
-export async function groupClients(at: AdminConnection, question: ClientQuestion): Promise<ClientState[]> {
-  checkKeys(question, 'groupClients', keys)
-  const { group, clientId, withStacks = false } = question
-  const members = await groupMembers(at, group)
-  const wanted = members.filter((member) => clientId === undefined || member.clientId === clientId)
-  if (clientId !== undefined && wanted.length === 0) {
-    throw clientErrors.create('CLIENT_OPTION', `${clientId} is not connected as ${group}`)
+/**
+ * Returns the runtime state of a group's consumers, sorted by client ID.
+ * @throws `CLIENT_OPTION` if `clientId` is not connected.
+ */
+export async function groupClients(connection: AdminConnection, query: ClientQuery): Promise<ClientState[]> {
+  const { group, clientId, withStacks } = parseOptions(schema, query, 'groupClients')
+  const members = await groupMembers(connection, group)
+  const selected = members.filter((member) => clientId === undefined || member.clientId === clientId)
+  if (clientId !== undefined && selected.length === 0) {
+    throw clientErrors.create('CLIENT_OPTION', `client ${clientId} is not connected to group ${group}`)
   }
-  const brokers = await at.brokers()
-  return Promise.all(wanted.map((member) => ask(at, brokers, { group, member, withStacks })))
+  const brokers = await connection.brokers()
+  return Promise.all(selected.map((member) => queryMember(connection, brokers, { group, member, withStacks })))
 }
 
-/** Whether all clients subscribe to the same: RocketMQ spreads queues over a group as if they did. */
-export function subscribeAlike(clients: readonly ClientState[]): boolean {
+/** Whether all responding consumers have identical subscriptions, which RocketMQ's queue allocation assumes. */
+export function haveSameSubscriptions(clients: readonly ClientState[]): boolean {
   const texts = clients
     .filter(({ error }) => error === undefined)
     .map(({ subscriptions }) => JSON.stringify(subscriptions))
   return new Set(texts).size <= 1
 }
 
-interface Asked {
+interface MemberQuery {
   readonly group: string
   readonly member: GroupMember
   readonly withStacks: boolean
 }
 
-/** Any leader that the client is connected to can ask it. */
-async function ask(at: AdminConnection, brokers: readonly BrokerGroup[], asked: Asked): Promise<ClientState> {
-  const { group, member, withStacks } = asked
+/** Tries each leader in turn; any leader that the consumer is connected to can relay the query. */
+async function queryMember(
+  connection: AdminConnection,
+  brokers: readonly BrokerGroup[],
+  query: MemberQuery,
+): Promise<ClientState> {
+  const { group, member, withStacks } = query
   const header = { consumerGroup: group, clientId: member.clientId, jstackEnable: withStacks }
   const request = { code: RequestCode.GET_CONSUMER_RUNNING_INFO, header }
   let error = 'no broker group is registered'
   for (const broker of brokers) {
     try {
-      const answer = await at.leader(broker, request)
-      return stateOf(member, ConsumerRunningInfo.decode(answer.body))
+      const response = await connection.leader(broker, request)
+      return stateOf(member, ConsumerRunningInfo.decode(response.body))
     } catch (failure) {
       error = errorMessage(failure)
     }
   }
-  return { member, properties: new Map(), subscriptions: [], queues: [], paces: [], stacks: undefined, error }
+  return { member, properties: new Map(), subscriptions: [], queues: [], rates: [], stacks: undefined, error }
 }
 
 function stateOf(member: GroupMember, info: ConsumerRunningInfo): ClientState {
   const pulled = info.mqTable.map(
-    ([queue, row]): HeldQueue => ({
+    ([queue, row]): AssignedQueue => ({
       queue,
       commitOffset: row.commitOffset,
-      waiting: row.cachedMsgCount,
+      bufferedMessages: row.cachedMsgCount,
       isLocked: row.locked,
       isPopped: false,
       lastPullMs: row.lastPullTimestamp,
@@ -116,10 +127,10 @@ function stateOf(member: GroupMember, info: ConsumerRunningInfo): ClientState {
     }),
   )
   const popped = info.mqPopTable.map(
-    ([queue, row]): HeldQueue => ({
+    ([queue, row]): AssignedQueue => ({
       queue,
       commitOffset: 0,
-      waiting: row.waitAckCount,
+      bufferedMessages: row.waitAckCount,
       isLocked: false,
       isPopped: true,
       lastPullMs: row.lastPopTimestamp,
@@ -133,7 +144,7 @@ function stateOf(member: GroupMember, info: ConsumerRunningInfo): ClientState {
       .map(({ topic, subString }) => ({ topic, expression: subString }))
       .sort((a, b) => compareText(a.topic, b.topic)),
     queues: [...pulled, ...popped].sort((a, b) => compareQueues(a.queue, b.queue)),
-    paces: [...info.statusTable]
+    rates: [...info.statusTable]
       .map(([topic, row]) => ({
         topic,
         pulledPerSecond: row.pullTPS,

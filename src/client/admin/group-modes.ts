@@ -1,35 +1,43 @@
-/** When broker groups acknowledge a send: asked of their leaders, and changed. */
-import { knownKeys } from '../../lib/known-keys.ts'
-import type { Admin } from './admin.ts'
+/** Reads and changes the durability mode (flush and replication) of broker groups. */
+import * as z from 'zod/mini'
 import { clientErrors } from '../core/errors.ts'
-import { checkKeys, checkOneOf } from '../core/options.ts'
 import { leaderOf } from '../core/topic-route.ts'
+import { oneOf, parseOptions, type Fields } from '../core/validation.ts'
+import type { Admin } from './admin.ts'
 
-/** What is left out stays as it is. */
+/** A change of durability mode. Omitted fields keep their current values. */
 export interface GroupModeChange {
   readonly flush?: 'sync' | 'async' | undefined
   readonly replication?: 'sync' | 'async' | undefined
 }
 
-const keys = knownKeys<GroupModeChange>({ flush: true, replication: true })
+const mode = z.optional(oneOf(['sync', 'async']))
+const schema = z.strictObject({
+  flush: mode,
+  replication: mode,
+} satisfies Fields<GroupModeChange>)
 
-/** When a broker group acknowledges a send, as its leader says. */
+/** The durability mode of a broker group, as reported by its leader. */
 export interface GroupModeState {
   readonly brokerName: string
   readonly flush: string
   readonly replication: string
-  /** Whether it acknowledges as in sync flush now, whatever the mode. */
+  /** Whether sends currently wait for fsync, which can also happen in async flush mode. */
   readonly isFlushing: boolean
 }
 
-/** The modes of all broker groups, or of `broker`. Errors: those of `Admin`. */
+/** Returns the durability mode of every broker group, or only of `broker`. Throws the errors of {@link Admin}. */
 export async function groupModes(admin: Admin, broker?: string): Promise<GroupModeState[]> {
   const groups = (await admin.brokers()).filter(({ brokerName }) => broker === undefined || brokerName === broker)
-  if (groups.length === 0) throw clientErrors.create('CLIENT_OPTION', `there is no broker group ${broker ?? ''}`)
+  if (groups.length === 0)
+    throw clientErrors.create(
+      'CLIENT_OPTION',
+      `no broker group${broker === undefined ? '' : ` ${broker}`} is registered`,
+    )
   return Promise.all(
     groups.map(async (group) => {
       const leader = leaderOf(group)
-      if (leader === undefined) throw clientErrors.create('CLIENT_NO_LEADER', `${group.brokerName} has no leader now`)
+      if (leader === undefined) throw clientErrors.create('CLIENT_NO_LEADER', `${group.brokerName} has no leader`)
       const runtime = await admin.runtimeInfo(leader)
       const text = (key: string): string => runtime.get(`raftmq.mode.${key}`) ?? ''
       return {
@@ -42,11 +50,12 @@ export async function groupModes(admin: Admin, broker?: string): Promise<GroupMo
   )
 }
 
-/** Changes the mode of a group. Resolves once it counts on all its nodes. Errors: those of `Admin`. */
+/**
+ * Changes a broker group's durability mode and resolves once it applies to the whole group. Throws the errors of {@link
+ * Admin}.
+ */
 export async function setGroupMode(admin: Admin, broker: string, change: GroupModeChange): Promise<void> {
-  checkKeys(change, 'setGroupMode', keys)
-  const { flush, replication } = change
-  for (const [name, mode] of Object.entries(change)) if (mode !== undefined) checkOneOf(name, mode, ['sync', 'async'])
+  const { flush, replication } = parseOptions(schema, change, 'setGroupMode')
   await admin.updateConfig(broker, {
     ...(flush && { flushDiskType: flush === 'sync' ? 'SYNC_FLUSH' : 'ASYNC_FLUSH' }),
     ...(replication && { raftReplication: replication }),

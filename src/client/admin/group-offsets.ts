@@ -1,67 +1,75 @@
-/** Where consumer groups are in their queues, and how they are moved (RocketMQ ResetOffsetByTimeCommand and its like). */
+/** Reads, commits and resets consumer group offsets (RocketMQ ResetOffsetByTimeCommand, CloneGroupOffsetCommand). */
 import { isDate } from 'node:util/types'
-import { knownKeys } from '../../lib/known-keys.ts'
+import * as z from 'zod/mini'
 import { ConsumerOffsetSerializeWrapper, ResetOffsetBody } from '../../remoting/bodies/queue.ts'
 import { RequestCode } from '../../remoting/codes.ts'
-import { queryOffset, updateOffset } from '../core/broker-api.ts'
-import { checkQueue, checkWithin } from '../core/call-options.ts'
+import { queryOffset, updateOffset } from '../core/broker-client.ts'
 import { clientErrors } from '../core/errors.ts'
+import { compareQueues, type MessageQueue } from '../core/message-queue.ts'
 import { checkGroupName, checkTopicName } from '../core/names.ts'
-import { checkKeys } from '../core/options.ts'
-import { compareQueues } from '../core/message-queue.ts'
-import type { MessageQueue } from '../core/message-queue.ts'
-import { leaderAddress } from './connection.ts'
-import type { AdminConnection } from './connection.ts'
+import { checkQueue, integer, messageQueue, parseOptions, string, unchecked, type Fields } from '../core/validation.ts'
+import { leaderAddress, type AdminConnection } from './connection.ts'
 
 export type ResetTo = 'first' | 'last' | Date | number
 
 export interface GroupReset {
   readonly group: string
   readonly topic: string
-  /** The first or behind the last message, the first one stored at that time or later, or this queueOffset of `queue`. */
+  /**
+   * The new position: `first`, `last` (after the last message), the first message stored at or after a `Date`, or a
+   * queue offset in `queue`.
+   */
   readonly to: ResetTo
-  /** Default: all queues; needed for a queueOffset. */
+  /** Resets only this queue. Required if `to` is a queue offset. Default: all queues. */
   readonly queue?: { readonly brokerName: string; readonly queueId: number } | undefined
 }
 
-const resetKeys = knownKeys<GroupReset>({ group: true, topic: true, to: true, queue: true })
+const resetSchema = z.strictObject({
+  group: string,
+  topic: unchecked,
+  to: unchecked,
+  queue: unchecked,
+} satisfies Fields<GroupReset>)
 
-export interface QueuePlace {
+export interface QueuePosition {
   readonly queue: MessageQueue
   readonly queueOffset: number
 }
 
-const placeKeys = knownKeys<QueuePlace>({ queue: true, queueOffset: true })
+const positionSchema = z.strictObject({
+  queue: messageQueue,
+  queueOffset: integer(0),
+} satisfies Fields<QueuePosition>)
 
-/** Before any message, and behind all of them, as timestamps of a reset. */
+/** Timestamps that reset to the start and to the end of a queue. */
 const FIRST_MS = 0
 const LAST_MS = -1
 
 export class GroupOffsets {
-  readonly #at: AdminConnection
+  readonly #connection: AdminConnection
 
-  constructor(at: AdminConnection) {
-    this.#at = at
+  constructor(connection: AdminConnection) {
+    this.#connection = connection
   }
 
   /**
-   * Moves the group, whether its members are connected or not; those that are go on there. Resolves with the new places,
-   * sorted. Errors: `CLIENT_OPTION`, `CLIENT_NO_ROUTE`; `CLIENT_REFUSED` for a group that does not exist, or an offset
-   * outside its queue.
+   * Resets a group's offsets and returns the new positions, sorted by queue. Connected consumers continue from there.
+   * @throws `CLIENT_OPTION`, `CLIENT_NO_ROUTE`; `CLIENT_REJECTED` if the group does not exist or the offset is out of
+   * range.
    */
-  async reset(reset: GroupReset): Promise<QueuePlace[]> {
-    checkKeys(reset, 'reset', resetKeys)
+  async reset(reset: GroupReset): Promise<QueuePosition[]> {
+    parseOptions(resetSchema, reset, 'reset')
     const { group, topic, to, queue } = reset
     checkGroupName(group)
     if (typeof to === 'number' && queue === undefined) {
-      throw clientErrors.create('CLIENT_OPTION', 'a queueOffset is a place of one queue: name broker and queue')
+      throw clientErrors.create('CLIENT_OPTION', 'resetting to a queue offset requires a broker name and a queue ID')
     }
-    const route = await this.#at.existing(topic)
+    const route = await this.#connection.requireRoute(topic)
     const groups = [...route.brokers.values()].filter(
       ({ brokerName }) => queue === undefined || brokerName === queue.brokerName,
     )
     if (groups.length === 0) {
-      throw clientErrors.create('CLIENT_OPTION', `${topic} has no queue at ${queue?.brokerName ?? 'any broker'}`)
+      throw clientErrors.create('CLIENT_OPTION', `topic ${topic} has no queue on ${queue?.brokerName ?? 'any broker'}`)
     }
     const header = {
       topic,
@@ -72,49 +80,52 @@ export class GroupOffsets {
       offset: typeof to === 'number' ? to : -1,
     }
     const request = { code: RequestCode.INVOKE_BROKER_TO_RESET_OFFSET, header }
-    const answers = await Promise.all(groups.map((one) => this.#at.leader(one, request)))
-    return answers
+    const responses = await Promise.all(groups.map((broker) => this.#connection.leader(broker, request)))
+    return responses
       .flatMap(({ body }) => ResetOffsetBody.decode(body).offsetTable)
-      .map(([place, queueOffset]) => ({ queue: place, queueOffset }))
+      .map(([position, queueOffset]) => ({ queue: position, queueOffset }))
       .sort((a, b) => compareQueues(a.queue, b.queue))
   }
 
-  /** Puts `to` where `from` is, of one topic or of all that `from` consumes. Errors: `CLIENT_REFUSED`. */
+  /**
+   * Copies the offsets of group `from` to group `to`, for one topic or for all topics.
+   * @throws `CLIENT_REJECTED`
+   */
   async clone(from: string, to: string, topic?: string): Promise<void> {
     checkGroupName(from)
     checkGroupName(to)
     if (topic !== undefined) checkTopicName(topic)
     const header = { srcGroup: from, destGroup: to, topic: topic ?? '', offline: true }
-    for (const broker of await this.#at.brokers()) {
-      await this.#at.leader(broker, { code: RequestCode.CLONE_GROUP_OFFSET, header })
+    for (const broker of await this.#connection.brokers()) {
+      await this.#connection.leader(broker, { code: RequestCode.CLONE_GROUP_OFFSET, header })
     }
   }
 
-  /** The committed queueOffset; undefined when there is none. */
+  /** Returns the committed queue offset, or undefined if the group has not committed one. */
   async committed(group: string, queue: MessageQueue): Promise<number | undefined> {
     checkGroupName(group)
     checkQueue(queue)
-    const address = leaderAddress(await this.#at.brokerOf(queue.brokerName))
-    return queryOffset(this.#at.invoke, address, { group, queue })
+    const address = leaderAddress(await this.#connection.brokerOf(queue.brokerName))
+    return queryOffset(this.#connection.invoke, address, { group, queue })
   }
 
-  async commit(group: string, place: QueuePlace): Promise<void> {
+  async commit(group: string, position: QueuePosition): Promise<void> {
     checkGroupName(group)
-    checkKeys(place, 'commit', placeKeys)
-    const { queue, queueOffset } = place
-    checkQueue(queue)
-    checkWithin('queueOffset', queueOffset, { low: 0, high: Number.MAX_SAFE_INTEGER })
-    const address = leaderAddress(await this.#at.brokerOf(queue.brokerName))
-    const doesCount = await updateOffset(this.#at.invoke, address, { group, queue, queueOffset })
-    // A broker takes it for a word of consumers that have not heard of a reset. But whoever says it here knows of that.
-    if (!doesCount) await this.reset({ group, topic: queue.topic, to: queueOffset, queue })
+    const { queue, queueOffset } = parseOptions(positionSchema, position, 'commit')
+    const address = leaderAddress(await this.#connection.brokerOf(queue.brokerName))
+    const isApplied = await updateOffset(this.#connection.invoke, address, { group, queue, queueOffset })
+    // The broker ignores commits while a reset is pending, assuming they are stale. An administrator's commit must win.
+    if (!isApplied) await this.reset({ group, topic: queue.topic, to: queueOffset, queue })
   }
 
-  /** All that a broker group keeps, as RocketMQ's file has it: `topic@group` → queue id → queueOffset. */
+  /**
+   * Returns all offsets stored on a broker group, in the layout of consumerOffset.json: `topic@group` → queue ID →
+   * queue offset.
+   */
   async table(broker: string): Promise<ReadonlyMap<string, ReadonlyMap<number, number>>> {
     const request = { code: RequestCode.GET_ALL_CONSUMER_OFFSET }
-    const answer = await this.#at.leader(await this.#at.brokerOf(broker), request)
-    return ConsumerOffsetSerializeWrapper.decode(answer.body).offsetTable
+    const response = await this.#connection.leader(await this.#connection.brokerOf(broker), request)
+    return ConsumerOffsetSerializeWrapper.decode(response.body).offsetTable
   }
 }
 
@@ -122,8 +133,11 @@ function timestampOf(to: ResetTo): number {
   if (to === 'first') return FIRST_MS
   if (to === 'last' || Number.isInteger(to)) return LAST_MS
   if (!isDate(to))
-    throw clientErrors.create('CLIENT_OPTION', `to: ${String(to)} is not first, last, a Date or a queueOffset`)
+    throw clientErrors.create(
+      'CLIENT_OPTION',
+      `to must be "first", "last", a Date or a queue offset, got ${String(to)}`,
+    )
   const timestampMs = to.getTime()
-  if (Number.isNaN(timestampMs)) throw clientErrors.create('CLIENT_OPTION', 'to: the date is no date')
+  if (Number.isNaN(timestampMs)) throw clientErrors.create('CLIENT_OPTION', 'to must be a valid Date')
   return timestampMs
 }

@@ -1,20 +1,19 @@
-/** What brokers keep of a group beside its offsets (200, 201; RocketMQ SubscriptionGroupConfig). */
+/** Consumer group configuration (RocketMQ SubscriptionGroupConfig). */
 import { SubscriptionGroupConfig, SubscriptionGroupWrapper } from '../../remoting/bodies/group.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
-import { refusal } from '../core/broker-api.ts'
-import { checkTexts } from '../core/call-options.ts'
+import { rejection } from '../core/broker-client.ts'
 import { clientErrors } from '../core/errors.ts'
 import { checkGroupName } from '../core/names.ts'
-import { checkWhich } from './connection.ts'
-import type { AdminConnection, Which } from './connection.ts'
 import type { BrokerGroup } from '../core/topic-route.ts'
+import { checkStringRecord } from '../core/validation.ts'
+import { checkSelector, type AdminConnection, type BrokerSelector } from './connection.ts'
 
 type Parse = (text: string) => boolean | number | undefined
 
 const flag: Parse = (text) => (text === 'true' ? true : text === 'false' ? false : undefined)
 const count: Parse = (text) => (/^-?\d{1,9}$/.test(text) ? Number(text) : undefined)
 
-/** The settings that are one word, by RocketMQ's names. */
+/** Parsers for the scalar settings, under RocketMQ's names. */
 const settings: Readonly<Record<string, Parse>> = {
   consumeEnable: flag,
   consumeBroadcastEnable: flag,
@@ -29,65 +28,77 @@ const settings: Readonly<Record<string, Parse>> = {
 }
 
 export class GroupSettings {
-  readonly #at: AdminConnection
+  readonly #connection: AdminConnection
 
-  constructor(at: AdminConnection) {
-    this.#at = at
+  constructor(connection: AdminConnection) {
+    this.#connection = connection
   }
 
-  /** As the first of the broker groups has it. Errors: `CLIENT_REFUSED` (code 26) when there is no such group. */
-  async get(group: string, which: Which = {}): Promise<SubscriptionGroupConfig> {
+  /**
+   * Returns a group's configuration from the first matching broker group.
+   * @throws `CLIENT_REJECTED` (SUBSCRIPTION_GROUP_NOT_EXIST) if the group does not exist.
+   */
+  async get(group: string, selector: BrokerSelector = {}): Promise<SubscriptionGroupConfig> {
     checkGroupName(group)
-    checkWhich('get', which)
-    const [broker] = await this.#at.brokersOf(which)
-    if (broker === undefined) throw clientErrors.create('CLIENT_OPTION', 'there is no broker group')
+    checkSelector('get', selector)
+    const [broker] = await this.#connection.brokersOf(selector)
+    if (broker === undefined) throw clientErrors.create('CLIENT_OPTION', 'no broker group is registered')
     const found = await this.#configOf(broker, group)
     if (found !== undefined) return found
     const remark = `No group in this broker. group: ${group}`
-    throw refusal({ code: ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST, remark })
+    throw rejection({ code: ResponseCode.SUBSCRIPTION_GROUP_NOT_EXIST, remark })
   }
 
-  /** Makes the group where it is not there; elsewhere it stays as it is. Resolves with whether it was made anywhere. */
+  /** Creates the group on the broker groups that lack it. Returns whether it was created on any. */
   async create(group: string): Promise<boolean> {
     checkGroupName(group)
-    let isMade = false
-    for (const broker of await this.#at.brokers()) {
+    let isCreated = false
+    for (const broker of await this.#connection.brokers()) {
       if ((await this.#configOf(broker, group)) !== undefined) continue
       const body = Buffer.from(JSON.stringify({ groupName: group }))
-      await this.#at.leader(broker, { code: RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, body })
-      isMade = true
+      await this.#connection.leader(broker, { code: RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, body })
+      isCreated = true
     }
-    return isMade
+    return isCreated
   }
 
-  /** Of a group that is there, in each of the broker groups; what is not named stays. Errors: `CLIENT_OPTION`. */
-  async change(group: string, changes: Readonly<Record<string, string>>, which: Which = {}): Promise<void> {
+  /**
+   * Updates an existing group on each matching broker group. `changes` maps RocketMQ setting names to string values.
+   * @throws `CLIENT_OPTION` for an unknown setting or an invalid value.
+   */
+  async change(group: string, changes: Readonly<Record<string, string>>, selector: BrokerSelector = {}): Promise<void> {
     checkGroupName(group)
-    checkWhich('change', which)
-    checkTexts('changes', changes)
+    checkSelector('change', selector)
+    checkStringRecord('changes', changes)
     const parsed = Object.entries(changes).map(([name, text]) => [name, parse(name, text)] as const)
-    for (const { brokerName } of await this.#at.brokersOf(which)) {
-      const before = await this.get(group, { broker: brokerName })
-      const body = SubscriptionGroupConfig.encode({ ...before, attributes: new Map(), ...Object.fromEntries(parsed) })
+    for (const { brokerName } of await this.#connection.brokersOf(selector)) {
+      const current = await this.get(group, { broker: brokerName })
+      const body = SubscriptionGroupConfig.encode({ ...current, attributes: new Map(), ...Object.fromEntries(parsed) })
       const request = { code: RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, body }
-      await this.#at.leader(await this.#at.brokerOf(brokerName), request)
+      await this.#connection.leader(await this.#connection.brokerOf(brokerName), request)
     }
   }
 
-  /** To ask for one alone by 352 would make it. Of this request only RaftMQ's brokers look at the name. */
+  /** Avoids GET_SUBSCRIPTIONGROUP_CONFIG, which would auto-create the group. Only RaftMQ brokers filter by `group`. */
   async #configOf(broker: BrokerGroup, group: string): Promise<SubscriptionGroupConfig | undefined> {
     const request = { code: RequestCode.GET_ALL_SUBSCRIPTIONGROUP_CONFIG, header: { group } }
-    const answer = await this.#at.leader(broker, request)
-    return SubscriptionGroupWrapper.decode(answer.body).subscriptionGroupTable.get(group)
+    const response = await this.#connection.leader(broker, request)
+    return SubscriptionGroupWrapper.decode(response.body).subscriptionGroupTable.get(group)
   }
 }
 
 function parse(name: string, text: string): boolean | number {
-  const of = Object.hasOwn(settings, name) ? settings[name] : undefined
-  if (of === undefined) {
-    throw clientErrors.create('CLIENT_OPTION', `${name} is none of ${Object.keys(settings).join(', ')}`)
+  const parser = Object.hasOwn(settings, name) ? settings[name] : undefined
+  if (parser === undefined) {
+    throw clientErrors.create(
+      'CLIENT_OPTION',
+      `unknown group setting ${name}; expected one of ${Object.keys(settings).join(', ')}`,
+    )
   }
-  const value = of(text)
+  const value = parser(text)
   if (value !== undefined) return value
-  throw clientErrors.create('CLIENT_OPTION', `${name}: ${text} is no ${of === flag ? 'true or false' : 'whole number'}`)
+  throw clientErrors.create(
+    'CLIENT_OPTION',
+    `${name} must be ${parser === flag ? 'true or false' : 'an integer'}, got ${text}`,
+  )
 }

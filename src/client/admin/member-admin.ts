@@ -1,26 +1,28 @@
-/** The members of a broker group, asked of and changed through whichever of its nodes answers: they forward. */
-import { awake, type Clock, sleep } from '../../lib/clock.ts'
+/**
+ * Reads and changes the Raft membership of a broker group through any reachable node; followers forward to the leader.
+ */
+import * as z from 'zod/mini'
+import { awake, sleep, type Clock } from '../../lib/clock.ts'
 import { errorCode, RaftmqError } from '../../lib/errors.ts'
 import { RaftmqCode, ResponseCode } from '../../remoting/codes.ts'
 import type { RemotingCommand } from '../../remoting/command.ts'
-import { refusal, type Invoke, type Request } from '../core/broker-api.ts'
-import { checkText } from '../core/call-options.ts'
+import { rejection, type Invoke, type Request } from '../core/broker-client.ts'
 import { clientErrors } from '../core/errors.ts'
 import { field, integerOf, listOf, parseBody, textOf } from '../core/java-json.ts'
-import { checkKeys, checkOneOf } from '../core/options.ts'
 import { LEADER_ID, type BrokerGroup } from '../core/topic-route.ts'
+import { oneOf, parseOptions, string } from '../core/validation.ts'
 
 export interface GroupMemberNode {
   readonly id: string
-  /** In a change that is under way `leaving` is a voter still. */
+  /** Raft role. During a membership change, a node with the role `leaving` still votes. */
   readonly role: string
-  /** `host:port` where its peers reach it; null where only its own file says. */
-  readonly place: string | null
+  /** Peer address (`host:port`), or null if it is set only in configuration files. */
+  readonly peerAddress: string | null
   readonly isLeader: boolean
-  /** False while its disk is being filled. */
-  readonly isFilled: boolean
+  /** False while the node performs its initial sync. */
+  readonly isInitialSyncComplete: boolean
   readonly lagEntries: number
-  /** Milliseconds since the leader heard it. */
+  /** Milliseconds since the leader last received a message from the node. */
   readonly lastContactMs: number
 }
 
@@ -29,39 +31,35 @@ export interface GroupMembers {
   readonly term: number
   readonly isChanging: boolean
   readonly members: readonly GroupMemberNode[]
-  /** Ids that took part once: they are never used again. */
+  /** IDs of removed nodes. They cannot be reused. */
   readonly removed: readonly string[]
 }
 
 export type GroupChange =
-  /** A new learner, which the others reach at `place` (`host:port`). */
-  | { readonly change: 'add'; readonly id: string; readonly place: string }
-  /** A member is reached at `place` from now on. */
-  | { readonly change: 'move'; readonly id: string; readonly place: string }
-  /** A learner becomes a voter; waits until it has caught up. */
+  /** Adds a learner with the given peer address (`host:port`). */
+  | { readonly change: 'add'; readonly id: string; readonly peerAddress: string }
+  /** Changes a member's peer address. */
+  | { readonly change: 'move'; readonly id: string; readonly peerAddress: string }
+  /** Promotes a learner to voter once it has caught up. */
   | { readonly change: 'promote'; readonly id: string }
   | { readonly change: 'remove'; readonly id: string }
-  /** The learner `by` gets the vote of `id`, which leaves; waits until `by` has caught up. */
+  /** Replaces the voter `id` with the learner `by` once the learner has caught up. */
   | { readonly change: 'replace'; readonly id: string; readonly by: string }
 
-/** What a change names beside `change`. */
-const changeKeys: Readonly<Record<GroupChange['change'], readonly string[]>> = {
-  add: ['id', 'place'],
-  move: ['id', 'place'],
-  promote: ['id'],
-  remove: ['id'],
-  replace: ['id', 'by'],
-}
+const changeSchemas = {
+  add: z.strictObject({ change: string, id: string, peerAddress: string }),
+  move: z.strictObject({ change: string, id: string, peerAddress: string }),
+  promote: z.strictObject({ change: string, id: string }),
+  remove: z.strictObject({ change: string, id: string }),
+  replace: z.strictObject({ change: string, id: string, by: string }),
+} satisfies Record<GroupChange['change'], z.ZodMiniObject>
 
-/** Errors: `CLIENT_OPTION` for what is no change. */
+const kindSchema = z.object({ change: oneOf(Object.keys(changeSchemas)) })
+
+/** @throws `CLIENT_OPTION` if the change is malformed. */
 export function checkChange(change: GroupChange): void {
-  const kinds = Object.keys(changeKeys)
-  checkKeys(change, 'a change of members', new Set(['change', ...Object.values(changeKeys).flat()]))
-  checkOneOf('change', change.change, kinds)
-  const names = changeKeys[change.change]
-  checkKeys(change, change.change, new Set(['change', ...names]))
-  const texts = new Map<string, string>(Object.entries(change))
-  for (const name of names) checkText(name, texts.get(name))
+  parseOptions(kindSchema, change, 'changeMembers')
+  parseOptions(changeSchemas[change.change], change, change.change)
 }
 
 export interface MemberAdminDeps {
@@ -70,8 +68,11 @@ export interface MemberAdminDeps {
   readonly clock: Clock
 }
 
-/** What may be over in a moment, while leadership moves or another change ends; a change asked for twice is made once. */
-const passing: ReadonlySet<string> = new Set([
+/**
+ * Errors that occur during a leadership change or another membership change. Retrying is safe because changes are
+ * idempotent.
+ */
+const transientCodes: ReadonlySet<string> = new Set([
   'CLIENT_NO_LEADER',
   'CLIENT_CONNECT',
   'CLIENT_CONNECTION_LOST',
@@ -85,81 +86,90 @@ const passing: ReadonlySet<string> = new Set([
   'RAFT_CHANGE_UNDERWAY',
 ])
 const NOT_CAUGHT_UP = 'RAFT_NOT_CAUGHT_UP'
-const PASSING_WITHIN_MS = 10_000
+const TRANSIENT_TIMEOUT_MS = 10_000
 const RETRY_MS = 200
 
-/** The members by the leader's word. Errors: `CLIENT_NO_LEADER` and those of a request. */
+/**
+ * Returns the membership reported by the leader.
+ * @throws `CLIENT_NO_LEADER` or a request error.
+ */
 export async function listMembers(deps: MemberAdminDeps, broker: string): Promise<GroupMembers> {
-  const answer = await awake(deps.clock, () =>
-    passingly(deps, () => ask(deps, broker, { code: RaftmqCode.GET_MEMBERS })),
+  const response = await awake(deps.clock, () =>
+    retryTransient(deps, () => invokeAnyNode(deps, broker, { code: RaftmqCode.GET_MEMBERS })),
   )
-  return membersOf(parseBody(answer.body))
+  return membersOf(parseBody(response.body))
 }
 
 /**
- * Resolves once the group is as asked, also when it was so before. A voter to be may take `withinMs` to catch up. Errors:
- * the codes `RAFT_*` that say why a change is not begun (`docs/reference/errors.md`), `CLIENT_REFUSED`, and those of a request.
+ * Resolves once the group has the requested membership. A new voter may take `timeoutMs` to catch up.
+ * @throws A `RAFT_*` error if the change is rejected (docs/reference/errors.md), `CLIENT_REJECTED` or a request error.
  */
 export async function changeMembers(
   deps: MemberAdminDeps,
   broker: string,
   change: GroupChange,
-  withinMs: number,
+  timeoutMs: number,
 ): Promise<void> {
-  const request = { code: RaftmqCode.CHANGE_MEMBERS, header: { ...change } }
-  const work = (): Promise<unknown> => passingly(deps, () => ask(deps, broker, request))
-  await awake(deps.clock, () => patiently(deps, withinMs, (code) => code === NOT_CAUGHT_UP, work))
+  // The wire format calls the peer address `place`.
+  const header =
+    'peerAddress' in change ? { change: change.change, id: change.id, place: change.peerAddress } : { ...change }
+  const request = { code: RaftmqCode.CHANGE_MEMBERS, header }
+  const work = (): Promise<unknown> => retryTransient(deps, () => invokeAnyNode(deps, broker, request))
+  await awake(deps.clock, () => retryUntil(deps, timeoutMs, (code) => code === NOT_CAUGHT_UP, work))
 }
 
-/** Asks again what meets something that passes. */
-function passingly<T>(deps: MemberAdminDeps, work: () => Promise<T>): Promise<T> {
-  return patiently(deps, PASSING_WITHIN_MS, (code) => passing.has(code), work)
+function retryTransient<T>(deps: MemberAdminDeps, work: () => Promise<T>): Promise<T> {
+  return retryUntil(deps, TRANSIENT_TIMEOUT_MS, (code) => transientCodes.has(code), work)
 }
 
-async function patiently<T>(
+async function retryUntil<T>(
   { clock }: MemberAdminDeps,
-  withinMs: number,
-  mayPass: (code: string) => boolean,
+  timeoutMs: number,
+  isRetriable: (code: string) => boolean,
   work: () => Promise<T>,
 ): Promise<T> {
-  const deadlineMs = clock.monotonicMs() + withinMs
+  const deadlineMs = clock.monotonicMs() + timeoutMs
   for (;;) {
     try {
       return await work()
     } catch (error) {
-      if (!mayPass(errorCode(error) ?? '') || clock.monotonicMs() >= deadlineMs) throw error
+      if (!isRetriable(errorCode(error) ?? '') || clock.monotonicMs() >= deadlineMs) throw error
       await sleep(clock, RETRY_MS)
     }
   }
 }
 
-/** The answer of the first node that gives one, the leader asked first. */
-async function ask({ groupOf, invoke }: MemberAdminDeps, broker: string, request: Request): Promise<RemotingCommand> {
+/** Returns the first successful response, trying the leader first. */
+async function invokeAnyNode(
+  { groupOf, invoke }: MemberAdminDeps,
+  broker: string,
+  request: Request,
+): Promise<RemotingCommand> {
   const { addresses } = await groupOf(broker)
-  const inOrder = [...addresses].sort(([a], [b]) => Number(b === LEADER_ID) - Number(a === LEADER_ID) || a - b)
+  const leaderFirst = [...addresses].sort(([a], [b]) => Number(b === LEADER_ID) - Number(a === LEADER_ID) || a - b)
   let failure: unknown = clientErrors.create('CLIENT_NO_LEADER', `no node of ${broker} is registered`)
-  for (const [, address] of inOrder) {
-    let answer: RemotingCommand
+  for (const [, address] of leaderFirst) {
+    let response: RemotingCommand
     try {
-      answer = await invoke(address, request)
+      response = await invoke(address, request)
     } catch (error) {
       failure = error
       continue
     }
-    if (answer.code === ResponseCode.SUCCESS) return answer
-    failure = failureOf(broker, answer)
+    if (response.code === ResponseCode.SUCCESS) return response
+    failure = failureOf(broker, response)
     if (errorCode(failure) !== 'CLIENT_NO_LEADER') throw failure
   }
   throw failure
 }
 
-function failureOf(broker: string, answer: RemotingCommand): Error {
-  const code = answer.fields.get('errorCode')
-  const remark = answer.remark ?? ''
+function failureOf(broker: string, response: RemotingCommand): Error {
+  const code = response.fields.get('errorCode')
+  const remark = response.remark ?? ''
   if (code !== undefined)
-    return new RaftmqError(code, `${remark} (${code})`, passing.has(code) || code === NOT_CAUGHT_UP)
-  if (answer.code !== ResponseCode.SERVICE_NOT_AVAILABLE) return refusal(answer)
-  return clientErrors.create('CLIENT_NO_LEADER', `${broker} has no leader now: ${remark}`)
+    return new RaftmqError(code, `${remark} (${code})`, transientCodes.has(code) || code === NOT_CAUGHT_UP)
+  if (response.code !== ResponseCode.SERVICE_NOT_AVAILABLE) return rejection(response)
+  return clientErrors.create('CLIENT_NO_LEADER', `${broker} has no leader: ${remark}`)
 }
 
 function membersOf(body: unknown): GroupMembers {
@@ -170,9 +180,9 @@ function membersOf(body: unknown): GroupMembers {
     members: listOf(field(body, 'members')).map((row) => ({
       id: textOf(field(row, 'id')) ?? '',
       role: textOf(field(row, 'role')) ?? '',
-      place: textOf(field(row, 'place')) ?? null,
+      peerAddress: textOf(field(row, 'place')) ?? null,
       isLeader: field(row, 'isLeader') === true,
-      isFilled: field(row, 'isFilled') === true,
+      isInitialSyncComplete: field(row, 'isFilled') === true,
       lagEntries: integerOf(field(row, 'lagEntries')) ?? 0,
       lastContactMs: integerOf(field(row, 'lastContactMs')) ?? 0,
     })),

@@ -1,26 +1,26 @@
-/** Reads RocketMQ's message trace: what became of a message, as producers and consumers told it (TraceDataEncoder). */
+/** Reads RocketMQ message traces written by producers and consumers (TraceDataEncoder). */
 import { SystemTopic } from '../../message/topic-name.ts'
 import type { AdminConnection } from './connection.ts'
 import { Messages } from './messages.ts'
 
 export interface TraceEvent {
-  readonly what: 'sent' | 'handler began' | 'handler ended' | 'committed' | 'rolled back' | 'taken back'
+  readonly type: 'sent' | 'consume started' | 'consume finished' | 'committed' | 'rolled back' | 'recalled'
   readonly atMs: number
-  /** The producer's or the consumer's. */
+  /** The producer or consumer group. */
   readonly group: string
   readonly isSuccess: boolean | undefined
   readonly costMs: number | undefined
-  /** Of a handler: how often the message had come before. */
+  /** Number of earlier deliveries. Set for `consume started`. */
   readonly redeliveries: number | undefined
-  /** Links the beginning of a handler to its end. */
+  /** Correlates `consume started` with `consume finished`. */
   readonly requestId: string | undefined
-  /** Of a send, and of the end of a transaction: the address of the node that took it. */
+  /** Address of the broker node. Set for sends and transaction outcomes. */
   readonly storeHost: string | undefined
 }
 
 type Reader = (fields: readonly string[]) => { readonly id: string; readonly event: TraceEvent }
 
-const nothing = {
+const emptyFields = {
   isSuccess: undefined,
   costMs: undefined,
   redeliveries: undefined,
@@ -32,21 +32,21 @@ const readers: Readonly<Record<string, Reader>> = {
   Pub: (fields) => ({
     id: fields[5] ?? '',
     event: {
-      ...nothing,
-      what: 'sent',
+      ...emptyFields,
+      type: 'sent',
       atMs: Number(fields[1]),
       group: fields[3] ?? '',
       storeHost: fields[8] ?? '',
       costMs: Number(fields[10]),
-      // Older clients leave out the offset id.
+      // Older clients omit the offset message ID.
       isSuccess: (fields[13] ?? fields[12]) === 'true',
     },
   }),
   SubBefore: (fields) => ({
     id: fields[5] ?? '',
     event: {
-      ...nothing,
-      what: 'handler began',
+      ...emptyFields,
+      type: 'consume started',
       atMs: Number(fields[1]),
       group: fields[3] ?? '',
       requestId: fields[4] ?? '',
@@ -56,8 +56,8 @@ const readers: Readonly<Record<string, Reader>> = {
   SubAfter: (fields) => ({
     id: fields[2] ?? '',
     event: {
-      ...nothing,
-      what: 'handler ended',
+      ...emptyFields,
+      type: 'consume finished',
       atMs: Number(fields[7]),
       group: fields[8] ?? '',
       requestId: fields[1] ?? '',
@@ -68,8 +68,8 @@ const readers: Readonly<Record<string, Reader>> = {
   EndTransaction: (fields) => ({
     id: fields[5] ?? '',
     event: {
-      ...nothing,
-      what: fields[11] === 'COMMIT_MESSAGE' ? 'committed' : 'rolled back',
+      ...emptyFields,
+      type: fields[11] === 'COMMIT_MESSAGE' ? 'committed' : 'rolled back',
       atMs: Number(fields[1]),
       group: fields[3] ?? '',
       storeHost: fields[8] ?? '',
@@ -78,8 +78,8 @@ const readers: Readonly<Record<string, Reader>> = {
   Recall: (fields) => ({
     id: fields[5] ?? '',
     event: {
-      ...nothing,
-      what: 'taken back',
+      ...emptyFields,
+      type: 'recalled',
       atMs: Number(fields[1]),
       group: fields[3] ?? '',
       isSuccess: fields[6] === 'true',
@@ -87,11 +87,11 @@ const readers: Readonly<Record<string, Reader>> = {
   }),
 }
 
-/** What is told of the message, in time; rows of other kinds are passed over. */
-export async function traceOf(at: AdminConnection, messageId: string): Promise<TraceEvent[]> {
-  // The topic is there once a client traces anything.
-  if ((await at.route(SystemTopic.trace)) === undefined) return []
-  const messages = await new Messages(at).byKey({ topic: SystemTopic.trace, key: messageId })
+/** Returns the trace events of a message in chronological order. Unknown record types are skipped. */
+export async function traceOf(connection: AdminConnection, messageId: string): Promise<TraceEvent[]> {
+  // The trace topic is created by the first traced message.
+  if ((await connection.route(SystemTopic.trace)) === undefined) return []
+  const messages = await new Messages(connection).byKey({ topic: SystemTopic.trace, key: messageId })
   return messages
     .flatMap(({ body }) => readTrace(body.toString()))
     .filter(({ id }) => id === messageId)
@@ -99,7 +99,7 @@ export async function traceOf(at: AdminConnection, messageId: string): Promise<T
     .sort((a, b) => a.atMs - b.atMs)
 }
 
-/** The rows of one message of the trace. */
+/** Parses the records in the body of one trace message. */
 export function readTrace(body: string): { readonly id: string; readonly event: TraceEvent }[] {
   return body.split('\u0002').flatMap((row) => {
     const fields = row.split('\u0001')

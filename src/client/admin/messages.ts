@@ -1,26 +1,32 @@
-/** Finds stored messages: by id, by key, by place (RocketMQ MQAdminImpl: viewMessage, queryMessage, queryMessageByUniqKey). */
-import { knownKeys } from '../../lib/known-keys.ts'
+/** Looks up stored messages by ID, key, tag or position (RocketMQ MQAdminImpl). */
+import * as z from 'zod/mini'
 import { decodeOffsetMessageId } from '../../message/message-id.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
-import { maxOffset, minOffset, pull, refusal, searchOffset, succeeded } from '../core/broker-api.ts'
-import { checkQueue, checkText, checkWithin } from '../core/call-options.ts'
+import { maxOffset, minOffset, pull, rejection, searchOffset, succeeded } from '../core/broker-client.ts'
 import { clientErrors } from '../core/errors.ts'
-import { compareQueues } from '../core/message-queue.ts'
-import type { MessageQueue } from '../core/message-queue.ts'
-import { checkKeys } from '../core/options.ts'
-import { receivedMessages } from '../core/received-message.ts'
-import type { ReceivedMessage } from '../core/received-message.ts'
+import { compareQueues, type MessageQueue } from '../core/message-queue.ts'
+import { receivedMessages, type ReceivedMessage } from '../core/received-message.ts'
 import { subscriptionOf } from '../core/subscription.ts'
 import type { BrokerGroup } from '../core/topic-route.ts'
-import { readAddress } from './connection.ts'
-import type { AdminConnection } from './connection.ts'
+import {
+  checkArgument,
+  checkQueue,
+  checkString,
+  integer,
+  messageQueue,
+  parseOptions,
+  string,
+  unchecked,
+  type Fields,
+} from '../core/validation.ts'
+import { readAddress, type AdminConnection } from './connection.ts'
 
 interface Query {
   readonly topic: string
-  /** Stored from this time on, and before that one. Default: at any time. */
+  /** Earliest store time (inclusive), in Unix milliseconds. Default: unbounded. */
   readonly fromMs?: number | undefined
   readonly toMs?: number | undefined
-  /** Most messages of one broker group. Default 64. */
+  /** Maximum number of messages per broker group. Default 64. */
   readonly max?: number | undefined
 }
 
@@ -34,24 +40,34 @@ export interface TagQuery extends Query {
 
 export interface RangeQuery {
   readonly topic: string
-  /** Default: all queues of the topic. */
+  /** Reads only this queue. Default: all queues of the topic. */
   readonly queue?: MessageQueue | undefined
   readonly fromMs?: number | undefined
   readonly toMs?: number | undefined
 }
 
-const queryKeys = { topic: true, fromMs: true, toMs: true, max: true } as const
-const keyQueryKeys = knownKeys<KeyQuery>({ ...queryKeys, key: true })
-const tagQueryKeys = knownKeys<TagQuery>({ ...queryKeys, tag: true })
-const rangeKeys = knownKeys<RangeQuery>({ topic: true, queue: true, fromMs: true, toMs: true })
+const timeFields = { topic: unchecked, fromMs: z.optional(integer(0)), toMs: z.optional(integer(0)) }
+const queryFields = { ...timeFields, max: z.optional(integer(1)) }
+const keyQuerySchema = z.strictObject({
+  ...queryFields,
+  key: string,
+} satisfies Fields<KeyQuery>)
+const tagQuerySchema = z.strictObject({
+  ...queryFields,
+  tag: string,
+} satisfies Fields<TagQuery>)
+const rangeSchema = z.strictObject({
+  ...timeFields,
+  queue: z.optional(messageQueue),
+} satisfies Fields<RangeQuery>)
 
-/** The group whose name RocketMQ's tools read under; every broker knows it. */
+/** The built-in consumer group that RocketMQ's tools read with. */
 const TOOLS_GROUP = 'TOOLS_CONSUMER'
 const READ_BATCH = 32
 const LATEST_MS = Number.MAX_SAFE_INTEGER
 const MAX_DEFAULT = 64
 
-/** What the index is asked for: fields of the request, and which messages are meant, as the index knows hashes alone. */
+/** Request fields per index, and a predicate that filters out hash collisions. */
 const indexes = {
   key: { fields: {}, has: (message: ReceivedMessage, key: string) => message.keys.includes(key) },
   tag: { fields: { indexType: 'T' }, has: (message: ReceivedMessage, tag: string) => message.tag === tag },
@@ -62,69 +78,74 @@ const indexes = {
 } as const
 
 export class Messages {
-  readonly #at: AdminConnection
+  readonly #connection: AdminConnection
 
-  constructor(at: AdminConnection) {
-    this.#at = at
+  constructor(connection: AdminConnection) {
+    this.#connection = connection
   }
 
   /**
-   * The message of an offset id (store host and CommitLog offset), or with `topic` of the id that its producer gave it.
-   * Undefined: there is none.
+   * Looks up a message by its offset message ID or, if `topic` is given, also by its producer-assigned ID. Returns
+   * undefined if it is not found.
    */
   async byId(id: string, topic?: string): Promise<ReceivedMessage | undefined> {
-    checkText('id', id)
+    checkString('id', id)
     if (topic !== undefined) {
       const [first] = await this.#query({ topic, max: 1 }, id, 'unique')
       if (first !== undefined) return first
     }
-    const place = placeOf(id)
-    const group = place === undefined ? undefined : await this.#groupAt(place.address)
-    // Without a node of that address it is the id of a producer, or of another cluster.
-    if (place === undefined || group === undefined) return undefined
-    const header = { topic, offset: place.offset }
-    const answer = await this.#at.invoke(place.address, { code: RequestCode.VIEW_MESSAGE_BY_ID, header })
-    if (answer.code === ResponseCode.SYSTEM_ERROR) return undefined
-    return receivedMessages(succeeded(answer).body, group, true)[0]
+    const location = locationOf(id)
+    const group = location === undefined ? undefined : await this.#groupAt(location.address)
+    // If no node has that address, the ID is producer-assigned or belongs to another cluster.
+    if (location === undefined || group === undefined) return undefined
+    const header = { topic, offset: location.offset }
+    const response = await this.#connection.invoke(location.address, { code: RequestCode.VIEW_MESSAGE_BY_ID, header })
+    if (response.code === ResponseCode.SYSTEM_ERROR) return undefined
+    return receivedMessages(succeeded(response).body, group, true)[0]
   }
 
-  /** The messages with this key, oldest first. Errors: `CLIENT_NO_ROUTE`. */
+  /**
+   * Returns the messages with a key, oldest first.
+   * @throws `CLIENT_NO_ROUTE` if the topic does not exist.
+   */
   async byKey(query: KeyQuery): Promise<ReceivedMessage[]> {
-    checkKeys(query, 'byKey', keyQueryKeys)
-    checkText('key', query.key)
+    parseOptions(keyQuerySchema, query, 'byKey')
     return this.#query(query, query.key, 'key')
   }
 
-  /** The messages with this tag, oldest first; of a broker that knows tags in its index (RocketMQ 5.5). Errors: `CLIENT_NO_ROUTE`. */
+  /**
+   * Returns the messages with a tag, oldest first. Requires a broker that indexes tags (RaftMQ, RocketMQ 5.5).
+   * @throws `CLIENT_NO_ROUTE` if the topic does not exist.
+   */
   async byTag(query: TagQuery): Promise<ReceivedMessage[]> {
-    checkKeys(query, 'byTag', tagQueryKeys)
-    checkText('tag', query.tag)
+    parseOptions(tagQuerySchema, query, 'byTag')
     return this.#query(query, query.tag, 'tag')
   }
 
-  /** The message at a place of a queue; undefined when there is none. */
-  async at(queue: MessageQueue, queueOffset: number): Promise<ReceivedMessage | undefined> {
+  /** Returns the message at a queue offset, or undefined if it does not exist. */
+  async byOffset(queue: MessageQueue, queueOffset: number): Promise<ReceivedMessage | undefined> {
     checkQueue(queue)
-    checkWithin('queueOffset', queueOffset, { low: 0, high: LATEST_MS })
-    const address = readAddress(await this.#at.brokerOf(queue.brokerName))
+    checkArgument('queueOffset', integer(0), queueOffset)
+    const address = readAddress(await this.#connection.brokerOf(queue.brokerName))
     const [message] = await this.#pull(address, queue, queueOffset, 1)
     return message?.queueOffset === queueOffset ? message : undefined
   }
 
-  /** The messages of a topic as far as they were stored when this was asked, queue by queue. Errors: `CLIENT_NO_ROUTE`. */
+  /**
+   * Yields a topic's messages queue by queue, up to the end offset that each queue has when reading it starts.
+   * @throws `CLIENT_NO_ROUTE` if the topic does not exist.
+   */
   async *range(query: RangeQuery): AsyncGenerator<ReceivedMessage, undefined> {
-    checkKeys(query, 'range', rangeKeys)
+    parseOptions(rangeSchema, query, 'range')
     const { topic, queue, fromMs, toMs } = query
-    if (queue !== undefined) checkQueue(queue)
-    checkTimes(query)
-    const route = await this.#at.existing(topic)
+    const route = await this.#connection.requireRoute(topic)
     const queues = queue === undefined ? [...route.readQueues].sort(compareQueues) : [queue]
-    for (const one of queues) {
-      const group = route.brokers.get(one.brokerName)
+    for (const current of queues) {
+      const group = route.brokers.get(current.brokerName)
       if (group === undefined) {
-        throw clientErrors.create('CLIENT_OPTION', `${topic} has no queue at ${one.brokerName}`)
+        throw clientErrors.create('CLIENT_OPTION', `topic ${topic} has no queue on ${current.brokerName}`)
       }
-      yield* this.#queueRange(group, one, { fromMs, toMs })
+      yield* this.#queueRange(group, current, { fromMs, toMs })
     }
     return undefined
   }
@@ -135,7 +156,7 @@ export class Messages {
     { fromMs, toMs = LATEST_MS }: Pick<RangeQuery, 'fromMs' | 'toMs'>,
   ): AsyncGenerator<ReceivedMessage, undefined> {
     const address = readAddress(group)
-    const { invoke } = this.#at
+    const { invoke } = this.#connection
     const end = await maxOffset(invoke, address, queue)
     let next =
       fromMs === undefined
@@ -155,7 +176,7 @@ export class Messages {
   }
 
   async #groupAt(address: string): Promise<BrokerGroup | undefined> {
-    return (await this.#at.brokers()).find(({ addresses }) => [...addresses.values()].includes(address))
+    return (await this.#connection.brokers()).find(({ addresses }) => [...addresses.values()].includes(address))
   }
 
   async #pull(address: string, queue: MessageQueue, from: number, max: number): Promise<ReceivedMessage[]> {
@@ -167,43 +188,36 @@ export class Messages {
       suspendTimeoutMs: 0,
       subscription: subscriptionOf(queue.topic, '*', 0),
     }
-    const answer = await pull(this.#at.invoke, address, request)
-    if (answer.status === 'offsetMoved' && answer.nextOffset > from) {
-      return this.#pull(address, queue, answer.nextOffset, max)
+    const response = await pull(this.#connection.invoke, address, request)
+    if (response.status === 'offsetMoved' && response.nextOffset > from) {
+      return this.#pull(address, queue, response.nextOffset, max)
     }
-    return answer.status === 'found' ? receivedMessages(answer.body, queue, true) : []
+    return response.status === 'found' ? receivedMessages(response.body, queue, true) : []
   }
 
   async #query(query: Query, key: string, index: keyof typeof indexes): Promise<ReceivedMessage[]> {
-    checkTimes(query)
     const { topic, fromMs = 0, toMs = LATEST_MS, max = MAX_DEFAULT } = query
-    checkWithin('max', max, { low: 1, high: LATEST_MS })
-    const route = await this.#at.existing(topic)
-    const { fields, has } = indexes[index]
+    const route = await this.#connection.requireRoute(topic)
+    const { fields, has: matches } = indexes[index]
     const header = { topic, key, maxNum: max, beginTimestamp: fromMs, endTimestamp: toMs, ...fields }
     const request = { code: RequestCode.QUERY_MESSAGE, header }
     const found = await Promise.all(
       [...route.brokers.values()].map(async (group) => {
-        const answer = await this.#at.invoke(readAddress(group), request)
-        if (answer.code === ResponseCode.QUERY_NOT_FOUND) return []
-        if (answer.code !== ResponseCode.SUCCESS) throw refusal(answer)
-        return receivedMessages(answer.body, group, true)
+        const response = await this.#connection.invoke(readAddress(group), request)
+        if (response.code === ResponseCode.QUERY_NOT_FOUND) return []
+        if (response.code !== ResponseCode.SUCCESS) throw rejection(response)
+        return receivedMessages(response.body, group, true)
       }),
     )
     return found
       .flat()
-      .filter((message) => message.storedTopic === topic && has(message, key))
+      .filter((message) => message.storedTopic === topic && matches(message, key))
       .sort((a, b) => a.storeTimestampMs - b.storeTimestampMs || a.queueOffset - b.queueOffset)
   }
 }
 
-function checkTimes({ fromMs = 0, toMs = LATEST_MS }: Pick<RangeQuery, 'fromMs' | 'toMs'>): void {
-  checkWithin('fromMs', fromMs, { low: 0, high: LATEST_MS })
-  checkWithin('toMs', toMs, { low: 0, high: LATEST_MS })
-}
-
-/** What an offset id names; undefined for what is none. */
-function placeOf(id: string): { readonly address: string; readonly offset: number } | undefined {
+/** Decodes an offset message ID; returns undefined if it is malformed. */
+function locationOf(id: string): { readonly address: string; readonly offset: number } | undefined {
   try {
     const { storeHost, offset } = decodeOffsetMessageId(id)
     if (storeHost.ip.length !== 4) return undefined

@@ -1,41 +1,42 @@
-/** Changes the configuration of running brokers (code 25). Each node has its own, and the next leader is one of them. */
+/**
+ * Updates the configuration of running brokers (UPDATE_BROKER_CONFIG). Configuration is per node, so followers are
+ * updated too.
+ */
 import { KvTable } from '../../remoting/bodies/broker.ts'
 import { RequestCode } from '../../remoting/codes.ts'
-import type { Request } from '../core/broker-api.ts'
-import { succeeded } from '../core/broker-api.ts'
+import { succeeded, type Request } from '../core/broker-client.ts'
 import { clientErrors, isClientError } from '../core/errors.ts'
-import { leaderAddress } from './connection.ts'
-import type { AdminConnection } from './connection.ts'
+import { leaderAddress, type AdminConnection } from './connection.ts'
 
-/** Keys that a group keeps in its log: its leader tells all. */
-const ofGroup: ReadonlySet<string> = new Set(['flushDiskType', 'raftReplication'])
+/** Keys replicated through the Raft log, which only need to be sent to the leader. */
+const replicatedKeys: ReadonlySet<string> = new Set(['flushDiskType', 'raftReplication'])
 
 /**
- * Tells the leader, which refuses what is impossible, then all other nodes that name servers know. Errors: those of the
- * leader; that of the first other node that did not take it, which names all who did not; `CLIENT_REFUSED` if nodes
- * applied the change but could not save it.
+ * Updates the leader first, which validates the settings, then every other registered node.
+ * @throws The leader's error; the first follower's error, listing all followers that failed; or `CLIENT_REJECTED` if
+ * nodes applied the change but could not persist it.
  */
 export async function changeSettings(
-  at: AdminConnection,
+  connection: AdminConnection,
   broker: string,
   settings: Readonly<Record<string, string>>,
 ): Promise<void> {
-  const group = await at.brokerOf(broker)
+  const group = await connection.brokerOf(broker)
   const leader = leaderAddress(group)
   const unsaved: string[] = []
-  const tell = async (address: string, request: Request): Promise<void> => {
-    const answer = await at.invoke(address, request)
-    if (answer.fields.get('applied') === 'true') unsaved.push(`${address}: ${answer.remark}`)
-    else succeeded(answer)
+  const update = async (address: string, request: Request): Promise<void> => {
+    const response = await connection.invoke(address, request)
+    if (response.fields.get('applied') === 'true') unsaved.push(`${address}: ${response.remark}`)
+    else succeeded(response)
   }
-  await tell(leader, requestOf(Object.entries(settings)))
-  const own = Object.entries(settings).filter(([key]) => !ofGroup.has(key))
-  if (own.length === 0) return
-  const others = [...group.addresses.values()].filter((address) => address !== leader)
-  const missed = await Promise.all(
-    others.map(async (address) => {
+  await update(leader, requestOf(Object.entries(settings)))
+  const perNode = Object.entries(settings).filter(([key]) => !replicatedKeys.has(key))
+  if (perNode.length === 0) return
+  const followers = [...group.addresses.values()].filter((address) => address !== leader)
+  const failures = await Promise.all(
+    followers.map(async (address) => {
       try {
-        await tell(address, requestOf(own))
+        await update(address, requestOf(perNode))
         return []
       } catch (error) {
         if (!isClientError(error)) throw error
@@ -43,30 +44,30 @@ export async function changeSettings(
       }
     }),
   )
-  const [first, ...more] = missed.flat()
+  const [first, ...more] = failures.flat()
   if (first === undefined) {
-    if (unsaved.length > 0) throw clientErrors.create('CLIENT_REFUSED', unsaved.join('; '))
+    if (unsaved.length > 0) throw clientErrors.create('CLIENT_REJECTED', unsaved.join('; '))
     return
   }
-  const who = [first, ...more].map(({ address, error }) => `${address} (${error.message})`).join(', ')
-  const text = `not changed at ${who}. The leader has the change, and so have the other nodes that it reached: say it again`
+  const failedNodes = [first, ...more].map(({ address, error }) => `${address} (${error.message})`).join(', ')
+  const text = `could not update ${failedNodes}. The leader and all other registered nodes were updated; retry the command`
   throw clientErrors.create(first.error.code, [text, ...unsaved].join('; '), first.error.cause)
 }
 
 /**
- * Members that may lead `broker` next and were not told of `settings`, as no name server knows them now. Of RocketMQ's own brokers
- * nothing is known.
+ * Returns the voters that missed `settings` because they are not registered with a name server. Empty for stock
+ * RocketMQ brokers.
  */
-export async function untoldMembers(
-  at: AdminConnection,
+export async function unregisteredVoters(
+  connection: AdminConnection,
   broker: string,
   settings: Readonly<Record<string, string>>,
 ): Promise<readonly string[]> {
-  if (Object.keys(settings).every((key) => ofGroup.has(key))) return []
-  const group = await at.brokerOf(broker)
-  const { table } = KvTable.decode((await at.leader(group, { code: RequestCode.GET_BROKER_RUNTIME_INFO })).body)
+  if (Object.keys(settings).every((key) => replicatedKeys.has(key))) return []
+  const group = await connection.brokerOf(broker)
+  const { table } = KvTable.decode((await connection.leader(group, { code: RequestCode.GET_BROKER_RUNTIME_INFO })).body)
   const voters = (table.get('raftmq.voters') ?? '').split(',').filter((id) => id !== '')
-  // A follower is registered under the number of its id, and one more.
+  // A follower's brokerId is the numeric part of its node ID plus one.
   return voters.filter((id) => id !== table.get('raftmq.nodeId') && !group.addresses.has(Number(id.slice(1)) + 1))
 }
 

@@ -1,4 +1,4 @@
-/** Which queues an ordered topic keeps while a broker group is away: a text at the name servers (RocketMQ UpdateOrderConfCommand). */
+/** The fixed queue list of an ordered topic, stored on the name servers (RocketMQ UpdateOrderConfCommand). */
 import { clientErrors } from '../core/errors.ts'
 import { compareText } from '../core/message-queue.ts'
 import { checkTopicName } from '../core/names.ts'
@@ -7,41 +7,44 @@ import { NameServers } from './name-servers.ts'
 
 /** NamesrvUtil.NAMESPACE_ORDER_TOPIC_CONFIG. */
 const NAMESPACE = 'ORDER_TOPIC_CONFIG'
-const SHAPE = /^[^:;\s]+:\d+(?:;[^:;\s]+:\d+)*$/
+const QUEUE_LIST = /^[^:;\s]+:\d+(?:;[^:;\s]+:\d+)*$/
 
-interface MadeOrdered {
+interface CreatedTopic {
   readonly brokers: readonly string[]
   readonly queues: number
-  readonly inOneAlone: boolean
+  readonly isSingleBroker: boolean
 }
 
 export class OrderedTopics {
   readonly #servers: NameServers
 
-  constructor(at: AdminConnection) {
-    this.#servers = new NameServers(at)
+  constructor(connection: AdminConnection) {
+    this.#servers = new NameServers(connection)
   }
 
-  /** `broker-a:4;broker-b:4`; undefined: nothing is said, the queues are those of the brokers that are there. */
+  /** Returns the queue list, such as `broker-a:4;broker-b:4`, or undefined if the topic has no fixed list. */
   get(topic: string): Promise<string | undefined> {
     return this.#servers.get(NAMESPACE, topic)
   }
 
-  /** Errors: `CLIENT_OPTION` for what is no `broker:queues;…`. */
+  /**
+   * Sets the queue list.
+   * @throws `CLIENT_OPTION` unless `queues` has the form `broker-a:4;broker-b:4`.
+   */
   async set(topic: string, queues: string): Promise<void> {
     checkTopicName(topic)
-    if (!SHAPE.test(queues)) {
-      throw clientErrors.create('CLIENT_OPTION', `${queues} is not of the form broker-a:4;broker-b:4`)
+    if (!QUEUE_LIST.test(queues)) {
+      throw clientErrors.create('CLIENT_OPTION', `queues must have the form broker-a:4;broker-b:4, got ${queues}`)
     }
     await this.#servers.put(NAMESPACE, topic, queues)
   }
 
   /**
-   * The topic was made with so many queues in each of `brokers`. What is said of other groups stays where it was made in
-   * one alone (RocketMQ UpdateTopicSubCommand, DefaultMQAdminExtImpl.createOrUpdateOrderConf).
+   * Records that the topic was created with `queues` queues on each of `brokers`. If it was created on a single broker
+   * group, the entries of other groups are kept (RocketMQ DefaultMQAdminExtImpl.createOrUpdateOrderConf).
    */
-  async made(topic: string, { brokers, queues, inOneAlone }: MadeOrdered): Promise<void> {
-    const before = inOneAlone ? ((await this.get(topic))?.split(';') ?? []) : []
+  async recordCreated(topic: string, { brokers, queues, isSingleBroker }: CreatedTopic): Promise<void> {
+    const before = isSingleBroker ? ((await this.get(topic))?.split(';') ?? []) : []
     const others = before.filter((part) => !brokers.includes(part.split(':')[0] ?? ''))
     await this.set(topic, [...others, ...brokers.map((broker) => `${broker}:${queues}`)].sort(compareText).join(';'))
   }

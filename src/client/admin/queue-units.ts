@@ -1,21 +1,18 @@
-/** What a queue holds, unit by unit: where in the CommitLog its messages are (321; RocketMQ QueryConsumeQueueCommand). */
-import { knownKeys } from '../../lib/known-keys.ts'
+/** Reads ConsumeQueue entries (QUERY_CONSUME_QUEUE; RocketMQ QueryConsumeQueueCommand). */
+import * as z from 'zod/mini'
 import { QueryConsumeQueueResponseBody } from '../../remoting/bodies/broker.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
-import { maxOffset, minOffset, succeeded } from '../core/broker-api.ts'
-import { checkQueue, checkWithin } from '../core/call-options.ts'
-import type { MessageQueue } from '../core/message-queue.ts'
-import { queueKey } from '../core/message-queue.ts'
-import { checkKeys } from '../core/options.ts'
-import { leaderAddress } from './connection.ts'
-import type { AdminConnection } from './connection.ts'
+import { maxOffset, minOffset, succeeded } from '../core/broker-client.ts'
+import { queueKey, type MessageQueue } from '../core/message-queue.ts'
+import { INT32_MAX, integer, messageQueue, parseOptions, type Fields } from '../core/validation.ts'
+import { leaderAddress, type AdminConnection } from './connection.ts'
 
 export interface QueueUnit {
   readonly queueOffset: number
-  /** Byte in the CommitLog. */
+  /** Byte offset of the message in the CommitLog. */
   readonly offset: number
   readonly bytes: number
-  /** The hash of the tag; 0 without one. */
+  /** Hash of the tag, or 0 if the message has no tag. */
   readonly tagsCode: number
 }
 
@@ -31,31 +28,34 @@ export interface UnitRange {
   readonly count: number
 }
 
-const keys = knownKeys<UnitRange>({ queue: true, from: true, count: true })
+const schema = z.strictObject({
+  queue: messageQueue,
+  from: integer(0),
+  count: integer(0, INT32_MAX),
+} satisfies Fields<UnitRange>)
 
-/** Fewer than `count` where the queue ends. Errors: `CLIENT_OPTION`, `CLIENT_REFUSED` for a queue that is not there. */
-export async function queueUnits(at: AdminConnection, range: UnitRange): Promise<QueueUnits> {
-  checkKeys(range, 'queueUnits', keys)
-  const { queue, from, count } = range
-  checkQueue(queue)
-  checkWithin('from', from, { low: 0, high: Number.MAX_SAFE_INTEGER })
-  checkWithin('count', count, { low: 0, high: 2_147_483_647 })
+/**
+ * Reads up to `count` ConsumeQueue entries of a queue.
+ * @throws `CLIENT_OPTION`; `CLIENT_REJECTED` if the queue does not exist.
+ */
+export async function queueUnits(connection: AdminConnection, range: UnitRange): Promise<QueueUnits> {
+  const { queue, from, count } = parseOptions(schema, range, 'queueUnits')
   const header = { topic: queue.topic, queueId: queue.queueId, index: from, count }
-  const address = leaderAddress(await at.brokerOf(queue.brokerName))
-  const answer = await at.invoke(address, { code: RequestCode.QUERY_CONSUME_QUEUE, header })
-  // Brokers take a queue for not there until its first message.
-  const isUnused = answer.code === ResponseCode.SYSTEM_ERROR && (await hasQueue(at, queue))
-  // Outside a queue the answer is a remark alone.
-  if (isUnused || (answer.code === ResponseCode.SUCCESS && answer.body.length === 0)) {
+  const address = leaderAddress(await connection.brokerOf(queue.brokerName))
+  const response = await connection.invoke(address, { code: RequestCode.QUERY_CONSUME_QUEUE, header })
+  // Brokers report a queue as missing until its first message is stored.
+  const isUnused = response.code === ResponseCode.SYSTEM_ERROR && (await hasQueue(connection, queue))
+  // For an out-of-range offset, the response has a remark but no body.
+  if (isUnused || (response.code === ResponseCode.SUCCESS && response.body.length === 0)) {
     const [minQueueOffset, maxQueueOffset] = await Promise.all([
-      minOffset(at.invoke, address, queue),
-      maxOffset(at.invoke, address, queue),
+      minOffset(connection.invoke, address, queue),
+      maxOffset(connection.invoke, address, queue),
     ])
     return { minQueueOffset, maxQueueOffset, units: [] }
   }
-  const { minQueueIndex, maxQueueIndex, queueData } = QueryConsumeQueueResponseBody.decode(succeeded(answer).body)
-  const units = queueData.map(({ physicOffset, physicSize, tagsCode }, place) => ({
-    queueOffset: from + place,
+  const { minQueueIndex, maxQueueIndex, queueData } = QueryConsumeQueueResponseBody.decode(succeeded(response).body)
+  const units = queueData.map(({ physicOffset, physicSize, tagsCode }, position) => ({
+    queueOffset: from + position,
     offset: physicOffset,
     bytes: physicSize,
     tagsCode,
@@ -63,7 +63,7 @@ export async function queueUnits(at: AdminConnection, range: UnitRange): Promise
   return { minQueueOffset: minQueueIndex, maxQueueOffset: maxQueueIndex, units }
 }
 
-async function hasQueue(at: AdminConnection, queue: MessageQueue): Promise<boolean> {
-  const route = await at.route(queue.topic)
-  return route?.readQueues.some((one) => queueKey(one) === queueKey(queue)) === true
+async function hasQueue(connection: AdminConnection, queue: MessageQueue): Promise<boolean> {
+  const route = await connection.route(queue.topic)
+  return route?.readQueues.some((other) => queueKey(other) === queueKey(queue)) === true
 }

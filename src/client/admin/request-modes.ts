@@ -1,38 +1,48 @@
-/** Whether brokers let a group pop a topic or pull it (401; RocketMQ SetConsumeModeSubCommand). */
-import { knownKeys } from '../../lib/known-keys.ts'
+/** Switches a consumer group between POP and pull (SET_MESSAGE_REQUEST_MODE; RocketMQ SetConsumeModeSubCommand). */
+import * as z from 'zod/mini'
 import { SetMessageRequestModeRequestBody } from '../../remoting/bodies/queue.ts'
 import { RequestCode } from '../../remoting/codes.ts'
-import { checkWithin } from '../core/call-options.ts'
 import { checkGroupName, checkTopicName } from '../core/names.ts'
-import { checkKeys, checkOneOf } from '../core/options.ts'
-import { whichKeys } from './connection.ts'
-import type { AdminConnection, Which } from './connection.ts'
+import { INT32_MAX, integer, oneOf, parseOptions, string, unchecked, type Fields } from '../core/validation.ts'
+import { selectorFields, type AdminConnection, type BrokerSelector } from './connection.ts'
 
-export interface RequestModeChange extends Which {
+export interface RequestModeChange extends BrokerSelector {
   readonly group: string
   readonly topic: string
   readonly mode: 'POP' | 'PULL'
-  /** Of POP: how many other clients share the queues of one; 0: all take of all queues. Default 0. */
-  readonly sharers?: number | undefined
+  /**
+   * POP only: how many other consumers share each consumer's queues. Default 0: every consumer pops from all queues.
+   */
+  readonly popShareQueueNum?: number | undefined
 }
 
-const keys = knownKeys<RequestModeChange>({ ...whichKeys, group: true, topic: true, mode: true, sharers: true })
+const schema = z.strictObject({
+  ...selectorFields,
+  group: string,
+  topic: unchecked,
+  mode: oneOf(['POP', 'PULL']),
+  popShareQueueNum: z.optional(integer(0, INT32_MAX)),
+} satisfies Fields<RequestModeChange>)
 
-/** Clients learn it with their next assignment. Resolves with the names of the broker groups. Errors: `CLIENT_REFUSED`. */
-export async function setRequestMode(at: AdminConnection, change: RequestModeChange): Promise<string[]> {
-  checkKeys(change, 'setRequestMode', keys)
-  const { group, topic, mode, sharers = 0 } = change
+/**
+ * Sets the consumption mode and returns the names of the updated broker groups. Consumers switch at their next
+ * assignment query.
+ * @throws `CLIENT_OPTION`, `CLIENT_REJECTED`
+ */
+export async function setRequestMode(connection: AdminConnection, change: RequestModeChange): Promise<string[]> {
+  parseOptions(schema, change, 'setRequestMode')
+  const { group, topic, mode, popShareQueueNum = 0 } = change
   checkGroupName(group)
   checkTopicName(topic)
-  checkOneOf('mode', mode, ['POP', 'PULL'])
-  checkWithin('sharers', sharers, { low: 0, high: 2_147_483_647 })
   const body = SetMessageRequestModeRequestBody.encode({
     consumerGroup: group,
     topic,
     mode,
-    popShareQueueNum: sharers,
+    popShareQueueNum,
   })
-  const brokers = await at.brokersOf(change)
-  await Promise.all(brokers.map((broker) => at.leader(broker, { code: RequestCode.SET_MESSAGE_REQUEST_MODE, body })))
+  const brokers = await connection.brokersOf(change)
+  await Promise.all(
+    brokers.map((broker) => connection.leader(broker, { code: RequestCode.SET_MESSAGE_REQUEST_MODE, body })),
+  )
   return brokers.map(({ brokerName }) => brokerName)
 }

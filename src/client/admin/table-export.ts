@@ -1,4 +1,4 @@
-/** The tables of a broker group as RocketMQ's files have them: what `TableImport` and a stock broker read. */
+/** Exports broker metadata in RocketMQ's file formats, readable by `TableImport` and by stock brokers. */
 import { RequestCode } from '../../remoting/codes.ts'
 import type { AdminConnection } from './connection.ts'
 import type { ImportFile } from './table-import.ts'
@@ -9,9 +9,12 @@ const files = [
   ['consumerOffset.json', RequestCode.GET_ALL_CONSUMER_OFFSET],
 ] as const
 
-/** Topics, groups and offsets, by the leader's word. */
-export async function exportTables(at: AdminConnection, brokerName: string): Promise<ImportFile[]> {
-  const broker = await at.brokerOf(brokerName)
-  const answers = files.map(async ([name, code]) => ({ name, text: (await at.leader(broker, { code })).body }))
-  return Promise.all(answers)
+/** Exports a broker group's topics, consumer groups and offsets as the contents of RocketMQ's JSON files. */
+export async function exportTables(connection: AdminConnection, brokerName: string): Promise<ImportFile[]> {
+  const broker = await connection.brokerOf(brokerName)
+  const responses = files.map(async ([name, code]) => ({
+    name,
+    text: (await connection.leader(broker, { code })).body,
+  }))
+  return Promise.all(responses)
 }

@@ -1,62 +1,67 @@
-/** Strategies of `allocate` that know more than the two lists: where machines stand, or what was said once. */
-import type { AllocateQueues } from './allocate-queues.ts'
-import { averagely } from './allocate-queues.ts'
-import { checkQueues } from '../core/call-options.ts'
+/** Queue allocation strategies based on location or static configuration. */
 import { clientErrors } from '../core/errors.ts'
-import { compareText } from '../core/message-queue.ts'
-import type { MessageQueue } from '../core/message-queue.ts'
-import { checkFunction } from '../core/options.ts'
+import { compareText, type MessageQueue } from '../core/message-queue.ts'
+import { checkFunction, checkQueues } from '../core/validation.ts'
+import { averagely, type AllocateQueues } from './allocate-queues.ts'
 
 /**
- * Averagely, of the queues whose brokers are called `room@name` for one of `rooms` (RocketMQ
- * AllocateMessageQueueByMachineRoom). Nobody consumes the others.
+ * Allocation strategy that evenly divides the queues of brokers named `room@name`, for the given machine rooms (data
+ * centers). Other queues are not consumed. Matches RocketMQ AllocateMessageQueueByMachineRoom.
+ * @throws `CLIENT_OPTION` if no machine room is given.
  */
 export function machineRoom(...rooms: readonly string[]): AllocateQueues {
-  if (rooms.length === 0) throw clientErrors.create('CLIENT_OPTION', 'machineRoom: no room is named')
+  if (rooms.length === 0)
+    throw clientErrors.create('CLIENT_OPTION', 'machineRoom requires at least one machine room name')
   const wanted = new Set(rooms)
   return ({ clientId, queues, clientIds }) => {
-    const near = queues.filter(({ brokerName }) => {
+    const eligible = queues.filter(({ brokerName }) => {
       const [room = '', name, ...more] = brokerName.split('@')
       return name !== undefined && name !== '' && more.length === 0 && wanted.has(room)
     })
     const index = clientIds.indexOf(clientId)
-    // The spare queues are the last ones, one each.
-    const floor = Math.floor(near.length / clientIds.length)
-    const spare = near[index + floor * clientIds.length]
-    return [...near.slice(index * floor, (index + 1) * floor), ...(spare === undefined ? [] : [spare])]
+    // The remainder at the end of the list is assigned one queue per consumer.
+    const floor = Math.floor(eligible.length / clientIds.length)
+    const extra = eligible[index + floor * clientIds.length]
+    return [...eligible.slice(index * floor, (index + 1) * floor), ...(extra === undefined ? [] : [extra])]
   }
 }
 
-export interface Rooms {
+export interface MachineRoomResolver {
   readonly ofQueue: (queue: MessageQueue) => string
   readonly ofClient: (clientId: string) => string
 }
 
 /**
- * The queues of a room among the clients that are there; those of a room without clients among all, each time by `then`
- * (RocketMQ AllocateMachineRoomNearby).
+ * Allocation strategy that assigns a machine room's queues to the consumers in that room, or to all consumers if it has
+ * no consumers. `then` divides each set of queues (default: evenly). Matches RocketMQ AllocateMachineRoomNearby.
+ * @throws `CLIENT_OPTION` if an argument is invalid.
  */
-export function machineRoomNearby(rooms: Rooms, then: AllocateQueues = averagely): AllocateQueues {
+export function machineRoomNearby(rooms: MachineRoomResolver, then: AllocateQueues = averagely): AllocateQueues {
   checkFunction('ofQueue', rooms?.ofQueue)
   checkFunction('ofClient', rooms.ofClient)
   checkFunction('then', then)
   return ({ clientId, queues, clientIds }) => {
     const queuesOf = byRoom(queues, (queue) => rooms.ofQueue(queue))
     const clientsOf = byRoom(clientIds, (id) => rooms.ofClient(id))
-    const own = rooms.ofClient(clientId)
-    const inOrder = [...queuesOf].sort(([a], [b]) => Number(b === own) - Number(a === own) || compareText(a, b))
+    const ownRoom = rooms.ofClient(clientId)
+    const inOrder = [...queuesOf].sort(([a], [b]) => Number(b === ownRoom) - Number(a === ownRoom) || compareText(a, b))
     return inOrder.flatMap(([room, ofRoom]) => {
-      if (room !== own && clientsOf.has(room)) return []
-      return then({ clientId, queues: ofRoom, clientIds: (room === own ? clientsOf.get(own) : undefined) ?? clientIds })
+      if (room !== ownRoom && clientsOf.has(room)) return []
+      return then({
+        clientId,
+        queues: ofRoom,
+        clientIds: (room === ownRoom ? clientsOf.get(ownRoom) : undefined) ?? clientIds,
+      })
     })
   }
 }
 
 /**
- * Always these queues of their topics, whoever else is in the group (RocketMQ AllocateMessageQueueByConfig). Topics of which
- * none is named, as the group's retry topic, are shared averagely.
+ * Allocation strategy that always assigns the given queues, regardless of other members. Topics with no listed queue,
+ * such as the retry topic, are divided evenly. Matches RocketMQ AllocateMessageQueueByConfig.
+ * @throws `CLIENT_OPTION` if a queue is malformed.
  */
-export function theseQueues(...queues: readonly MessageQueue[]): AllocateQueues {
+export function fixedQueues(...queues: readonly MessageQueue[]): AllocateQueues {
   checkQueues(queues)
   const topics = new Set(queues.map(({ topic }) => topic))
   return (allocation) => {
@@ -65,17 +70,17 @@ export function theseQueues(...queues: readonly MessageQueue[]): AllocateQueues 
   }
 }
 
-/** Errors: `CLIENT_OPTION` for what is in no room. */
-function byRoom<T>(all: readonly T[], roomOf: (one: T) => string): Map<string, T[]> {
+/** @throws `CLIENT_OPTION` if an item has no machine room. */
+function byRoom<T>(items: readonly T[], roomOf: (item: T) => string): Map<string, T[]> {
   const found = new Map<string, T[]>()
-  for (const one of all) {
-    const room = roomOf(one)
+  for (const item of items) {
+    const room = roomOf(item)
     if (typeof room !== 'string' || room === '') {
-      throw clientErrors.create('CLIENT_OPTION', `machineRoomNearby: ${JSON.stringify(one)} is in no room`)
+      throw clientErrors.create('CLIENT_OPTION', `machineRoomNearby: no machine room for ${JSON.stringify(item)}`)
     }
-    const here = found.get(room)
-    if (here === undefined) found.set(room, [one])
-    else here.push(one)
+    const members = found.get(room)
+    if (members === undefined) found.set(room, [item])
+    else members.push(item)
   }
   return found
 }

@@ -1,38 +1,39 @@
 /**
- * Who consumes which queue. Every client of a group computes this alone from the same two sorted lists, so the result
- * must be a pure function of them: RocketMQ's `AllocateMessageQueue*` classes, number for number, because stock clients
- * may sit in the same group.
+ * Queue allocation. Each member computes its share independently from the same two sorted lists, so strategies must be
+ * pure. They match RocketMQ's `AllocateMessageQueue*` classes exactly, because a group may include stock clients.
  */
-import { clientErrors } from '../core/errors.ts'
-import { compareQueues, compareText, queueKey } from '../core/message-queue.ts'
-import type { MessageQueue } from '../core/message-queue.ts'
-import { consistentHash } from './allocate-by-hash.ts'
+import { createHash } from 'node:crypto'
+import { compareQueues, compareText, queueKey, type MessageQueue } from '../core/message-queue.ts'
+import { invalidValue } from '../core/validation.ts'
 
 export interface Allocation {
-  /** This client's own id. */
+  /** This consumer's client ID. */
   readonly clientId: string
-  /** All queues of one topic; a strategy gets them sorted. */
+  /** All queues of one topic, sorted. */
   readonly queues: readonly MessageQueue[]
-  /** All clients of the group; a strategy gets them sorted, each once, this client among them. */
+  /** The client IDs of all members, including this consumer, sorted and without duplicates. */
   readonly clientIds: readonly string[]
 }
 
-/** This client's queues, of those that there are. Equal in all members of a group, whose shares must not overlap. */
+/**
+ * An allocation strategy: returns this consumer's share of `queues`. All members must use the same strategy, and shares
+ * must not overlap.
+ */
 export type AllocateQueues = (allocation: Allocation) => readonly MessageQueue[]
 
-/** Contiguous shares; the first `queues % clients` clients get one more. RocketMQ's default, AVG. */
+/** Contiguous ranges; the first `queues % clients` consumers get one extra queue. RocketMQ's default, AVG. */
 export const averagely: AllocateQueues = ({ clientId, queues, clientIds }) => {
   const index = clientIds.indexOf(clientId)
-  const spare = queues.length % clientIds.length
+  const remainder = queues.length % clientIds.length
   const floor = Math.floor(queues.length / clientIds.length)
-  const share = index < spare ? floor + 1 : floor
-  const start = index < spare ? index * share : index * floor + spare
+  const share = index < remainder ? floor + 1 : floor
+  const start = index < remainder ? index * share : index * floor + remainder
   return queues.slice(start, start + share)
 }
 
-/** Every n-th queue, like dealing cards. AVG_BY_CIRCLE. */
+/** Round-robin allocation. RocketMQ's AVG_BY_CIRCLE. */
 const byCircle: AllocateQueues = ({ clientId, queues, clientIds }) =>
-  queues.filter((_, place) => place % clientIds.length === clientIds.indexOf(clientId))
+  queues.filter((_, node) => node % clientIds.length === clientIds.indexOf(clientId))
 
 const strategies = { averagely, byCircle, consistentHash } as const
 
@@ -41,24 +42,61 @@ export type AllocateStrategy = keyof typeof strategies
 export const allocateStrategies = Object.keys(strategies)
 
 /**
- * The strategy of that name, or a program's own, over lists in any order. A client that is not in the list gets nothing:
- * the broker does not know it yet. Errors: `CLIENT_OPTION`.
+ * Wraps a named or custom strategy so that it accepts unsorted input. A consumer that the broker does not list yet gets
+ * no queues.
  */
 export function allocateQueuesBy(strategy: string | AllocateQueues): AllocateQueues {
   const allocate = typeof strategy === 'string' && isStrategy(strategy) ? strategies[strategy] : strategy
   if (typeof allocate !== 'function') {
-    const known = allocateStrategies.join(', ')
-    throw clientErrors.create('CLIENT_OPTION', `allocate: ${String(strategy)} is not one of ${known}, or a function`)
+    throw invalidValue('allocate', `one of ${allocateStrategies.join(', ')} or a function`, strategy)
   }
   return ({ clientId, queues, clientIds }) => {
     const clients = [...new Set(clientIds)].sort(compareText)
     if (!clients.includes(clientId)) return []
     const sorted = [...queues].sort(compareQueues)
-    const there = new Set(sorted.map(queueKey))
-    return allocate({ clientId, queues: sorted, clientIds: clients }).filter((queue) => there.has(queueKey(queue)))
+    const existing = new Set(sorted.map(queueKey))
+    return allocate({ clientId, queues: sorted, clientIds: clients }).filter((queue) => existing.has(queueKey(queue)))
   }
 }
 
 function isStrategy(name: string): name is AllocateStrategy {
   return Object.hasOwn(strategies, name)
+}
+
+/** Virtual nodes per consumer. */
+const VIRTUAL_NODES = 10
+
+interface VirtualNode {
+  readonly hash: number
+  readonly clientId: string
+}
+
+/**
+ * Consistent hashing, which moves few queues when membership changes. Matches RocketMQ
+ * AllocateMessageQueueConsistentHash with its defaults.
+ */
+function consistentHash({ clientId, queues, clientIds }: Allocation): readonly MessageQueue[] {
+  const nodes = new Map<number, VirtualNode>()
+  for (const id of clientIds) {
+    for (let replica = 0; replica < VIRTUAL_NODES; replica++) {
+      const hash = ringHash(`${id}-${replica}`)
+      nodes.set(hash, { hash, clientId: id })
+    }
+  }
+  const ring = [...nodes.values()].sort((a, b) => a.hash - b.hash)
+  return queues.filter((queue) => {
+    const hash = ringHash(javaToString(queue))
+    const next = ring.find((node) => node.hash >= hash) ?? ring[0]
+    return next?.clientId === clientId
+  })
+}
+
+/** ConsistentHashRouter.MD5Hash. */
+function ringHash(text: string): number {
+  return createHash('md5').update(text).digest().readUInt32BE(0)
+}
+
+/** MessageQueue.toString. */
+function javaToString({ topic, brokerName, queueId }: MessageQueue): string {
+  return `MessageQueue [topic=${topic}, brokerName=${brokerName}, queueId=${queueId}]`
 }

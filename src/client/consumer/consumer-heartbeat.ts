@@ -1,5 +1,5 @@
-/** What a consumer says of itself in its heartbeats (RocketMQ ConsumerData). */
-import type { ConsumerData, HeartbeatData } from '../core/broker-api.ts'
+/** Builds the heartbeat payload of a consumer (RocketMQ ConsumerData). */
+import type { ConsumerData, HeartbeatData } from '../core/broker-client.ts'
 import type { SubscriptionData } from '../core/subscription.ts'
 import type { ConsumeFrom } from './group-options.ts'
 
@@ -13,7 +13,7 @@ export interface Member {
   readonly group: string
   readonly model: 'cluster' | 'broadcast'
   readonly from: ConsumeFrom
-  /** Whether messages are pushed to a handler, or pulled by the program. */
+  /** Push, pull or POP. */
   readonly consumeType: ConsumerData['consumeType']
 }
 

@@ -1,99 +1,98 @@
-/** The options of push consumers. */
-import { knownKeys } from '../../lib/known-keys.ts'
+/** Options of `PushConsumer`. */
+import * as z from 'zod/mini'
 import { clientErrors } from '../core/errors.ts'
-import { checkKeys, checkRanges, given } from '../core/options.ts'
-import type { Given, NamespacedOptions } from '../core/options.ts'
+import type { NamespacedOptions, WithDefaults } from '../core/options.ts'
+import { boolean, INT32_MAX, integer, parseOptions, withDefault, type Fields } from '../core/validation.ts'
 import { checkBrokerStrategy } from './broker-assignment.ts'
-import { groupKeys, resolveGroupOptions } from './group-options.ts'
-import type { GroupOptions, ResolvedGroupOptions } from './group-options.ts'
+import { groupFields, resolveGroupOptions, type GroupOptions, type ResolvedGroupOptions } from './group-options.ts'
 
 export interface PushConsumerOptions extends GroupOptions {
-  /** Handlers that run at the same time. Default 20. */
+  /** Maximum number of concurrent handler calls, 1 to 100,000. Default 20. */
   readonly concurrency?: number | undefined
   /**
-   * False (default): all handlers may work on the same queue, and a message that fails comes again later. True: a queue's
-   * messages are handled strictly one after the other, by one member of the group at a time, which holds the queue's lock
-   * at the broker; one that fails is handled again after `retryPauseMs`, and nothing of its queue before. Equal in all
-   * members.
+   * If true, each queue is consumed strictly in order by the member that holds its broker lock; a failed message is
+   * retried after `retryPauseMs` and blocks its queue. If false, messages of a queue are handled concurrently and
+   * failed ones are redelivered later. Must match across the group. Default false.
    */
   readonly ordered?: boolean | undefined
   /**
-   * True (default): what is handled counts as consumed. False, in order only: what is handled counts as consumed when a
-   * handler calls `context.commit()`, or the program `consumer.commit()`; until then `context.rollback()` has it handled
-   * again, and so has the end of this consumer. Pulling of a queue stops where its limits are full of what is not committed.
+   * If false, handled messages count as consumed only after `context.commit()` or `consumer.commit()`. Until then,
+   * `context.rollback()` or closing the consumer redelivers them, and they count towards the per-queue buffer limits.
+   * False requires `ordered`. Default true.
    */
   readonly autoCommit?: boolean | undefined
   /**
-   * True (default): the members of the group share the queues out, as `allocate` says. False: brokers do (RocketMQ's
-   * server-side rebalancing), and they say whether the group pulls a topic or pops it: `raftmq group mode`, `mqadmin
-   * setConsumeMode`. Equal in all members; not in order, nor in broadcast.
+   * If true, members allocate queues themselves using `allocate`. If false, brokers allocate them and select pull or
+   * POP mode (`raftmq group mode`, `mqadmin setConsumeMode`); this cannot be combined with `ordered` or broadcasting.
+   * Must match across the group. Default true.
    */
   readonly clientRebalance?: boolean | undefined
-  /** Of a message that is popped: as `PopConsumer` has it. Default 60,000. */
+  /** Visibility timeout of popped messages, in milliseconds; see `PopConsumerOptions.invisibleMs`. Default 60,000. */
   readonly invisibleMs?: number | undefined
-  /** In order: the queue's pause after a failure, 10 to 30,000. Default 1,000. */
+  /** Ordered mode only: delay before a failed message is retried, 10 to 30,000 ms. Default 1,000. */
   readonly retryPauseMs?: number | undefined
   /**
-   * Times a failing message is delivered again before it goes to the dead-letter topic. Default 16; in order 2,147,483,647,
-   * as in RocketMQ: nothing is passed over.
+   * Maximum redeliveries before a message moves to the dead-letter topic. Default 16, or 2,147,483,647 in ordered mode,
+   * as in RocketMQ.
    */
   readonly maxReconsumeTimes?: number | undefined
   /**
-   * A handler that takes longer loses its message: it is sent back, and the handler's signal fires. In order only the
-   * signal fires. Default 900,000.
+   * Handler timeout in milliseconds. On expiry, `context.signal` aborts and, except in ordered mode, the message is
+   * sent back for redelivery. Default 900,000.
    */
   readonly handlerTimeoutMs?: number | undefined
-  /** Longest wait for handlers at `close()`. Default 10,000. */
+  /** How long `close()` waits for running handlers, in milliseconds. Default 10,000. */
   readonly closeTimeoutMs?: number | undefined
 }
 
-const keys = knownKeys<PushConsumerOptions>({
-  ...groupKeys,
-  concurrency: true,
-  ordered: true,
-  autoCommit: true,
-  clientRebalance: true,
-  invisibleMs: true,
-  retryPauseMs: true,
-  maxReconsumeTimes: true,
-  handlerTimeoutMs: true,
-  closeTimeoutMs: true,
-})
+/**
+ * Options shared with `PopConsumer`.
+ * @internal
+ */
+export const handlerFields = {
+  concurrency: withDefault(integer(1, 100_000), 20),
+  ordered: withDefault(boolean, false),
+  invisibleMs: withDefault(integer(1_000, 86_400_000), 60_000),
+  retryPauseMs: withDefault(integer(10, 30_000), 1_000),
+  maxReconsumeTimes: z.optional(integer(0, INT32_MAX)),
+  closeTimeoutMs: withDefault(integer(0, 3_600_000), 10_000),
+}
+
+/** Ordered consumers retry indefinitely by default, as in RocketMQ, so that no message is skipped. */
+export function defaultMaxReconsumeTimes(ordered: boolean): number {
+  return ordered ? INT32_MAX : 16
+}
+
+const schema = z.strictObject({
+  ...groupFields,
+  ...handlerFields,
+  autoCommit: withDefault(boolean, true),
+  clientRebalance: withDefault(boolean, true),
+  handlerTimeoutMs: withDefault(integer(1, 86_400_000), 900_000),
+} satisfies Fields<PushConsumerOptions>)
 
 export type ResolvedConsumerOptions = ResolvedGroupOptions &
-  Given<Omit<PushConsumerOptions, keyof GroupOptions | keyof NamespacedOptions | 'autoCommit'>>
+  WithDefaults<Omit<PushConsumerOptions, keyof GroupOptions | keyof NamespacedOptions | 'autoCommit'>>
 
-const MAX_INT32 = 2_147_483_647
-
-const consumerDefaults = {
-  concurrency: 20,
-  ordered: false,
-  clientRebalance: true,
-  invisibleMs: 60_000,
-  retryPauseMs: 1_000,
-  handlerTimeoutMs: 900_000,
-  closeTimeoutMs: 10_000,
-} as const
-
-/** Errors: `CLIENT_OPTION`. */
+/** @throws `CLIENT_OPTION` */
 export function resolveConsumerOptions(options: PushConsumerOptions): ResolvedConsumerOptions {
-  checkKeys(options, 'a push consumer', keys)
-  const { autoCommit = true, ...rest } = options
+  const { autoCommit, ...parsed } = parseOptions(schema, options, 'PushConsumer')
   const resolved = {
-    ...consumerDefaults,
-    maxReconsumeTimes: options.ordered === true ? MAX_INT32 : 16,
-    ...given(rest),
+    ...parsed,
     ...resolveGroupOptions(options),
+    maxReconsumeTimes: parsed.maxReconsumeTimes ?? defaultMaxReconsumeTimes(parsed.ordered),
     storesOffsets: true,
     keepsHandled: !autoCommit,
   }
-  checkRanges(resolved)
   if (!autoCommit && !resolved.ordered) {
-    throw clientErrors.create('CLIENT_OPTION', 'autoCommit: false is for consumers in order (ordered: true)')
+    throw clientErrors.create('CLIENT_OPTION', 'autoCommit: false requires ordered: true')
   }
   if (!resolved.clientRebalance) {
     if (resolved.ordered || resolved.model === 'broadcast') {
-      throw clientErrors.create('CLIENT_OPTION', 'clientRebalance: false is neither for order nor for broadcast')
+      throw clientErrors.create(
+        'CLIENT_OPTION',
+        'clientRebalance: false cannot be combined with ordered or broadcast consumption',
+      )
     }
     checkBrokerStrategy(resolved.allocate)
   }

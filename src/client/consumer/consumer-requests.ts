@@ -1,22 +1,20 @@
 /**
- * What brokers ask of a consumer that holds queues (RocketMQ ClientRemotingProcessor): offsets are reset (220), where do you
- * stand (221), and what they ask of every consumer.
+ * Handles broker requests to push and pull consumers: offset resets and status queries, in addition to the requests
+ * common to all consumers (RocketMQ ClientRemotingProcessor).
  */
+import type { Clock } from '../../lib/clock.ts'
+import { toJson } from '../../net/json-dialect.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import { defineHeader, string } from '../../remoting/header.ts'
-import { toJson } from '../../net/json-dialect.ts'
-import { route } from '../../remoting/route.ts'
-import type { Route } from '../../remoting/route.ts'
-import type { Clock } from '../../lib/clock.ts'
-import { askedConsumer, keyOf, noSuchGroup, wallMs } from '../core/broker-request-handlers.ts'
-import type { PoppedQueue } from '../core/broker-request-handlers.ts'
+import { route, type Route } from '../../remoting/route.ts'
+import { brokerRequestRoutes, keyOf, noSuchGroup, wallMs, type PoppedQueue } from '../core/broker-request-handlers.ts'
 import { field, integerOf, listOf, parseBody, rowsOf, textOf } from '../core/java-json.ts'
+import type { ReceivedMessage } from '../core/received-message.ts'
 import type { ConsumerRates } from '../core/topic-rates.ts'
 import type { ResolvedGroupOptions } from './group-options.ts'
 import type { Membership } from './membership.ts'
 import type { QueueOffset } from './offset-store.ts'
 import type { QueueFeed } from './queue-feed.ts'
-import type { ReceivedMessage } from '../core/received-message.ts'
 
 export interface ConsumerState {
   readonly member: Pick<ResolvedGroupOptions, 'group' | 'namesrv' | 'namespace' | 'clock'> & {
@@ -25,23 +23,23 @@ export interface ConsumerState {
   }
   readonly startMs: number
   readonly rates: ConsumerRates
-  /** Where it may have queues that it pops. */
+  /** Present if the consumer can pop. */
   popped?(): readonly PoppedQueue[]
-  /** Asked by call: it is made after these routes. */
-  membership(): Pick<Membership, 'subscriptions' | 'feeds' | 'lastLockMs' | 'noticed' | 'resetOffsets'>
+  /** A function, because the membership is constructed after these routes. */
+  membership(): Pick<Membership, 'subscriptions' | 'feeds' | 'lastLockMs' | 'onGroupChanged' | 'resetOffsets'>
   handleDirectly(message: ReceivedMessage): Promise<void>
 }
 
 const resetHeader = defineHeader({ topic: string.required(), group: string.required() })
 const statusHeader = defineHeader({ topic: string.required(), group: string.required(), clientAddr: string.optional() })
 export function consumerRequests(state: ConsumerState): Route<unknown>[] {
-  const own = state.member.group
+  const ownGroup = state.member.group
   return [
     route({
       code: RequestCode.RESET_CONSUMER_CLIENT_OFFSET,
       request: resetHeader,
       handle({ topic, group }, call) {
-        if (group === own) state.membership().resetOffsets(topic, offsetsOf(call.body))
+        if (group === ownGroup) state.membership().resetOffsets(topic, offsetsOf(call.body))
         return { code: ResponseCode.SUCCESS }
       },
     }),
@@ -49,7 +47,7 @@ export function consumerRequests(state: ConsumerState): Route<unknown>[] {
       code: RequestCode.GET_CONSUMER_STATUS_FROM_CLIENT,
       request: statusHeader,
       handle({ topic, group }) {
-        if (group !== own) return noSuchGroup(group)
+        if (group !== ownGroup) return noSuchGroup(group)
         const rows = state
           .membership()
           .feeds.filter((feed) => feed.queue.topic === topic)
@@ -57,10 +55,10 @@ export function consumerRequests(state: ConsumerState): Route<unknown>[] {
         return { code: ResponseCode.SUCCESS, body: Buffer.from(toJson({ messageQueueTable: new Map(rows) })) }
       },
     }),
-    ...askedConsumer({
+    ...brokerRequestRoutes({
       ...state,
       subscriptions: () => state.membership().subscriptions,
-      noticed: (address) => state.membership().noticed(address),
+      onGroupChanged: (address) => state.membership().onGroupChanged(address),
       pulled: () => heldQueues(state),
       popped: () => state.popped?.() ?? [],
     }),
@@ -69,8 +67,8 @@ export function consumerRequests(state: ConsumerState): Route<unknown>[] {
 
 function heldQueues(state: ConsumerState): (readonly [object, object])[] {
   const { clock } = state.member
-  const of = state.membership()
-  return of.feeds.map((feed) => [keyOf(feed.queue), queueInfo(feed, of.lastLockMs(feed.queue), clock)])
+  const membership = state.membership()
+  return membership.feeds.map((feed) => [keyOf(feed.queue), queueInfo(feed, membership.lastLockMs(feed.queue), clock)])
 }
 
 /** ProcessQueueInfo. */
@@ -95,12 +93,12 @@ function queueInfo(feed: QueueFeed, lastLockMs: number, clock: Clock): object {
   }
 }
 
-/** ResetOffsetBody: `{"offsetTable":{{queue}:offset}}`, or as a list in the form for other languages. */
+/** Parses a ResetOffsetBody, `{"offsetTable":{{queue}:offset}}`, or its list form for non-Java clients. */
 function offsetsOf(body: Buffer): QueueOffset[] {
   const offsetTable = field(parseBody(body), 'offsetTable')
   const rows = rowsOf(offsetTable).flatMap(([queue, offset]) => queueOffset(queue, integerOf(offset)))
-  const listed = listOf(offsetTable).flatMap((row) => queueOffset(row, integerOf(field(row, 'offset'))))
-  return [...rows, ...listed]
+  const listRows = listOf(offsetTable).flatMap((row) => queueOffset(row, integerOf(field(row, 'offset'))))
+  return [...rows, ...listRows]
 }
 
 function queueOffset(key: unknown, offset: number | undefined): QueueOffset[] {

@@ -1,34 +1,30 @@
 /**
- * Hands messages to handlers. Feeds with something to take stand in a list; `concurrency` lanes work through it. In order
- * (`ordered`) a feed has one lane and one message in hand at most, and a message whose handler failed stays the one in
- * hand until its pause is over: nothing of its queue passes it (RocketMQ ConsumeMessageOrderlyService).
+ * Dispatches messages to handlers. Up to `concurrency` workers take feeds from a ready list. In ordered mode a feed has
+ * at most one worker and one message in flight, and a failed message blocks its queue until it is retried (RocketMQ
+ * ConsumeMessageOrderlyService).
  */
 import { AsyncResource } from 'node:async_hooks'
-import { sleep } from '../../lib/clock.ts'
-import type { Clock, Timer } from '../../lib/clock.ts'
+import { sleep, type Clock, type Timer } from '../../lib/clock.ts'
 import { faultText, toError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { isPromiseLike } from '../../lib/promise-like.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
-import { channels } from '../core/diagnostics.ts'
-import type { ReceiveEvent } from '../core/diagnostics.ts'
+import { channels, type ReceiveEvent } from '../core/diagnostics.ts'
 import { clientErrors } from '../core/errors.ts'
+import type { Delivery, Feed } from '../core/feed.ts'
 import { Idle } from '../core/idle.ts'
 import type { Namespace } from '../core/namespace.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
-import { controllerForMany } from '../core/signals.ts'
+import { sharedController } from '../core/signals.ts'
 import type { FailureHandling } from './failure-handling.ts'
-import type { Delivery, Feed } from '../core/feed.ts'
-import { Context } from './message-context.ts'
-import type { ContextTerms, MessageHandler } from './message-context.ts'
-import { Roster } from './roster.ts'
-import { RunningDelivery } from './running-delivery.ts'
+import { IntrusiveList, type Linked } from './intrusive-list.ts'
+import { Context, type ContextSettings, type MessageHandler } from './message-context.ts'
 
 export interface DispatcherDeps {
   readonly options: DispatcherOptions
   readonly clock: Clock
   readonly log: Log
-  readonly failures: Pick<FailureHandling, 'of'>
+  readonly failures: Pick<FailureHandling, 'handle'>
 }
 
 export interface DispatcherOptions {
@@ -41,113 +37,119 @@ export interface DispatcherOptions {
 }
 
 const OVERDUE_CHECK_MS = 1_000
-/** Messages one lane handles in one go before other feeds get their turn. */
-const LANE_SHARE = 64
+/** Messages that a worker handles before yielding to other feeds. */
+const WORKER_QUANTUM = 64
 
 export class Dispatcher {
   readonly #deps: DispatcherDeps
-  readonly #terms: ContextTerms
+  readonly #contextSettings: ContextSettings
   readonly #ordered: boolean
   readonly #ready: Feed[] = []
-  readonly #running = new Roster<RunningDelivery>()
+  readonly #running = new IntrusiveList<RunningDelivery>()
   readonly #idle = new Idle(() => this.#running.isEmpty)
   readonly #overdue: Timer
   #handler: MessageHandler | undefined
-  /** Who iterates waits here for a message. */
-  #waiting: ((delivery: Delivery | undefined) => void) | undefined
-  #lanes = 0
+  /** Resolves the iterator's pending `next()`. */
+  #pendingNext: ((delivery: Delivery | undefined) => void) | undefined
+  #workers = 0
   #isStopped = false
-  readonly #stopping = controllerForMany()
+  readonly #stopping = sharedController()
   readonly #warnings: RateLimitedLogger
 
   constructor(deps: DispatcherDeps) {
     this.#deps = deps
     const { namespace, group } = deps.options
-    this.#terms = { ...deps.options, group: namespace.unwrap(group), clock: deps.clock }
+    this.#contextSettings = { ...deps.options, group: namespace.unwrap(group), clock: deps.clock }
     this.#ordered = deps.options.ordered
     this.#warnings = new RateLimitedLogger(deps)
-    this.#overdue = deps.clock.every(OVERDUE_CHECK_MS, () => this.#lookForOverdue())
+    this.#overdue = deps.clock.every(OVERDUE_CHECK_MS, () => this.#checkTimeouts())
   }
 
-  /** Hands messages to `handler` from now on. */
+  /** Starts dispatching messages to `handler`. */
   handleBy(handler: MessageHandler): void {
     this.#handler = handler
     this.#pump()
   }
 
-  /** The feed has messages, or may be taken from again. */
+  /** Signals that a feed may have messages available. */
   offer(feed: Feed): void {
     if (this.#isStopped) return
-    this.#list(feed)
-    if (this.#waiting !== undefined) {
+    this.#markReady(feed)
+    if (this.#pendingNext !== undefined) {
       const delivery = this.#takeNext()
-      const waiting = this.#waiting
-      if (delivery === undefined || waiting === undefined) return
-      this.#waiting = undefined
-      waiting(delivery)
+      const pendingNext = this.#pendingNext
+      if (delivery === undefined || pendingNext === undefined) return
+      this.#pendingNext = undefined
+      pendingNext(delivery)
     } else if (this.#handler !== undefined) this.#pump()
   }
 
-  /** For iteration: the next message, or undefined once stopped. */
+  /** Returns the next message for an iterator, or undefined once stopped. */
   next(): Promise<Delivery | undefined> {
     if (this.#isStopped) return Promise.resolve(undefined)
     const delivery = this.#takeNext()
     if (delivery !== undefined) return Promise.resolve(delivery)
     return new Promise((resolve) => {
-      this.#waiting = resolve
+      this.#pendingNext = resolve
     })
   }
 
-  /** For iteration: the loop was left with `delivery` in hand. It comes again, unless it would only end the next loop, too. */
+  /**
+   * Called when a loop exits with `delivery` unsettled. Redelivers it, unless its corrupt body would break the next
+   * loop too.
+   */
   async abandoned(delivery: Delivery): Promise<void> {
     if (!delivery.message.isBodyCorrupt) return delivery.release()
-    const againInMs = await this.#deps.failures.of(delivery, new Context(this.#terms, delivery.deliveries, delivery))
-    if (againInMs === undefined) delivery.settle()
+    const retryDelayMs = await this.#deps.failures.handle(
+      delivery,
+      new Context(this.#contextSettings, delivery.deliveries, delivery),
+    )
+    if (retryDelayMs === undefined) delivery.settle()
     else delivery.release()
     this.offer(delivery.feed)
   }
 
-  /** Whoever waits for the next message is told that there is none. */
-  waitNoMore(): void {
-    this.#waiting?.(undefined)
-    this.#waiting = undefined
+  /** Resolves a pending `next()` with undefined. */
+  cancelNext(): void {
+    this.#pendingNext?.(undefined)
+    this.#pendingNext = undefined
   }
 
-  /** Tells the handlers that work on the feed why their messages are not theirs any more. */
-  tell(feed: Feed, why: Error): void {
-    for (const { delivery, context } of this.#running.all()) if (delivery.feed === feed) context.abort(why)
+  /** Aborts the signals of the handlers that are processing messages of `feed`. */
+  abortHandlers(feed: Feed, cause: Error): void {
+    for (const { delivery, context } of this.#running.all()) if (delivery.feed === feed) context.abort(cause)
   }
 
-  /** Hands out no more messages; waits for the handlers that run, `patienceMs` at most, then fires their signals. */
-  async stop(patienceMs: number): Promise<void> {
+  /** Stops dispatching, waits up to `timeoutMs` for running handlers, then aborts their signals. */
+  async stop(timeoutMs: number): Promise<void> {
     this.#isStopped = true
     this.#ready.length = 0
-    this.waitNoMore()
+    this.cancelNext()
     this.#stopping.abort()
-    const idle = this.#idle.when()
+    const idle = this.#idle.wait()
     let timer: Timer | undefined
-    const patience = new Promise<void>((resolve) => {
-      timer = this.#deps.clock.after(patienceMs, resolve)
+    const timeout = new Promise<void>((resolve) => {
+      timer = this.#deps.clock.after(timeoutMs, resolve)
     })
-    await Promise.race([idle, patience])
+    await Promise.race([idle, timeout])
     timer?.cancel()
     this.#overdue.cancel()
-    const late = this.#running.all().filter(({ isDone }) => !isDone).length
-    const why = 'handlers did not end within closeTimeoutMs: their messages come again'
-    if (late > 0) this.#deps.log.warn({ handlers: late }, why)
+    const unfinished = this.#running.all().filter(({ isDone }) => !isDone).length
+    const cause = 'handlers did not finish within closeTimeoutMs; their messages will be redelivered'
+    if (unfinished > 0) this.#deps.log.warn({ handlers: unfinished }, cause)
     for (const running of this.#running.all()) {
       running.isAbandoned = true
-      running.context.abort(clientErrors.create('CLIENT_CLOSED', 'the consumer closes'))
+      running.context.abort(clientErrors.create('CLIENT_CLOSED', 'the consumer is closing'))
     }
   }
 
-  /** Runs the handler on a message that is in no queue here (request 309). */
+  /** Runs the handler on a message pushed by CONSUME_MESSAGE_DIRECTLY. */
   async handleDirectly(message: ReceivedMessage): Promise<void> {
     if (this.#handler === undefined) throw clientErrors.create('CLIENT_STATE', 'this consumer has no handler')
-    await this.#handler(message, new Context(this.#terms, message.reconsumeTimes, undefined))
+    await this.#handler(message, new Context(this.#contextSettings, message.reconsumeTimes, undefined))
   }
 
-  #list(feed: Feed): void {
+  #markReady(feed: Feed): void {
     if (feed.isListed || !feed.mayTake) return
     if (this.#ordered && (feed.lanes > 0 || feed.inHand > 0)) return
     feed.isListed = true
@@ -161,45 +163,45 @@ export class Dispatcher {
       feed.isListed = false
       const delivery = feed.mayTake ? feed.take() : undefined
       if (delivery === undefined) continue
-      this.#list(feed)
+      this.#markReady(feed)
       return delivery
     }
   }
 
   #pump(): void {
-    while (!this.#isStopped && this.#handler !== undefined && this.#lanes < this.#deps.options.concurrency) {
+    while (!this.#isStopped && this.#handler !== undefined && this.#workers < this.#deps.options.concurrency) {
       const feed = this.#ready.shift()
       if (feed === undefined) return
       feed.isListed = false
-      this.#lanes += 1
+      this.#workers += 1
       feed.lanes += 1
       this.#work(feed, this.#handler)
     }
   }
 
   /**
-   * One lane's work on one feed: until it is empty, its share is used up, or a handler has to be waited for. `begun`: how
-   * much of the share was used before that.
+   * Runs one worker on a feed until the feed is empty, the quantum is used up or a handler returns a promise.
+   * `alreadyHandled` is the part of the quantum already used.
    */
-  #work(feed: Feed, handler: MessageHandler, begun = 0): void {
-    // What an async handler says by `AsyncLocalStorage.enterWith`, a tenant or a user, is not the next one's. Those that end at once share
-    // it: one for each message would cost a tenth of the rate.
-    const own = new AsyncResource('RaftmqMessages')
+  #work(feed: Feed, handler: MessageHandler, alreadyHandled = 0): void {
+    // Keeps `AsyncLocalStorage.enterWith` in an async handler from leaking into the next one. Synchronous handlers
+    // share a resource, because one per message costs 10% of throughput.
+    const resource = new AsyncResource('RaftmqMessages')
     let startMs = this.#deps.clock.monotonicMs()
-    for (let share = begun; share < LANE_SHARE && !this.#isStopped && feed.mayTake; share++) {
+    for (let handled = alreadyHandled; handled < WORKER_QUANTUM && !this.#isStopped && feed.mayTake; handled++) {
       const delivery = feed.take()
       if (delivery === undefined) break
-      if (!this.#ordered) this.#list(feed)
+      if (!this.#ordered) this.#markReady(feed)
       const running = this.#begin(delivery, startMs)
       let result: unknown
       try {
-        result = own.runInAsyncScope(handler, undefined, delivery.message, running.context)
+        result = resource.runInAsyncScope(handler, undefined, delivery.message, running.context)
       } catch (error) {
         this.#failed(running, error)
         return
       }
       if (isPromiseLike(result)) {
-        const used = share + 1
+        const used = handled + 1
         result.then(
           () => {
             if (!running.isAbandoned && this.#succeeded(running)) this.#work(feed, handler, used)
@@ -212,117 +214,120 @@ export class Dispatcher {
         return
       }
       if (!this.#succeeded(running)) return
-      // The next one begins when this one ended: the clock is read once for both.
+      // Reuse the end time as the next start time to save a clock read.
       startMs = feed.lastConsumeMs
     }
-    this.#endLane(feed)
+    this.#releaseWorker(feed)
   }
 
   #begin(delivery: Delivery, startMs: number): RunningDelivery {
-    const context = new Context(this.#terms, delivery.deliveries, delivery)
-    context.overdueMs = Math.min(startMs + this.#deps.options.handlerTimeoutMs, delivery.untilMs)
+    const context = new Context(this.#contextSettings, delivery.deliveries, delivery)
+    context.deadlineMs = Math.min(startMs + this.#deps.options.handlerTimeoutMs, delivery.untilMs)
     const running = new RunningDelivery(delivery, context, startMs)
     this.#running.add(running)
     if (channels.receive.hasSubscribers) channels.receive.publish(this.#event(delivery))
     return running
   }
 
-  #endLane(feed: Feed): void {
-    this.#lanes -= 1
+  #releaseWorker(feed: Feed): void {
+    this.#workers -= 1
     feed.lanes -= 1
-    if (!this.#isStopped) this.#list(feed)
-    // In a turn of its own: synchronous handlers must not keep the event loop for as long as there are messages.
+    if (!this.#isStopped) this.#markReady(feed)
+    // Yield, so that synchronous handlers cannot starve the event loop.
     this.#deps.clock.endOfTurn(this.#pumpLater)
   }
 
   readonly #pumpLater = (): void => this.#pump()
 
-  /** False: the message comes again, and the lane does not go on. */
+  /** Returns false if the handler rolled back, which stops this worker. */
   #succeeded(running: RunningDelivery): boolean {
     const isRolledBack = running.context.verdict === 'rollback'
     if (!isRolledBack) this.#settle(running)
-    this.#ended(running, undefined)
-    if (isRolledBack) this.#giveBack(running)
+    this.#recordResult(running, undefined)
+    if (isRolledBack) this.#retry(running)
     return !isRolledBack
   }
 
   #failed(running: RunningDelivery, thrown: unknown): void {
     const { feed, message } = running.delivery
-    this.#ended(running, toError(thrown))
+    this.#recordResult(running, toError(thrown))
     const { messageId, queueOffset } = message
-    const about = { messageId, queue: feed.queue, queueOffset, error: faultText(thrown) }
-    this.#warnings.warn(about, 'a handler failed: its message comes again, or goes to the dead letters')
-    this.#giveBack(running)
+    const fields = { messageId, queue: feed.queue, queueOffset, error: faultText(thrown) }
+    this.#warnings.warn(fields, 'handler failed; the message will be retried or dead-lettered')
+    this.#retry(running)
   }
 
   /**
-   * The handler is done: only the way of its message is open. A queue in order does not hold its lane while it pauses:
-   * other queues go on.
+   * Retries or sends back a message whose handler has finished. An ordered queue releases its worker during the retry
+   * delay, so that other queues make progress.
    */
-  #giveBack(running: RunningDelivery): void {
+  #retry(running: RunningDelivery): void {
     const { feed } = running.delivery
     running.isDone = true
-    const away = this.#away(running)
-    if (this.#ordered) this.#endLane(feed)
-    else void away.then(() => this.#endLane(feed))
+    const retried = this.#sendBackOrDelay(running)
+    if (this.#ordered) this.#releaseWorker(feed)
+    else void retried.then(() => this.#releaseWorker(feed))
   }
 
-  async #away(running: RunningDelivery): Promise<void> {
+  async #sendBackOrDelay(running: RunningDelivery): Promise<void> {
     const { delivery, context } = running
-    const againInMs = await this.#deps.failures.of(delivery, context)
+    const retryDelayMs = await this.#deps.failures.handle(delivery, context)
     if (running.isAbandoned) return
-    if (againInMs === undefined) this.#settle(running)
+    if (retryDelayMs === undefined) this.#settle(running)
     else {
-      await sleep(this.#deps.clock, againInMs, this.#stopping.signal).catch(() => undefined)
+      await sleep(this.#deps.clock, retryDelayMs, this.#stopping.signal).catch(() => undefined)
       this.#running.delete(running)
       if (!this.#isStopped && context.verdict === 'rollback') delivery.rollBack()
       else if (!this.#isStopped) delivery.release()
-      this.#idle.look()
+      this.#idle.check()
     }
   }
 
-  /** The message is done with: handled, or sent back. */
+  /** Settles a message that was handled or sent back. */
   #settle(running: RunningDelivery): void {
     const { delivery, context } = running
     this.#running.delete(running)
     if (running.isDone) delivery.settle()
     else delivery.handled(context.verdict === 'commit')
-    // In order whoever failed gave up the lane: the feed's next message is offered anew.
+    // In ordered mode a failure released the worker, so the feed must be scheduled again.
     if (running.isDone && this.#ordered) this.offer(delivery.feed)
-    this.#idle.look()
+    this.#idle.check()
   }
 
-  #lookForOverdue(): void {
+  #checkTimeouts(): void {
     const { clock, log } = this.#deps
     const nowMs = clock.monotonicMs()
     for (const running of this.#running.all()) {
-      if (running.isDone || running.isAbandoned || nowMs < running.context.overdueMs) continue
+      if (running.isDone || running.isAbandoned || nowMs < running.context.deadlineMs) continue
       if (!this.#ordered) void this.#abandon(running)
       else if (running.context.isAborted) continue
       else {
         const { feed, message } = running.delivery
-        log.warn({ queue: feed.queue, queueOffset: message.queueOffset }, 'a handler takes too long: its queue waits')
-        running.tellOverdue(nowMs)
+        log.warn(
+          { queue: feed.queue, queueOffset: message.queueOffset },
+          'handler timed out; its ordered queue is blocked',
+        )
+        running.abortOverdue(nowMs)
       }
     }
   }
 
-  /** Takes the message away from a handler that is stuck, and the lane with it. */
+  /** Reclaims the message and the worker from a handler that timed out. */
   async #abandon(running: RunningDelivery): Promise<void> {
     const { delivery, context } = running
     running.isAbandoned = true
     running.isDone = true
     this.#running.delete(running)
-    running.tellOverdue(this.#deps.clock.monotonicMs())
-    const about = { queue: delivery.feed.queue, queueOffset: delivery.message.queueOffset }
-    this.#deps.log.warn(about, 'a handler takes too long: its message is sent back')
-    if ((await this.#deps.failures.of(delivery, context)) === undefined) this.#settle(running)
+    running.abortOverdue(this.#deps.clock.monotonicMs())
+    const fields = { queue: delivery.feed.queue, queueOffset: delivery.message.queueOffset }
+    this.#deps.log.warn(fields, 'handler timed out; sending its message back for redelivery')
+    if ((await this.#deps.failures.handle(delivery, context)) === undefined) this.#settle(running)
     else delivery.release()
-    this.#endLane(delivery.feed)
+    this.#releaseWorker(delivery.feed)
   }
 
-  /** The handler is done: well, or with an error. */
-  #ended(running: RunningDelivery, error: Error | undefined): void {
+  /** Records metrics and publishes the diagnostics event for a finished handler. */
+  #recordResult(running: RunningDelivery, error: Error | undefined): void {
     const nowMs = this.#deps.clock.monotonicMs()
     const { startMs } = running
     const { feed } = running.delivery
@@ -336,6 +341,30 @@ export class Dispatcher {
   }
 
   #event({ feed, message }: Delivery): ReceiveEvent {
-    return { group: this.#terms.group, queue: feed.queue, queueOffset: message.queueOffset }
+    return { group: this.#contextSettings.group, queue: feed.queue, queueOffset: message.queueOffset }
+  }
+}
+
+class RunningDelivery implements Linked<RunningDelivery> {
+  readonly delivery: Delivery
+  readonly context: Context
+  /** Monotonic time. */
+  readonly startMs: number
+  /** The message was reclaimed; the handler may still be running, but its result is ignored. */
+  isAbandoned = false
+  isDone = false
+  before: RunningDelivery | undefined = undefined
+  behind: RunningDelivery | undefined = undefined
+
+  constructor(delivery: Delivery, context: Context, startMs: number) {
+    this.delivery = delivery
+    this.context = context
+    this.startMs = startMs
+  }
+
+  /** Aborts the handler's signal with `CLIENT_TIMEOUT`. */
+  abortOverdue(nowMs: number): void {
+    const tookMs = Math.round(nowMs - this.startMs)
+    this.context.abort(clientErrors.create('CLIENT_TIMEOUT', `handler timed out after ${tookMs} ms`))
   }
 }

@@ -1,16 +1,17 @@
 /**
- * What becomes of a message whose handler failed. Side by side it goes back to the broker, which delivers it again later
- * (RocketMQ ConsumeMessageConcurrentlyService). In order it stays where it is and nothing of its queue passes it, until
- * its handler succeeds or it was tried `maxReconsumeTimes` times more and goes to the dead letters
- * (ConsumeMessageOrderlyService.checkReconsumeTimes).
+ * Handles messages whose handler failed. In concurrent mode the message is sent back to the broker for redelivery
+ * (RocketMQ ConsumeMessageConcurrentlyService). In ordered mode it is retried locally and blocks its queue, until it
+ * succeeds or is dead-lettered after `maxReconsumeTimes` retries (ConsumeMessageOrderlyService.checkReconsumeTimes).
  */
 import { errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
+import { sendBack } from '../core/broker-client.ts'
+import type { ClientCore } from '../core/client-core.ts'
 import type { Delivery, SendBack } from '../core/feed.ts'
 import type { Context } from './message-context.ts'
 
-/** Undefined: the message is settled. Else it is handled again here after so many milliseconds. */
-export type AgainInMs = number | undefined
+/** Delay before a local retry, or undefined if the message is settled. */
+export type RetryDelayMs = number | undefined
 
 export interface FailureHandlingDeps {
   readonly ordered: boolean
@@ -19,9 +20,9 @@ export interface FailureHandlingDeps {
   readonly sendBack: SendBack
 }
 
-/** A pause before a message that could not be sent back is handled here again. */
-const HANDLE_AGAIN_MS = 1_000
-/** Bounds of a suspended queue's pause (ConsumeMessageOrderlyService.submitConsumeRequestLater). */
+/** Delay before locally retrying a message that could not be sent back. */
+const LOCAL_RETRY_MS = 1_000
+/** Bounds of the retry delay in ordered mode (ConsumeMessageOrderlyService.submitConsumeRequestLater). */
 const PAUSE_MS = { shortest: 10, longest: 30_000 }
 const TO_DEAD_LETTERS = -1
 
@@ -33,26 +34,52 @@ export class FailureHandling {
   }
 
   /** Never rejects. */
-  async of(delivery: Delivery, context: Context): Promise<AgainInMs> {
+  async handle(delivery: Delivery, context: Context): Promise<RetryDelayMs> {
     const { ordered, maxReconsumeTimes } = this.#deps
-    // No retry can succeed, and an ordered queue would wait for one for ever.
-    if (delivery.message.isBodyCorrupt) return this.#away(delivery, TO_DEAD_LETTERS, HANDLE_AGAIN_MS)
-    if (!ordered) return this.#away(delivery, context.delayLevel, HANDLE_AGAIN_MS)
+    // Retrying a corrupt body cannot succeed and would block an ordered queue forever.
+    if (delivery.message.isBodyCorrupt) return this.#sendBack(delivery, TO_DEAD_LETTERS, LOCAL_RETRY_MS)
+    if (!ordered) return this.#sendBack(delivery, context.delayLevel, LOCAL_RETRY_MS)
     const pauseMs = Math.max(PAUSE_MS.shortest, Math.min(context.retryPauseMs, PAUSE_MS.longest))
     if (context.verdict === 'rollback') return pauseMs
-    const isHopeless = context.delayLevel < 0 || context.deliveries >= maxReconsumeTimes
-    return isHopeless ? this.#away(delivery, TO_DEAD_LETTERS, pauseMs) : pauseMs
+    const isExhausted = context.delayLevel < 0 || context.deliveries >= maxReconsumeTimes
+    return isExhausted ? this.#sendBack(delivery, TO_DEAD_LETTERS, pauseMs) : pauseMs
   }
 
-  async #away(delivery: Delivery, delayLevel: number, pauseMs: number): Promise<AgainInMs> {
+  async #sendBack(delivery: Delivery, delayLevel: number, pauseMs: number): Promise<RetryDelayMs> {
     try {
       await delivery.sendBack(this.#deps.sendBack, delayLevel)
       return undefined
     } catch (error) {
       const { topic, queueId, queueOffset } = delivery.message
-      const about = { topic, queueId, queueOffset, error: errorMessage(error) }
-      this.#deps.log.warn(about, 'a failed message could not be sent back: it is handled again')
+      const fields = { topic, queueId, queueOffset, error: errorMessage(error) }
+      this.#deps.log.warn(fields, 'failed to send a message back to the broker; retrying it locally')
       return pauseMs
     }
+  }
+}
+
+interface SendBackOptions {
+  readonly group: string
+  readonly model: 'cluster' | 'broadcast'
+  readonly maxReconsumeTimes: number
+}
+
+export function sendBackVia(core: ClientCore, options: SendBackOptions): SendBack {
+  const { model, group, maxReconsumeTimes } = options
+  const { requestTimeoutMs, log } = core.options
+  return async (message, delayLevel) => {
+    const { brokerName, offset, queueOffset, messageId, storedTopic } = message
+    if (model === 'broadcast') {
+      // Broadcast mode has no redelivery, as in RocketMQ.
+      log.warn({ topic: message.topic, queueOffset }, 'handler failed in broadcast mode; skipping the message')
+      return
+    }
+    const origin = { originMessageId: messageId, originTopic: storedTopic }
+    const request = { group, brokerName, offset, ...origin, delayLevel, maxReconsumeTimes }
+    await core.callLeader(
+      { topic: storedTopic, brokerName },
+      (address, limits) => sendBack(core.invoke, address, request, limits),
+      { timeoutMs: requestTimeoutMs, signal: core.closing },
+    )
   }
 }

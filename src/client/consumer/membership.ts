@@ -1,27 +1,20 @@
-/**
- * A consumer's place in its group: what it subscribes to, the queues that fall to it, where it is in them. Push and pull
- * consumers stand on it; what becomes of the messages is theirs.
- */
-import { oncePerTurn, sleep } from '../../lib/clock.ts'
-import type { Timer } from '../../lib/clock.ts'
+/** A consumer's group membership: subscriptions, assigned queues and offsets. Shared by push and pull consumers. */
+import { oncePerTurn, sleep, type Clock, type Timer } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { popRetryTopics } from '../../message/pop-retries.ts'
 import { isRetryTopic } from '../../message/topic-name.ts'
 import type { ClientCore } from '../core/client-core.ts'
 import { clientErrors } from '../core/errors.ts'
 import { checkFilters } from '../core/filter-check.ts'
-import { queueKey } from '../core/message-queue.ts'
-import { leaderOf } from '../core/topic-route.ts'
-import type { MessageQueue } from '../core/message-queue.ts'
-import { subscriptionOf } from '../core/subscription.ts'
-import type { SubscriptionData } from '../core/subscription.ts'
+import { queueKey, type MessageQueue } from '../core/message-queue.ts'
+import { subscriptionOf, type SubscriptionData } from '../core/subscription.ts'
 import type { ConsumerRates } from '../core/topic-rates.ts'
+import { leaderOf } from '../core/topic-route.ts'
 import type { PoppedFeeds } from '../pop/popped-feeds.ts'
-import type { Assignment, Listed } from './assignment.ts'
-import { InitialOffset } from './initial-offset.ts'
+import { AssignedQueues } from './assigned-queues.ts'
+import type { Assignment, MemberLists } from './assignment.ts'
 import type { ResolvedGroupOptions } from './group-options.ts'
-import { HeldQueues } from './held-queues.ts'
-import { MembershipVersions } from './membership-versions.ts'
+import { InitialOffset } from './initial-offset.ts'
 import { OffsetCommits } from './offset-commits.ts'
 import type { OffsetStore, QueueOffset } from './offset-store.ts'
 import { QueueFeed } from './queue-feed.ts'
@@ -32,23 +25,23 @@ export interface MembershipDeps {
   readonly core: ClientCore
   readonly options: ResolvedGroupOptions
   readonly offsets: OffsetStore
-  /** Whether a queue is held with its lock. */
+  /** Whether queues must be locked on the broker (ordered mode). */
   readonly isLocking: boolean
-  /** The queues that brokers have it pop; undefined: it asks none of them who has which queue. */
+  /** Feeds for broker-assigned POP queues. Undefined with client-side rebalancing. */
   readonly popped?: PoppedFeeds | undefined
-  readonly use: MembershipUse
+  readonly use: MembershipHooks
   readonly rates: ConsumerRates
 }
 
-export interface MembershipUse {
-  /** The queues of a topic that are this consumer's; undefined when that cannot be told now and all stays as it is. */
-  share(topic: string, listed: Listed): Promise<Assignment | undefined>
-  /** The feed has messages, or may be taken from again. */
+export interface MembershipHooks {
+  /** Returns this consumer's queues for a topic, or undefined to keep the current assignment. */
+  allocate(topic: string, memberLists: MemberLists): Promise<Assignment | undefined>
+  /** Called when a feed may have messages available. */
   onMessages(feed: QueueFeed): void
-  /** Nothing of the queue is wanted now. Default: never. */
+  /** Whether the application has paused the queue. Default false. */
   isPaused?(queue: MessageQueue): boolean
-  /** Another member has the queue: whoever handles its messages should stop. */
-  onLost(feed: QueueFeed, why: Error): void
+  /** Called when another member has taken the queue's lock; its handlers should stop. */
+  onLost(feed: QueueFeed, cause: Error): void
 }
 
 const FINAL_COMMIT_MS = 3_000
@@ -56,51 +49,52 @@ const FINAL_COMMIT_MS = 3_000
 export class Membership {
   readonly #deps: MembershipDeps
   readonly #subscriptions = new Map<string, SubscriptionData>()
-  readonly #beginnings: InitialOffset
+  readonly #initialOffsets: InitialOffset
   readonly #commits: OffsetCommits
   readonly #locks: QueueLocks | undefined
-  readonly #held: HeldQueues
+  readonly #assigned: AssignedQueues
   readonly #rebalancer: Rebalancer
-  readonly #news: MembershipVersions
+  readonly #versions: MembershipVersions
   readonly #timers: Timer[] = []
-  /** Goes on while handlers finish: their queues are this member's until then. */
+  /** Keeps running during shutdown, so that locks are held until handlers finish. */
   #renewal: Timer | undefined
-  /** Queue → where it begins, whatever the group's offset is. */
-  readonly #starts = new Map<string, QueueOffset>()
+  /** Pending seeks by queue key. They override the committed offset when the feed starts. */
+  readonly #seeks = new Map<string, QueueOffset>()
   #isOpen = false
 
   constructor(deps: MembershipDeps) {
     this.#deps = deps
-    const { core, options, offsets, use } = deps
+    const { core, options, offsets, use: hooks } = deps
     const { clock, log, group, from, requestTimeoutMs: timeoutMs } = options
-    this.#beginnings = new InitialOffset({ core, group, from, timeoutMs })
+    this.#initialOffsets = new InitialOffset({ core, group, from, timeoutMs })
     this.#commits = new OffsetCommits({ clock, store: offsets, log })
     const locked = {
       onLost: (queue: MessageQueue) => this.#lockLost(queue),
       onRegained: (queue: MessageQueue) => this.#offer(queue),
     }
     this.#locks = deps.isLocking ? new QueueLocks({ core, group, timeoutMs, ...locked }) : undefined
-    this.#held = new HeldQueues({
+    this.#assigned = new AssignedQueues({
       group,
-      world: { ...core.queueTroubles, closing: core.closing },
-      handOver: async (feed) => (options.storesOffsets ? this.#commits.handOver(feed, core.closing) : undefined),
+      world: { ...core.queueFailures, closing: core.closing },
+      commitRevoked: async (feed) =>
+        options.storesOffsets ? this.#commits.commitRevoked(feed, core.closing) : undefined,
       locks: this.#locks,
       newFeed: (queue) => this.#newFeed(queue),
-      again: () => this.#rebalancer.later(),
+      rebalanceLater: () => this.#rebalancer.later(),
     })
-    this.#news = new MembershipVersions(clock, options.heartbeatIntervalMs)
+    this.#versions = new MembershipVersions(clock, options.heartbeatIntervalMs)
     this.#rebalancer = new Rebalancer({
       clock,
       log,
-      held: {
+      assigned: {
         assign: (topic, assignment) => this.#assign(topic, assignment),
         keepTopics: (isKept) => {
           deps.popped?.keepTopics(isKept)
-          return this.#held.keepTopics(isKept)
+          return this.#assigned.keepTopics(isKept)
         },
       },
       topics: () => [...this.#subscriptions.keys()],
-      share: (topic, listed) => use.share(topic, listed),
+      allocate: (topic, memberLists) => hooks.allocate(topic, memberLists),
     })
   }
 
@@ -108,21 +102,21 @@ export class Membership {
     return [...this.#subscriptions.values()]
   }
 
-  /** The queues held now. */
+  /** Feeds of the currently assigned queues. */
   get feeds(): readonly QueueFeed[] {
-    return this.#held.feeds
+    return this.#assigned.feeds
   }
 
   feedOf(queue: MessageQueue): QueueFeed | undefined {
-    return this.#held.feedOf(queue)
+    return this.#assigned.feedOf(queue)
   }
 
-  /** When the queue's lock was taken or renewed, by the wall clock; 0: it has none. */
+  /** Wall-clock time at which the lock was last acquired or renewed; 0 if the queue is not locked. */
   lastLockMs(queue: MessageQueue): number {
     return this.#locks?.lastLockMs(queue) ?? 0
   }
 
-  /** Adds the topic, or changes its filter. */
+  /** Adds a subscription or replaces its filter. */
   subscribe(subscription: SubscriptionData): void {
     this.#subscriptions.set(subscription.topic, subscription)
     if (this.#isOpen) void this.#subscribed(subscription.topic)
@@ -134,160 +128,159 @@ export class Membership {
     this.#rebalancer.soon()
   }
 
-  /** Shares the queues out anew. */
   rebalanceSoon(): void {
     this.#rebalancer.soon()
   }
 
-  /** Joins the group and begins to pull. Errors: those of `checkFilters`. */
+  /** Joins the group and starts pulling. Throws the errors of `checkFilters`. */
   async join(): Promise<void> {
     const { core, options } = this.#deps
-    const { clock, rebalanceIntervalMs, commitIntervalMs, storesOffsets } = options
+    const { clock, rebalanceIntervalMs, commitIntervalMs, storesOffsets: commitsAutomatically } = options
     this.#isOpen = true
     core.start()
     core.routes.onChange(oncePerTurn(clock, () => this.#routeChanged()))
-    this.#timers.push(clock.every(rebalanceIntervalMs, () => this.#lookWhoIsThere()))
-    if (storesOffsets) this.#timers.push(clock.every(commitIntervalMs, () => this.#commitUnlessBusy()))
+    this.#timers.push(clock.every(rebalanceIntervalMs, () => this.#rebalancePeriodically()))
+    if (commitsAutomatically) this.#timers.push(clock.every(commitIntervalMs, () => this.#commitUnlessBusy()))
     if (this.#locks !== undefined) this.#renewal = clock.every(LOCK_RENEWAL_MS, () => void this.#locks?.renew())
-    // Before that it would find itself in no list.
-    await this.#sayHello()
+    // Register first, or the rebalance would not find this consumer in the member list.
+    await this.#register()
     await checkFilters(core, options.group, this.subscriptions)
     this.#rebalancer.open()
   }
 
-  /** No more pulls and no new queues. What is in hand may still be settled. */
+  /** Stops pulling and rebalancing. In-flight messages can still be settled. */
   stop(): void {
     this.#isOpen = false
     for (const timer of this.#timers) timer.cancel()
     this.#rebalancer.close()
-    this.#held.dropAll()
+    this.#assigned.dropAll()
     this.#deps.popped?.dropAll()
   }
 
-  /** Stores how far all was consumed, and says goodbye. Never rejects: what cannot be stored is logged. */
+  /** Commits offsets, releases locks and unregisters. Never rejects; a failed commit is logged. */
   async leave(): Promise<void> {
     const { core, options } = this.#deps
     if (options.storesOffsets) {
       const failure = await Promise.race([
         this.commit(),
-        sleep(options.clock, FINAL_COMMIT_MS).then(() => clientErrors.create('CLIENT_TIMEOUT', 'no answer')),
+        sleep(options.clock, FINAL_COMMIT_MS).then(() => clientErrors.create('CLIENT_TIMEOUT', 'commit timed out')),
       ])
       const error = failure === undefined ? undefined : errorMessage(failure)
-      if (error !== undefined) options.log.warn({ error }, 'the last offsets could not be committed')
+      if (error !== undefined) options.log.warn({ error }, 'failed to commit final offsets')
     }
     this.#renewal?.cancel()
-    await this.#locks?.freeAll()
+    await this.#locks?.releaseAll()
     await core.unregisterAll({ consumerGroup: options.group })
   }
 
-  /** Stores how far the queues are consumed. Resolves with the failure, if there was one. */
+  /** Commits the offsets of all queues. Resolves with the error, if any. */
   commit(): Promise<Error | undefined> {
-    return this.#commits.commit(() => this.#held.feeds)
+    return this.#commits.commit(() => this.#assigned.feeds)
   }
 
-  /** While a broker is away each commit takes its time: if they piled up, queues that are given up would wait behind them. */
+  /** Skips brokers with a commit in progress. During an outage, queued commits would delay those of revoked queues. */
   #commitUnlessBusy(): void {
-    const idle = this.#held.feeds.filter((feed) => !this.#commits.isBusy(feed))
+    const idle = this.#assigned.feeds.filter((feed) => !this.#commits.isBusy(feed))
     void this.#commits.commit(() => idle)
   }
 
-  /** The queue goes on at `queueOffset`, or begins there when it is held. */
+  /** Moves the queue to `queueOffset`, immediately or when it is next assigned. */
   seek(queue: MessageQueue, queueOffset: number): void {
-    const feed = this.#held.feedOf(queue)
-    if (feed === undefined) this.#starts.set(queueKey(queue), { queue, queueOffset })
+    const feed = this.#assigned.feedOf(queue)
+    if (feed === undefined) this.#seeks.set(queueKey(queue), { queue, queueOffset })
     else feed.reset(queueOffset)
   }
 
-  /** As brokers ask (220): sets what is held of the topic, and stores it. */
+  /** Applies and commits the offsets of a RESET_CONSUMER_CLIENT_OFFSET request. */
   resetOffsets(topic: string, offsets: readonly QueueOffset[]): void {
     for (const { queue, queueOffset } of offsets) {
-      if (queue.topic === topic) this.#held.feedOf(queue)?.reset(queueOffset)
+      if (queue.topic === topic) this.#assigned.feedOf(queue)?.reset(queueOffset)
     }
     this.#deps.options.log.info({ topic, queues: offsets.length }, 'offsets were reset by the broker')
     void this.commit()
   }
 
-  /** A broker answered a heartbeat, and maybe said who is in the group. */
-  heard(address: string, members: string | undefined): void {
-    if (this.#news.heard(address, members)) this.#rebalancer.soon()
+  /** Rebalances if the membership digest in a heartbeat response has changed. */
+  onHeartbeat(address: string, members: string | undefined): void {
+    if (this.#versions.onHeartbeat(address, members)) this.#rebalancer.soon()
   }
 
   /**
-   * The leader at `address` says that the group changed (40). From one that is not known to lead it says as well that it does
-   * now: the last one may hold pulls in silence.
+   * Handles NOTIFY_CONSUMER_IDS_CHANGED. A notification from an unexpected address implies a new leader, so routes are
+   * refreshed first: the old leader may hold pulls without responding.
    */
-  noticed(address: string): void {
+  onGroupChanged(address: string): void {
     const { routes } = this.#deps.core
     if (routes.isLeader(address)) this.#rebalancer.soon()
     else void this.#refreshRoutes().then(() => this.#rebalancer.soon())
   }
 
   connectionLost(): void {
-    this.#commits.doubt(this.feeds)
+    this.#commits.markUnverified(this.feeds)
     if (this.#isOpen) void this.#refreshRoutes()
   }
 
   /** Never rejects. */
   async #refreshRoutes(): Promise<void> {
     const { routes } = this.#deps.core
-    // Of a topic too many (`maxTopics`) it throws at once.
+    // The async wrapper catches the synchronous `maxTopics` error.
     await Promise.allSettled([...this.#subscriptions.keys()].map(async (topic) => routes.refresh(topic)))
   }
 
   async #assign(topic: string, assignment: Assignment): Promise<void> {
     const { popped } = this.#deps
-    // Pops begin where the group's offset is: how far a queue was pulled is stored before.
-    await this.#held.assign(topic, assignment)
-    this.#forgetStarts(topic, assignment)
+    // POP starts at the committed offset, so pulled queues must be committed first.
+    await this.#assigned.assign(topic, assignment)
+    this.#discardStaleSeeks(topic, assignment)
     const subscription = this.#subscriptions.get(topic)
     if (popped === undefined || subscription === undefined || isRetryTopic(topic) || !this.#isOpen) return
     popped.assign(subscription, assignment.popped ?? [])
-    this.#readAgain(topic, assignment)
+    this.#syncPopRetryTopics(topic, assignment)
   }
 
-  /** A place that was sought in another member's queue is none to go back to when the queue comes, maybe days later. */
-  #forgetStarts(topic: string, { queues, isShared }: Assignment): void {
-    const own = new Set(queues.map(queueKey))
-    for (const [key, { queue }] of this.#starts) {
-      if (isShared && queue.topic === topic && !own.has(key)) this.#starts.delete(key)
+  /** Discards pending seeks on other members' queues; they would be stale if the queue is assigned here later. */
+  #discardStaleSeeks(topic: string, { queues, isShared }: Assignment): void {
+    const ownQueues = new Set(queues.map(queueKey))
+    for (const [key, { queue }] of this.#seeks) {
+      if (isShared && queue.topic === topic && !ownQueues.has(key)) this.#seeks.delete(key)
     }
   }
 
-  /** A topic that is pulled may have been popped: what comes again of that time is pulled, too. */
-  #readAgain(topic: string, { queues, popped = [] }: Assignment): void {
+  /** After a switch from POP to pull, also subscribes to the POP retry topics to receive outstanding redeliveries. */
+  #syncPopRetryTopics(topic: string, { queues, popped = [] }: Assignment): void {
     const { group, clock } = this.#deps.options
-    for (const again of popRetryTopics(topic, group)) {
-      if (popped.length > 0) this.unsubscribe(again)
-      else if (queues.length > 0 && !this.#subscriptions.has(again)) {
-        this.subscribe(subscriptionOf(again, '*', clock.nowMs()))
+    for (const retry of popRetryTopics(topic, group)) {
+      if (popped.length > 0) this.unsubscribe(retry)
+      else if (queues.length > 0 && !this.#subscriptions.has(retry)) {
+        this.subscribe(subscriptionOf(retry, '*', clock.nowMs()))
       }
     }
   }
 
   /**
-   * Notices (40) may be lost: queues are shared out anew at intervals, unless it is sure that nobody came or went. Of a
-   * change of mode nobody is told.
+   * Periodic rebalance, since notifications can be lost. Skipped if membership digests are current, except with
+   * server-side rebalancing, where mode changes are not announced.
    */
-  #lookWhoIsThere(): void {
+  #rebalancePeriodically(): void {
     if (this.#deps.popped !== undefined) this.#rebalancer.soon()
-    else if (!this.#news.isTold(this.#deps.core.routes.brokers().map(leaderOf))) this.#rebalancer.soon()
+    else if (!this.#versions.isCurrent(this.#deps.core.routes.brokers().map(leaderOf))) this.#rebalancer.soon()
   }
 
-  /** Routes of all topics, then a heartbeat to all brokers, so that they list this member. */
-  async #sayHello(): Promise<void> {
+  /** Fetches all routes, then registers with every broker by sending a heartbeat. */
+  async #register(): Promise<void> {
     const { core } = this.#deps
     const topics = [...this.#subscriptions.keys()]
-    await Promise.all(topics.map((topic) => this.#beginnings.meet(topic)))
+    await Promise.all(topics.map((topic) => this.#initialOffsets.recordSubscription(topic)))
     const addresses = new Set(core.routes.brokers().flatMap((group) => [...group.addresses.values()]))
     await Promise.all([...addresses].map((address) => core.heartbeatTo(address)))
   }
 
   async #subscribed(topic: string): Promise<void> {
-    await this.#beginnings.meet(topic)
+    await this.#initialOffsets.recordSubscription(topic)
     this.#deps.core.heartbeatAll()
-    // A feed pulls with the filter it was made with.
+    // A feed's filter is fixed, so restart the topic's feeds.
     const filtered = this.feeds.filter((feed) => feed.queue.topic === topic)
-    await Promise.all(filtered.map((feed) => this.#held.giveUp(feed)))
+    await Promise.all(filtered.map((feed) => this.#assigned.revoke(feed)))
     this.#rebalancer.soon()
   }
 
@@ -297,39 +290,41 @@ export class Membership {
     this.#rebalancer.soon()
   }
 
-  /** Where the group is in the queue, or where it begins. Undefined: the topic is not subscribed to any more. */
+  /**
+   * Creates a feed at the seek, committed or initial offset. Returns undefined if the topic is no longer subscribed.
+   */
   async #newFeed(queue: MessageQueue): Promise<QueueFeed | undefined> {
-    const { core, options, offsets, use } = this.#deps
+    const { core, options, offsets, use: hooks } = this.#deps
     const stored = await offsets.read(queue, core.closing)
     const key = queueKey(queue)
-    const begun = this.#starts.get(key)?.queueOffset ?? stored ?? (await this.#begin(queue))
-    const startOffset = this.#starts.get(key)?.queueOffset ?? begun
-    this.#starts.delete(key)
+    const initial = this.#seeks.get(key)?.queueOffset ?? stored ?? (await this.#initialOffset(queue))
+    const startOffset = this.#seeks.get(key)?.queueOffset ?? initial
+    this.#seeks.delete(key)
     const subscription = this.#subscriptions.get(queue.topic)
     if (subscription === undefined) return undefined
     const feed = new QueueFeed({
       core,
       options,
       at: { queue, startOffset, subscription },
-      isOpen: (of) => this.#locks?.isHeld(of) ?? true,
-      isPaused: (of) => use.isPaused?.(of) ?? false,
+      isOwned: (target) => this.#locks?.isHeld(target) ?? true,
+      isPaused: (target) => hooks.isPaused?.(target) ?? false,
       rates: this.#deps.rates.of(queue.topic),
-      onMessages: (from) => use.onMessages(from),
+      onMessages: (from) => hooks.onMessages(from),
     })
-    this.#commits.begun(feed, stored)
+    this.#commits.track(feed, stored)
     return feed
   }
 
   /**
-   * Where the group begins in the queue. The end is another one a moment later: it is stored at once, or whoever came after a
-   * member that died before its first commit would pass over what that one had in hand. Nothing counts as consumed by it.
+   * Returns the initial offset. With `from: 'last'` it is committed immediately: if this member crashed before its
+   * first commit, its successor would start at a later end of the queue and skip messages.
    */
-  async #begin(queue: MessageQueue): Promise<number> {
+  async #initialOffset(queue: MessageQueue): Promise<number> {
     const { core, options, offsets } = this.#deps
-    const queueOffset = await this.#beginnings.of(queue)
+    const queueOffset = await this.#initialOffsets.resolve(queue)
     if (options.from === 'last') {
       await offsets.commit([{ queue, queueOffset }], core.closing).catch((error: unknown) => {
-        options.log.debug({ queue, error: errorMessage(error) }, 'the beginning of a queue is not stored yet')
+        options.log.debug({ queue, error: errorMessage(error) }, 'failed to commit the initial offset')
       })
     }
     return queueOffset
@@ -341,10 +336,44 @@ export class Membership {
   }
 
   #lockLost(queue: MessageQueue): void {
-    this.#deps.options.log.info({ queue }, 'the lock of a queue went to another member')
-    const feed = this.#held.forget(queue)
-    const why = clientErrors.create('CLIENT_QUEUE_LOST', `${queueKey(queue)} went to another member`)
-    if (feed !== undefined) this.#deps.use.onLost(feed, why)
+    this.#deps.options.log.info({ queue }, 'lost a queue lock to another member')
+    const feed = this.#assigned.forget(queue)
+    const cause = clientErrors.create('CLIENT_QUEUE_LOST', `${queueKey(queue)} was reassigned to another member`)
+    if (feed !== undefined) this.#deps.use.onLost(feed, cause)
     this.#rebalancer.later()
+  }
+}
+
+/** Lifetime of a digest, in heartbeat intervals; tolerates one late response. */
+const DIGEST_TTL_INTERVALS = 1.5
+
+export class MembershipVersions {
+  readonly #clock: Clock
+  readonly #ttlMs: number
+  /** Leader address → its latest digest. */
+  readonly #digests = new Map<string, { readonly digest: string; readonly atMs: number }>()
+
+  constructor(clock: Clock, heartbeatIntervalMs: number) {
+    this.#clock = clock
+    this.#ttlMs = heartbeatIntervalMs * DIGEST_TTL_INTERVALS
+  }
+
+  /**
+   * Records a digest and returns whether membership may have changed. `digest` is undefined if the broker sent no
+   * digest.
+   */
+  onHeartbeat(address: string, digest: string | undefined): boolean {
+    const before = this.#digests.get(address)?.digest
+    this.#digests.delete(address)
+    if (digest === undefined) return false
+    this.#digests.set(address, { digest, atMs: this.#clock.monotonicMs() })
+    return digest !== before
+  }
+
+  /** Whether every leader has sent a digest recently. An undefined element stands for an unknown leader. */
+  isCurrent(leaders: readonly (string | undefined)[]): boolean {
+    const oldestMs = this.#clock.monotonicMs() - this.#ttlMs
+    for (const [address, { atMs }] of this.#digests) if (atMs < oldestMs) this.#digests.delete(address)
+    return leaders.length > 0 && leaders.every((leader) => leader !== undefined && this.#digests.has(leader))
   }
 }

@@ -1,78 +1,82 @@
-/** What a handler is given beside the message, and how it says what is to become of one that it failed at. */
+/** The context passed to message handlers. */
 import type { Clock } from '../../lib/clock.ts'
-import { checkWithin, unfit } from '../core/call-options.ts'
-import type { ReceivedMessage } from '../core/received-message.ts'
 import type { Delivery } from '../core/feed.ts'
+import type { ReceivedMessage } from '../core/received-message.ts'
+import { checkArgument, integer, invalidValue } from '../core/validation.ts'
 
 export interface MessageContext {
   readonly group: string
-  /** How often the message was handed out before, here or to another member: 0 the first time. */
+  /** Number of earlier deliveries to any member of the group; 0 on the first delivery. */
   readonly deliveries: number
   /**
-   * Fires when the message was taken away: the consumer closes, the handler takes longer than `handlerTimeoutMs`, or, in order,
-   * its queue went to another member. In order, a handler that takes too long is only told: the queue waits for it.
+   * Aborts when the handler exceeds `handlerTimeoutMs`, is still running when `close()` times out or, in ordered mode,
+   * loses its queue to another member. In ordered mode a timeout only aborts the signal; the queue still waits for the
+   * handler.
    */
   readonly signal: AbortSignal
   /**
-   * If the handler fails: RocketMQ's delay level until the message comes again. 0 (default): the broker chooses by the
-   * number of redeliveries. Below 0: to the dead-letter topic at once. In order only the last one counts. Errors:
-   * `CLIENT_OPTION` for what is no integer.
+   * RocketMQ delay level for redelivery if the handler fails. 0 (default) lets the broker choose by retry count. A
+   * negative value dead-letters the message immediately; ordered mode ignores other values. Assigning a non-integer
+   * throws `CLIENT_OPTION`.
    */
   delayLevel: number
   /**
-   * If a handler in order fails: the queue's pause until it is called again, 10 to 30,000. Default: `retryPauseMs` of the
-   * consumer. Errors: `CLIENT_OPTION`.
+   * Ordered mode only: retry delay if the handler fails, clamped to 10 to 30,000 ms. Default: the consumer's
+   * `retryPauseMs`. Assigning a non-number throws `CLIENT_OPTION`.
    */
   retryPauseMs: number
   /**
-   * Gives the handler so much time, from now, in place of `handlerTimeoutMs`; of a message that was popped, in place of
-   * `invisibleMs`, too. Errors: `CLIENT_OPTION` for what is no time of up to a day; those of a request to the broker.
+   * Resets the handler's deadline to `milliseconds` from now. For a popped message, also extends its visibility
+   * timeout.
+   * @throws `CLIENT_OPTION` unless `milliseconds` is an integer from 1 to 86,400,000; a request error if the broker
+   * call fails.
    */
   extend(milliseconds: number): Promise<void>
   /**
-   * With `autoCommit: false`: what was handled of the queue counts as consumed, this message included, once the handler
-   * succeeds.
+   * With `autoCommit: false`, marks this message and all earlier handled messages of its queue as consumed once the
+   * handler succeeds.
    */
   commit(): void
   /**
-   * With `autoCommit: false`: what was handled of the queue since the last commit comes again, this message included, after
-   * `retryPauseMs`; however the handler ends, and without counting as a failure. Else only this message comes again.
+   * With `autoCommit: false`, redelivers this message and all messages of its queue handled since the last commit,
+   * after `retryPauseMs`. Applies whether or not the handler throws, and does not count as a failure. With `autoCommit:
+   * true`, redelivers only this message.
    */
   rollback(): void
 }
 
-/** Resolving, or returning, settles the message; throwing has it delivered again later. */
+/** Processes one message. Returning or resolving acknowledges it; throwing or rejecting causes redelivery. */
 export type MessageHandler = (message: ReceivedMessage, context: MessageContext) => unknown
 
-/** What is the same for all messages of a consumer. */
-export interface ContextTerms {
+/** Settings shared by all contexts of a consumer. */
+export interface ContextSettings {
   readonly clock: Clock
   readonly group: string
   readonly retryPauseMs: number
 }
 
-const EXTENSION = { low: 1, high: 86_400_000 }
+const extensionMs = integer(1, 86_400_000)
 
 export class Context implements MessageContext {
-  readonly #terms: ContextTerms
-  /** None of a message that nobody waits for. */
+  readonly #settings: ContextSettings
+  /** Undefined for CONSUME_MESSAGE_DIRECTLY. */
   readonly #delivery: Delivery | undefined
   readonly deliveries: number
   #delayLevel = 0
   #retryPauseMs: number
-  /** When the handler has had its time; monotonic. */
-  overdueMs = Number.POSITIVE_INFINITY
-  /** What the handler said of all that it handled since the last commit. */
+  /** The handler's deadline, in monotonic time. */
+  deadlineMs = Number.POSITIVE_INFINITY
+  /** Set by `commit()` and `rollback()`. */
   verdict: 'none' | 'commit' | 'rollback' = 'none'
-  /** Made when it is asked for: most handlers never do. */
+  /** Created lazily, because most handlers never read the signal. */
   #controller: AbortController | undefined
   #abortedWith: Error | undefined
 
-  constructor(terms: ContextTerms, deliveries: number, delivery: Delivery | undefined) {
-    this.#terms = terms
+  constructor(settings: ContextSettings, deliveries: number, delivery: Delivery | undefined) {
+    this.#settings = settings
     this.#delivery = delivery
     this.deliveries = deliveries
-    this.#retryPauseMs = terms.retryPauseMs
+    this.#retryPauseMs = settings.retryPauseMs
   }
 
   get delayLevel(): number {
@@ -80,8 +84,8 @@ export class Context implements MessageContext {
   }
 
   set delayLevel(level: number) {
-    // Nobody would take the message back: its handler would be called every second.
-    if (!Number.isInteger(level)) throw unfit('delayLevel', `${String(level)} is no level`)
+    // The broker would reject the send-back, and the handler would be retried every second.
+    if (!Number.isInteger(level)) throw invalidValue('delayLevel', 'an integer', level)
     this.#delayLevel = Math.max(-1, level)
   }
 
@@ -90,13 +94,12 @@ export class Context implements MessageContext {
   }
 
   set retryPauseMs(pauseMs: number) {
-    if (typeof pauseMs !== 'number' || Number.isNaN(pauseMs))
-      throw unfit('retryPauseMs', `${String(pauseMs)} is no time`)
+    if (typeof pauseMs !== 'number' || Number.isNaN(pauseMs)) throw invalidValue('retryPauseMs', 'a number', pauseMs)
     this.#retryPauseMs = pauseMs
   }
 
   get group(): string {
-    return this.#terms.group
+    return this.#settings.group
   }
 
   get signal(): AbortSignal {
@@ -106,10 +109,10 @@ export class Context implements MessageContext {
   }
 
   async extend(milliseconds: number): Promise<void> {
-    checkWithin('extend', milliseconds, EXTENSION)
-    this.overdueMs = this.#terms.clock.monotonicMs() + milliseconds
+    checkArgument('milliseconds', extensionMs, milliseconds)
+    this.deadlineMs = this.#settings.clock.monotonicMs() + milliseconds
     await this.#delivery?.extend(milliseconds)
-    this.overdueMs = Math.min(this.overdueMs, this.#delivery?.untilMs ?? this.overdueMs)
+    this.deadlineMs = Math.min(this.deadlineMs, this.#delivery?.untilMs ?? this.deadlineMs)
   }
 
   commit(): void {

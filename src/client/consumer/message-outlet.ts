@@ -1,36 +1,42 @@
-/** Gives a consumer's messages to its program: to a handler, or one by one to a loop. */
+/** Delivers a consumer's messages to the application, through either a handler or an async iterator. */
 import { clientErrors } from '../core/errors.ts'
+import type { Delivery } from '../core/feed.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
 import type { ObservedHandling } from '../producer/observed-handling.ts'
 import type { Dispatcher } from './dispatcher.ts'
-import type { Delivery } from '../core/feed.ts'
 import type { MessageHandler } from './message-context.ts'
 
 export class MessageOutlet {
   readonly #dispatcher: Dispatcher
   readonly #observed: ObservedHandling
-  #use: 'none' | 'handler' | 'iteration' = 'none'
+  #mode: 'none' | 'handler' | 'iteration' = 'none'
 
   constructor(dispatcher: Dispatcher, observed: ObservedHandling) {
     this.#dispatcher = dispatcher
     this.#observed = observed
   }
 
-  /** All messages are `handler`'s from now on. Errors: `CLIENT_STATE`. */
+  /**
+   * Starts delivering to `handler`.
+   * @throws `CLIENT_STATE` if a handler or iterator is already active.
+   */
   async handleBy(handler: MessageHandler): Promise<void> {
     this.#claim('handler')
     await this.#observed.start()
-    this.#dispatcher.handleBy(this.#observed.of(handler))
+    this.#dispatcher.handleBy(this.#observed.wrap(handler))
   }
 
-  /** `begin` is called before each message. Errors: `CLIENT_STATE`. */
+  /**
+   * Creates an iterator that awaits `begin` before each message.
+   * @throws `CLIENT_STATE` if a handler or iterator is already active.
+   */
   iterate(begin: () => Promise<void>): AsyncIterator<ReceivedMessage, undefined> {
     this.#claim('iteration')
-    let inHand: Delivery | undefined
-    let isLeft = false
+    let current: Delivery | undefined
+    let isClosed = false
     const settle = (): void => {
-      const delivery = inHand
-      inHand = undefined
+      const delivery = current
+      current = undefined
       if (delivery === undefined) return
       this.#observed.done(delivery.message)
       delivery.handled(false)
@@ -39,24 +45,25 @@ export class MessageOutlet {
     return {
       next: async () => {
         settle()
-        if (!isLeft) await begin()
-        const next = isLeft ? undefined : await this.#dispatcher.next()
-        // Left while it waited, as by who waits for so long and no longer: in nobody's hand it would not come again.
-        if (isLeft) next?.release()
-        else inHand = next
-        if (inHand === undefined) return { done: true, value: undefined }
-        const { message, deliveries } = inHand
+        if (!isClosed) await begin()
+        const next = isClosed ? undefined : await this.#dispatcher.next()
+        // The iterator was closed while waiting, for example by a timeout. Release the message so that it is
+        // redelivered.
+        if (isClosed) next?.release()
+        else current = next
+        if (current === undefined) return { done: true, value: undefined }
+        const { message, deliveries } = current
         this.#observed.taken(message, deliveries)
         return { done: false, value: message }
       },
       return: async () => {
-        if (!isLeft) this.#dispatcher.waitNoMore()
-        isLeft = true
-        const delivery = inHand
-        inHand = undefined
-        this.#use = 'none'
+        if (!isClosed) this.#dispatcher.cancelNext()
+        isClosed = true
+        const delivery = current
+        current = undefined
+        this.#mode = 'none'
         if (delivery !== undefined) {
-          this.#observed.givenBack(delivery.message)
+          this.#observed.released(delivery.message)
           await this.#dispatcher.abandoned(delivery)
         }
         return { done: true, value: undefined }
@@ -64,10 +71,10 @@ export class MessageOutlet {
     }
   }
 
-  #claim(use: 'handler' | 'iteration'): void {
-    if (this.#use !== 'none') {
-      throw clientErrors.create('CLIENT_STATE', `this consumer’s messages already go to a ${this.#use}`)
+  #claim(mode: 'handler' | 'iteration'): void {
+    if (this.#mode !== 'none') {
+      throw clientErrors.create('CLIENT_STATE', `the consumer already has an active ${this.#mode}`)
     }
-    this.#use = use
+    this.#mode = mode
   }
 }

@@ -1,12 +1,12 @@
 /**
- * Stores how far the queues of a consumer are consumed: at each broker group one commit behind the other, so that none overtakes
- * another, and one that is away keeps no other waiting.
+ * Commits a consumer's offsets. Commits are serialized per broker group, so they cannot be reordered and an unavailable
+ * group does not delay the others.
  */
 import type { Clock } from '../../lib/clock.ts'
 import { toError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
-import { controllerForMany, forMany } from '../core/signals.ts'
 import { FailureReporter } from '../core/failure-reporter.ts'
+import { sharedController, withoutListenerLimit } from '../core/signals.ts'
 import type { OffsetStore } from './offset-store.ts'
 import type { QueueFeed } from './queue-feed.ts'
 
@@ -16,54 +16,57 @@ export interface OffsetCommitsDeps {
   readonly log: Log
 }
 
-/** Within this time after it is back a consumer and the others agree on who has which queue. */
-const AGREED_MS = 30_000
+/** Time after reconnecting within which the group's assignment is assumed to converge. */
+const CONVERGENCE_MS = 30_000
 
-/** Queues of a broker group that are given up, and what stores them. */
-interface Given {
+/** The revoked queues of one broker group and their shared commit. */
+interface RevokedBatch {
   readonly feeds: QueueFeed[]
   readonly stored: Promise<Error | undefined>
 }
 
 export class OffsetCommits {
   readonly #deps: OffsetCommitsDeps
-  /** By broker group, the last one that is under way. */
+  /** Broker name → the last pending commit. */
   readonly #last = new Map<string, Promise<Error | undefined>>()
-  /** By broker group. */
-  readonly #given = new Map<string, Given>()
-  /** By broker group, where the last one failed. */
-  readonly #troubles = new Map<string, FailureReporter>()
-  /** What was read or stored last. */
-  readonly #known = new WeakMap<QueueFeed, number>()
-  /** Queues that others may have, or have had, until when (monotonic); infinity before this consumer is back. */
-  readonly #doubts = new WeakMap<QueueFeed, number>()
-  /** Fires with the next doubt. */
-  #sure = controllerForMany()
+  /** By broker name. */
+  readonly #revoked = new Map<string, RevokedBatch>()
+  /** Broker name → failure reporter, present while commits are failing. */
+  readonly #failures = new Map<string, FailureReporter>()
+  /** The offset last read from or written to the store. */
+  readonly #stored = new WeakMap<QueueFeed, number>()
+  /**
+   * Feeds that another member may have consumed → monotonic time until which commits are verified. Infinity until the
+   * first check after reconnecting.
+   */
+  readonly #unverified = new WeakMap<QueueFeed, number>()
+  /** Aborted on the next connection loss. */
+  #connected = sharedController()
 
   constructor(deps: OffsetCommitsDeps) {
     this.#deps = deps
   }
 
-  /** The queue begins; `stored` is what was read of it. */
-  begun(feed: QueueFeed, stored: number | undefined): void {
+  /** Registers a new feed with the offset read from the store. */
+  track(feed: QueueFeed, stored: number | undefined): void {
     if (stored === undefined) return
-    this.#known.set(feed, stored)
-    if (stored === feed.messages.commitOffset) feed.noteCommitted(stored)
+    this.#stored.set(feed, stored)
+    if (stored === feed.messages.commitOffset) feed.markCommitted(stored)
   }
 
-  /** A broker may have lost sight of this consumer, and let others have its queues. */
-  doubt(feeds: readonly QueueFeed[]): void {
-    for (const feed of feeds) this.#doubts.set(feed, Number.POSITIVE_INFINITY)
-    this.#sure.abort()
-    this.#sure = controllerForMany()
+  /** Called on connection loss: the broker may have evicted this consumer and reassigned its queues. */
+  markUnverified(feeds: readonly QueueFeed[]): void {
+    for (const feed of feeds) this.#unverified.set(feed, Number.POSITIVE_INFINITY)
+    this.#connected.abort()
+    this.#connected = sharedController()
   }
 
-  /** Whether some are under way at the queue's broker group, or wait for those before them. */
+  /** Whether a commit is running or queued for the feed's broker group. */
   isBusy({ queue }: QueueFeed): boolean {
     return this.#last.has(queue.brokerName)
   }
 
-  /** Stores what is not stored yet. Resolves with the failure, if there was one. */
+  /** Commits the offsets that have changed. Resolves with the first error, if any. */
   async commit(feeds: () => readonly QueueFeed[], signal?: AbortSignal): Promise<Error | undefined> {
     const names = new Set(feeds().map(({ queue }) => queue.brokerName))
     const results = [...names].map((name) =>
@@ -73,23 +76,23 @@ export class OffsetCommits {
   }
 
   /**
-   * The same of a queue that is given up, together with all others that are: their next owners do not wait for long, and a
-   * broker that is away costs its time once.
+   * Commits the offset of a revoked queue, batched with the other revoked queues of its broker group, so that an
+   * unavailable broker costs one timeout rather than one per queue.
    */
-  handOver(feed: QueueFeed, signal: AbortSignal): Promise<Error | undefined> {
+  commitRevoked(feed: QueueFeed, signal: AbortSignal): Promise<Error | undefined> {
     const { brokerName } = feed.queue
-    let given = this.#given.get(brokerName)
-    if (given === undefined) {
+    let batch = this.#revoked.get(brokerName)
+    if (batch === undefined) {
       const feeds: QueueFeed[] = []
       const take = (): readonly QueueFeed[] => {
-        this.#given.delete(brokerName)
+        this.#revoked.delete(brokerName)
         return feeds
       }
-      given = { feeds, stored: this.#commitAt(brokerName, take, signal) }
-      this.#given.set(brokerName, given)
+      batch = { feeds, stored: this.#commitAt(brokerName, take, signal) }
+      this.#revoked.set(brokerName, batch)
     }
-    given.feeds.push(feed)
-    return given.stored
+    batch.feeds.push(feed)
+    return batch.stored
   }
 
   async #commitAt(
@@ -98,7 +101,7 @@ export class OffsetCommits {
     signal: AbortSignal | undefined,
   ): Promise<Error | undefined> {
     const before = this.#last.get(brokerName) ?? Promise.resolve()
-    const result = before.then(() => this.#commitSurely(brokerName, feeds(), signal))
+    const result = before.then(() => this.#commitVerified(brokerName, feeds(), signal))
     this.#last.set(brokerName, result)
     const failure = await result
     if (this.#last.get(brokerName) === result) this.#last.delete(brokerName)
@@ -106,67 +109,69 @@ export class OffsetCommits {
   }
 
   /**
-   * A commit that is on its way when a connection breaks is repeated as soon as there is one again. Others may have gone further by
-   * then: it is taken back, and made anew behind a look at where they are.
+   * A commit in flight during a connection loss would be resent on reconnect, when another member may have advanced
+   * further. It is therefore aborted and repeated after checking the stored offsets.
    */
-  async #commitSurely(
+  async #commitVerified(
     brokerName: string,
     feeds: readonly QueueFeed[],
     signal: AbortSignal | undefined,
   ): Promise<Error | undefined> {
     for (;;) {
-      const sure = this.#sure.signal
+      const connected = this.#connected.signal
       const failure = await this.#commitNow(
         brokerName,
         feeds,
-        signal === undefined ? sure : forMany(AbortSignal.any([signal, sure])),
+        signal === undefined ? connected : withoutListenerLimit(AbortSignal.any([signal, connected])),
       )
-      if (failure === undefined || !sure.aborted || signal?.aborted === true) return failure
+      if (failure === undefined || !connected.aborted || signal?.aborted === true) return failure
     }
   }
 
   async #commitNow(brokerName: string, feeds: readonly QueueFeed[], signal: AbortSignal): Promise<Error | undefined> {
     try {
-      const looked = await Promise.all(feeds.map((feed) => this.#lookAtDoubtful(feed, signal)))
+      const verified = await Promise.all(feeds.map((feed) => this.#verify(feed, signal)))
       const due = feeds.flatMap((feed, at) => {
-        if (looked[at] !== true) return []
+        if (verified[at] !== true) return []
         const queueOffset = feed.uncommitted
         return queueOffset === undefined ? [] : [{ feed, messages: feed.messages, queue: feed.queue, queueOffset }]
       })
       const offsets = due.map(({ queue, queueOffset }) => ({ queue, queueOffset }))
       if (offsets.length > 0) await this.#deps.store.commit(offsets, signal)
-      // Also where nothing was left to store: what could not be is another member's by now.
-      this.#troubles.delete(brokerName)
+      // Also cleared if nothing was due: the queues that failed earlier have been reassigned.
+      this.#failures.delete(brokerName)
       for (const { feed, messages, queueOffset } of due) {
-        this.#known.set(feed, queueOffset)
-        if (feed.messages === messages) feed.noteCommitted(queueOffset)
+        this.#stored.set(feed, queueOffset)
+        if (feed.messages === messages) feed.markCommitted(queueOffset)
       }
       return undefined
     } catch (error) {
-      const trouble =
-        this.#troubles.get(brokerName) ?? new FailureReporter(this.#deps, 'storing how far queues are consumed fails')
-      this.#troubles.set(brokerName, trouble)
-      trouble.met(error, { brokerName })
+      const reporter = this.#failures.get(brokerName) ?? new FailureReporter(this.#deps, 'failed to commit offsets')
+      this.#failures.set(brokerName, reporter)
+      reporter.report(error, { brokerName })
       return toError(error)
     }
   }
 
   /**
-   * Where another member went further, the queue goes on there: to store its own place would take the group back. False: there was
-   * nothing to store, and the stored place was not looked at. What comes while others are looked at waits for the next commit.
+   * If another member has committed a later offset, moves the feed there rather than rewinding the group. Returns false
+   * if the check was skipped because nothing was due; the feed must then wait for the next commit.
    */
-  async #lookAtDoubtful(feed: QueueFeed, signal: AbortSignal): Promise<boolean> {
-    if (!this.#doubts.has(feed)) return true
+  async #verify(feed: QueueFeed, signal: AbortSignal): Promise<boolean> {
+    if (!this.#unverified.has(feed)) return true
     if (feed.uncommitted === undefined) return false
     const stored = await this.#deps.store.read(feed.queue, signal)
     const nowMs = this.#deps.clock.monotonicMs()
-    const untilMs = Math.min(this.#doubts.get(feed) ?? nowMs, nowMs + AGREED_MS)
-    if (untilMs > nowMs) this.#doubts.set(feed, untilMs)
-    else this.#doubts.delete(feed)
-    if (stored === undefined || stored === this.#known.get(feed) || stored <= feed.messages.commitOffset) return true
-    this.#deps.log.info({ queue: feed.queue, queueOffset: stored }, 'another member went on with a queue')
+    const untilMs = Math.min(this.#unverified.get(feed) ?? nowMs, nowMs + CONVERGENCE_MS)
+    if (untilMs > nowMs) this.#unverified.set(feed, untilMs)
+    else this.#unverified.delete(feed)
+    if (stored === undefined || stored === this.#stored.get(feed) || stored <= feed.messages.commitOffset) return true
+    this.#deps.log.info(
+      { queue: feed.queue, queueOffset: stored },
+      'another member committed a later offset; skipping ahead',
+    )
     feed.reset(stored)
-    this.begun(feed, stored)
+    this.track(feed, stored)
     return true
   }
 }

@@ -1,28 +1,26 @@
-/** What a pull consumer gave out and did not yet count as consumed, and who waits for more. */
+/** Tracks the messages that a pull consumer has returned but not yet settled, and its pending poll. */
 import type { Clock } from '../../lib/clock.ts'
-import { queueKey } from '../core/message-queue.ts'
-import type { MessageQueue } from '../core/message-queue.ts'
+import { queueKey, type MessageQueue } from '../core/message-queue.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
 import type { ObservedHandling } from '../producer/observed-handling.ts'
-import type { QueueDelivery } from './queue-delivery.ts'
-import type { QueueFeed } from './queue-feed.ts'
+import type { QueueDelivery, QueueFeed } from './queue-feed.ts'
 
 export interface PollBufferDeps {
   readonly feeds: () => readonly QueueFeed[]
-  readonly observed: Pick<ObservedHandling, 'taken' | 'done' | 'givenBack'>
+  readonly observed: Pick<ObservedHandling, 'taken' | 'done' | 'released'>
   readonly clock: Clock
 }
 
 export class PollBuffer {
   readonly #feeds: () => readonly QueueFeed[]
-  readonly #observed: Pick<ObservedHandling, 'taken' | 'done' | 'givenBack'>
+  readonly #observed: Pick<ObservedHandling, 'taken' | 'done' | 'released'>
   readonly #clock: Clock
-  /** When the program got what it has in hand. */
+  /** Time of the last `take`. */
   #takenMs = 0
-  #inHand: QueueDelivery[] = []
+  #inFlight: QueueDelivery[] = []
   #waiting: (() => void) | undefined
-  /** The feed that comes first next time: none is served before another for ever. */
-  #turn = 0
+  /** Rotates the first feed of each `take` for fairness. */
+  #rotation = 0
 
   constructor({ feeds, observed, clock }: PollBufferDeps) {
     this.#feeds = feeds
@@ -30,10 +28,10 @@ export class PollBuffer {
     this.#clock = clock
   }
 
-  /** Up to `max` messages that are here, in order within each queue. */
+  /** Takes up to `max` buffered messages, in order within each queue. */
   take(max: number): ReceivedMessage[] {
     const feeds = this.#feeds()
-    const first = this.#turn++
+    const first = this.#rotation++
     const taken: QueueDelivery[] = []
     for (let n = 0; n < feeds.length && taken.length < max; n++) {
       const feed = feeds[(first + n) % feeds.length]
@@ -43,15 +41,15 @@ export class PollBuffer {
         taken.push(delivery)
       }
     }
-    this.#inHand.push(...taken)
+    this.#inFlight.push(...taken)
     this.#takenMs = this.#clock.monotonicMs()
     for (const { message, deliveries } of taken) this.#observed.taken(message, deliveries)
     return taken.map(({ message }) => message)
   }
 
-  /** What was given counts as consumed. */
+  /** Marks all returned messages as consumed. */
   settle(): void {
-    const all = this.#inHand.splice(0)
+    const all = this.#inFlight.splice(0)
     const nowMs = this.#clock.monotonicMs()
     const startMs = nowMs - (nowMs - this.#takenMs) / Math.max(1, all.length)
     for (const delivery of all) {
@@ -62,21 +60,21 @@ export class PollBuffer {
     }
   }
 
-  /** What was given of this queue never counts: it goes on elsewhere. */
-  forget(queue: MessageQueue): void {
+  /** Releases the returned messages of a queue without consuming them; used before a seek. */
+  releaseQueue(queue: MessageQueue): void {
     const key = queueKey(queue)
-    const isOf = ({ feed }: QueueDelivery): boolean => queueKey(feed.queue) === key
-    const gone = this.#inHand.filter(isOf)
-    this.#inHand = this.#inHand.filter((delivery) => !isOf(delivery))
-    this.#release(gone)
+    const isFromQueue = ({ feed }: QueueDelivery): boolean => queueKey(feed.queue) === key
+    const removed = this.#inFlight.filter(isFromQueue)
+    this.#inFlight = this.#inFlight.filter((delivery) => !isFromQueue(delivery))
+    this.#release(removed)
   }
 
-  /** What was given is given again. */
-  giveBack(): void {
-    this.#release(this.#inHand.splice(0))
+  /** Releases all returned messages for redelivery. */
+  releaseAll(): void {
+    this.#release(this.#inFlight.splice(0))
   }
 
-  /** Resolves when something may be taken, the signal fires, or `timeoutMs` are over. */
+  /** Resolves when messages may be available, the signal aborts or the timeout expires. */
   async wait(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
     const wake = (): void => this.wake()
     const timer = this.#clock.after(timeoutMs, wake)
@@ -96,7 +94,7 @@ export class PollBuffer {
 
   #release(deliveries: readonly QueueDelivery[]): void {
     for (const delivery of deliveries) {
-      this.#observed.givenBack(delivery.message)
+      this.#observed.released(delivery.message)
       delivery.release()
     }
   }

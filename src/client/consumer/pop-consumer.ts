@@ -1,49 +1,46 @@
-/** Takes messages by POP: the broker keeps track of every single one, and no member of the group owns a queue. */
-import { oncePerTurn } from '../../lib/clock.ts'
-import type { Timer } from '../../lib/clock.ts'
+/** POP consumer. */
+import { oncePerTurn, type Timer } from '../../lib/clock.ts'
 import { isRetryTopic, retryTopic } from '../../message/topic-name.ts'
-import { askedConsumer } from '../core/broker-request-handlers.ts'
-import { signalOf } from '../core/call-options.ts'
-import type { RunOptions } from '../core/call-options.ts'
+import { brokerRequestRoutes } from '../core/broker-request-handlers.ts'
+import { signalOf, type RunOptions } from '../core/call-options.ts'
 import { ClientCore } from '../core/client-core.ts'
 import { clientErrors, noRoute } from '../core/errors.ts'
+import { FailureReporter } from '../core/failure-reporter.ts'
 import { checkFilters } from '../core/filter-check.ts'
 import { checkTopicName } from '../core/names.ts'
-import { checkFunction } from '../core/options.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
-import { subscriptionOf } from '../core/subscription.ts'
-import type { Filter, SubscriptionData } from '../core/subscription.ts'
+import { subscriptionOf, type Filter, type SubscriptionData } from '../core/subscription.ts'
 import { ConsumerRates } from '../core/topic-rates.ts'
-import { FailureReporter } from '../core/failure-reporter.ts'
-import { PopCapacity } from '../pop/pop-capacity.ts'
+import { checkFunction } from '../core/validation.ts'
+import { PopCapacity } from '../pop/popped-feed.ts'
 import { PoppedFeeds } from '../pop/popped-feeds.ts'
 import { ObservedHandling } from '../producer/observed-handling.ts'
 import { consumerHeartbeat } from './consumer-heartbeat.ts'
 import { Dispatcher } from './dispatcher.ts'
-import { FailureHandling } from './failure-handling.ts'
+import { FailureHandling, sendBackVia } from './failure-handling.ts'
 import type { MessageHandler } from './message-context.ts'
 import { MessageOutlet } from './message-outlet.ts'
-import { resolvePopOptions } from './pop-options.ts'
-import type { PopConsumerOptions, ResolvedPopOptions } from './pop-options.ts'
-import { sendBackVia } from './send-back.ts'
+import { resolvePopOptions, type PopConsumerOptions, type ResolvedPopOptions } from './pop-options.ts'
 
 const POP = 'CONSUME_POP'
-/** How often topics are looked for that are not there. */
-const LOOK_MS = 1_000
+/** Interval between route lookups for topics that do not exist yet. */
+const TOPIC_LOOKUP_MS = 1_000
 
 /**
+ * Consumes messages with POP: the broker tracks each message individually, and members do not own queues.
+ *
  * ```ts
  * const consumer = new PopConsumer({ namesrv: '127.0.0.1:9876', group: 'billing', from: 'first' })
  * consumer.subscribe('Orders')
  * await consumer.run(async (message) => { await bill(message) })
- * …
+ * // On shutdown:
  * await consumer.close()
  * ```
  *
- * or, one message at a time, `for await (const message of consumer) …`.
+ * Alternatively, iterate with `for await (const message of consumer)`.
  *
- * Delivery is at least once: a message whose handler fails, or is not done within `invisibleMs`, comes again. Messages come
- * in no order, unless `ordered` is set: then a queue gives nothing more until what it gave is acknowledged.
+ * Delivery is at least once: a message is redelivered if its handler fails or exceeds `invisibleMs`. Messages are
+ * unordered unless `ordered` is set.
  */
 export class PopConsumer implements AsyncIterable<ReceivedMessage> {
   readonly #options: ResolvedPopOptions
@@ -56,33 +53,33 @@ export class PopConsumer implements AsyncIterable<ReceivedMessage> {
   #state: 'new' | 'started' | 'closing' | 'closed' = 'new'
   #closed: Promise<void> | undefined
   #isPaused = false
-  readonly #trouble: FailureReporter
-  #looking: Timer | undefined
+  readonly #failures: FailureReporter
+  #topicLookup: Timer | undefined
 
-  /** Errors: `CLIENT_OPTION`. */
+  /** @throws `CLIENT_OPTION` if an option is invalid. */
   constructor(options: PopConsumerOptions) {
     this.#options = resolvePopOptions(options)
     const { clock, log, concurrency } = this.#options
     const rates = new ConsumerRates(clock)
     const core = new ClientCore({
       options: this.#options,
-      // One of them may lead next: it says so to whom it knows.
-      isFollowerTold: true,
+      // A follower that becomes leader notifies only the clients registered with it.
+      heartbeatsFollowers: true,
       heartbeatData: (clientId) =>
         consumerHeartbeat(clientId, [...this.#subscriptions.values()], { ...this.#options, consumeType: POP }),
-      routes: askedConsumer({
+      routes: brokerRequestRoutes({
         member: { ...this.#options, consumeType: POP },
         startMs: clock.nowMs(),
         subscriptions: () => [...this.#subscriptions.values()],
         rates,
-        noticed: (address) => this.#noticed(address),
+        onGroupChanged: (address) => this.#onGroupChanged(address),
         pulled: () => [],
         popped: () => this.#feeds.feeds,
         handleDirectly: (message) => this.#dispatcher.handleDirectly(message),
       }),
     })
     this.#core = core
-    this.#trouble = new FailureReporter(this.#options, 'looking for a topic fails')
+    this.#failures = new FailureReporter(this.#options, 'failed to look up a topic route')
     this.#feeds = new PoppedFeeds({
       core,
       options: { ...this.#options, isFromFirst: this.#options.from === 'first' },
@@ -97,12 +94,15 @@ export class PopConsumer implements AsyncIterable<ReceivedMessage> {
     this.#outlet = new MessageOutlet(this.#dispatcher, this.#observed)
   }
 
-  /** This client's name as brokers see it. */
+  /** The ID that identifies this client to brokers. */
   get clientId(): string {
     return this.#core.clientId
   }
 
-  /** Adds a topic; before the start. Errors: `CLIENT_OPTION`, `CLIENT_STATE`, `CLIENT_MESSAGE_ILLEGAL`. */
+  /**
+   * Subscribes to a topic. Must be called before the consumer starts. `filter` defaults to all messages.
+   * @throws `CLIENT_OPTION` (invalid filter), `CLIENT_MESSAGE_ILLEGAL` (invalid topic name), `CLIENT_STATE`
+   */
   subscribe(topic: string, filter: Filter = '*'): this {
     checkTopicName(topic)
     if (this.#state !== 'new') throw clientErrors.create('CLIENT_STATE', `the consumer is ${this.#state}`)
@@ -113,8 +113,9 @@ export class PopConsumer implements AsyncIterable<ReceivedMessage> {
   }
 
   /**
-   * Hands every message to `handler`. Resolves when the consumer has started; it runs until `close`. Errors: `CLIENT_OPTION`;
-   * `CLIENT_REFUSED` for an SQL filter that brokers do not understand, after which the consumer is closed.
+   * Starts the consumer and passes every message to `handler` until `close()`. Resolves once the consumer has started.
+   * @throws `CLIENT_OPTION`, `CLIENT_STATE`, `CLIENT_CLOSED`; `CLIENT_REJECTED` if the broker rejects an SQL filter,
+   * which also closes the consumer.
    */
   async run(handler: MessageHandler, options?: RunOptions): Promise<void> {
     checkFunction('handler', handler)
@@ -128,8 +129,8 @@ export class PopConsumer implements AsyncIterable<ReceivedMessage> {
   }
 
   /**
-   * One message at a time. Asking for the next acknowledges the last; leaving the loop gives the last one back, and a `close` beside
-   * it waits for handlers alone.
+   * Yields one message at a time. Requesting the next message acknowledges the previous one; exiting the loop releases
+   * it for redelivery. `close()` does not wait for the loop body.
    */
   [Symbol.asyncIterator](): AsyncIterator<ReceivedMessage, undefined> {
     this.#checkOpen()
@@ -138,8 +139,8 @@ export class PopConsumer implements AsyncIterable<ReceivedMessage> {
   }
 
   /**
-   * Takes and hands out nothing more until `resume`, as while a database is away. What handlers have begun goes on; what was taken and waits
-   * here comes again, to others too, after `invisibleMs`.
+   * Suspends popping and delivery until `resume()`. Running handlers continue. Buffered messages are redelivered,
+   * possibly to other members, after `invisibleMs`.
    */
   pause(): void {
     this.#isPaused = true
@@ -151,17 +152,16 @@ export class PopConsumer implements AsyncIterable<ReceivedMessage> {
   }
 
   /**
-   * Runs something that belongs to the message an iteration gave last: with OpenTelemetry its span, which lasts until the
-   * message is settled, is the active one meanwhile.
+   * Calls `run` with the OpenTelemetry span of an iterated message active. The span ends when the message is settled.
    */
-  within<T>(message: ReceivedMessage, run: () => T): T {
-    return this.#observed.within(message, run)
+  withSpan<T>(message: ReceivedMessage, run: () => T): T {
+    return this.#observed.withSpan(message, run)
   }
 
   /**
-   * Takes no more messages and waits for the handlers, at most `closeTimeoutMs`. What they are not done with then comes
-   * again after `invisibleMs`. Safe to call twice.
-   * A handler that awaits it waits for itself until then: it may call it, and return.
+   * Stops popping, waits up to `closeTimeoutMs` for running handlers and disconnects. Unfinished messages are
+   * redelivered after `invisibleMs`. Idempotent. A handler may call `close()` but must not await it, or it blocks until
+   * the timeout.
    */
   close(): Promise<void> {
     this.#closed ??= this.#close()
@@ -176,12 +176,12 @@ export class PopConsumer implements AsyncIterable<ReceivedMessage> {
     if (this.#state !== 'new') return
     this.#checkSubscribed()
     const { group, clock } = this.#options
-    // Dead letters that are sent again to the group, and what members that pull gave back.
+    // The retry topic holds resent dead letters and messages sent back by pulling members.
     this.#subscriptions.set(retryTopic(group), subscriptionOf(retryTopic(group), '*', clock.nowMs()))
     this.#state = 'started'
     this.#core.start()
     await this.#observed.start()
-    this.#core.routes.onChange(oncePerTurn(clock, () => this.#popEverywhere()))
+    this.#core.routes.onChange(oncePerTurn(clock, () => this.#assignFeeds()))
     await Promise.allSettled([...this.#subscriptions.keys()].map((topic) => this.#core.routes.refresh(topic)))
     try {
       await checkFilters(this.#core, this.#options.group, [...this.#subscriptions.values()])
@@ -189,29 +189,29 @@ export class PopConsumer implements AsyncIterable<ReceivedMessage> {
       await this.close()
       throw error
     }
-    // It may have been closed meanwhile.
-    if (this.#isOver()) return
-    this.#popEverywhere()
-    this.#looking = this.#options.clock.every(LOOK_MS, () => this.#lookForTopics())
+    // The consumer may have been closed during the awaits above.
+    if (this.#isClosed()) return
+    this.#assignFeeds()
+    this.#topicLookup = this.#options.clock.every(TOPIC_LOOKUP_MS, () => this.#lookUpMissingTopics())
   }
 
-  /** Another broker than the last leader gives notice: pops may be held where nobody leads any more. */
-  #noticed(address: string): void {
+  /** A notification from an unexpected address implies a new leader, so refresh the routes. */
+  #onGroupChanged(address: string): void {
     const { routes } = this.#core
     if (routes.isLeader(address)) return
     for (const topic of this.#subscriptions.keys()) routes.refresh(topic).catch(() => undefined)
   }
 
-  /** Those that were not there yet: a send may have made them meanwhile. */
-  #lookForTopics(): void {
+  /** Retries topics that have no route yet; a producer may have created them since. */
+  #lookUpMissingTopics(): void {
     const { routes } = this.#core
     for (const topic of this.#subscriptions.keys()) {
       if (routes.get(topic) !== undefined) continue
       routes.refresh(topic).then(
         (route) => {
-          if (route === undefined && !isRetryTopic(topic)) this.#trouble.met(noRoute(topic), { topic })
+          if (route === undefined && !isRetryTopic(topic)) this.#failures.report(noRoute(topic), { topic })
         },
-        (error: unknown) => this.#trouble.met(error, { topic }),
+        (error: unknown) => this.#failures.report(error, { topic }),
       )
     }
   }
@@ -219,18 +219,21 @@ export class PopConsumer implements AsyncIterable<ReceivedMessage> {
   async #close(): Promise<void> {
     const wasStarted = this.#state === 'started'
     this.#state = 'closing'
-    this.#looking?.cancel()
+    this.#topicLookup?.cancel()
     this.#feeds.dropAll()
     await this.#dispatcher.stop(this.#options.closeTimeoutMs)
-    await this.#feeds.whenAnswered()
-    const leaving = wasStarted ? this.#core.unregisterAll({ consumerGroup: this.#options.group }) : undefined
-    await Promise.all([leaving, this.#observed.close()])
+    await this.#feeds.whenSettled()
+    const unregistering = wasStarted ? this.#core.unregisterAll({ consumerGroup: this.#options.group }) : undefined
+    await Promise.all([unregistering, this.#observed.close()])
     this.#state = 'closed'
     this.#core.close()
   }
 
-  /** A pop takes of all queues of a broker; in order of one, so that another one's messages need not wait for it. */
-  #popEverywhere(): void {
+  /**
+   * Pops from all queues of a broker with one request. Ordered mode pops per queue, so that one blocked queue does not
+   * delay the others.
+   */
+  #assignFeeds(): void {
     if (this.#state !== 'started') return
     this.#feeds.leaderChanged()
     for (const [topic, subscription] of this.#subscriptions) {
@@ -241,15 +244,16 @@ export class PopConsumer implements AsyncIterable<ReceivedMessage> {
   }
 
   #checkSubscribed(): void {
-    if (this.#subscriptions.size === 0) throw clientErrors.create('CLIENT_STATE', 'nothing is subscribed to')
+    if (this.#subscriptions.size === 0)
+      throw clientErrors.create('CLIENT_STATE', 'the consumer has no subscriptions; call subscribe() first')
   }
 
   #checkOpen(): void {
-    if (this.#isOver()) throw clientErrors.create('CLIENT_CLOSED', 'the consumer is closed')
+    if (this.#isClosed()) throw clientErrors.create('CLIENT_CLOSED', 'the consumer is closed')
   }
 
-  /** Asked by call: what is awaited in between may change it. */
-  #isOver(): boolean {
+  /** A method, so that TypeScript does not narrow the state across awaits. */
+  #isClosed(): boolean {
     return this.#state === 'closing' || this.#state === 'closed'
   }
 }

@@ -1,53 +1,52 @@
 /**
- * The messages of one queue that were pulled and are not yet settled. Pure: it is told what arrived, handed out and
- * settled, and says what may be pulled, handled and committed.
+ * Buffer of the messages pulled from one queue and not yet settled. Performs no I/O.
  *
  *      committed          taken           arrived
  *         │ settled … taken │ waiting ……… │
  *     ────┴─────────────────┴─────────────┴──▶ queueOffset
  *
- * Invariant: `commitOffset` never passes a message that is not settled, and never goes back.
+ * Invariant: `commitOffset` never passes an unsettled message and never decreases.
  *
- * Where the program commits by itself, what it handled is *kept* until then: it is settled all at once, or waits again.
+ * With manual commit, handled messages are retained until they are all settled (commit) or all released (rollback).
  */
 import { assert } from '../../lib/assert.ts'
 
 export interface QueuedMessage {
   readonly queueOffset: number
-  /** What the message weighs against `maxBytes`. */
+  /** Size counted against `maxBytes`. */
   readonly bytes: number
 }
 
 export interface ProcessQueueLimits {
   readonly maxMessages: number
   readonly maxBytes: number
-  /** Most messages from the first one not settled on, settled ones included. */
+  /** Maximum number of messages, including settled ones, from the oldest unsettled message onwards. */
   readonly maxSpan: number
 }
 
-/** A message in hand: give `place` back to `settle` or `release`. */
+/** An in-flight message. Pass `slot` to `settle` or `release`. */
 export interface Taken<M> {
   readonly message: M
-  readonly place: number
+  readonly slot: number
 }
 
 export class ProcessQueue<M extends QueuedMessage> {
   readonly #limits: ProcessQueueLimits
-  /** Messages from place `#firstPlace` on; undefined once settled. */
+  /** Messages from slot `#firstSlot` onwards; undefined once settled. */
   #messages: (M | undefined)[] = []
-  /** Index in `#messages` of the first one not settled. Below it all are undefined. */
+  /** Index of the oldest unsettled message. All earlier elements are undefined. */
   #head = 0
-  /** Index in `#messages` of the next one never handed out. */
+  /** Index of the first message that has never been taken. */
   #next = 0
-  /** Place of `#messages[0]`: places are given once and never again. */
-  #firstPlace = 0
-  /** Places handed out and given back, ascending. */
+  /** Slot number of `#messages[0]`. Slot numbers are never reused. */
+  #firstSlot = 0
+  /** Slots released for redelivery, ascending. */
   #released: number[] = []
-  #inHand = 0
-  /** Places that were handled and are neither settled nor released, ascending. */
-  #kept: number[] = []
+  #inFlight = 0
+  /** Slots that are handled but not yet committed, ascending. */
+  #retained: number[] = []
   #bytes = 0
-  /** Where the next pull begins; everything below is here, settled, or filtered out. */
+  /** Start of the next pull. Every earlier message is buffered, settled or filtered out. */
   #pulledTo: number
 
   constructor(startOffset: number, limits: ProcessQueueLimits) {
@@ -55,145 +54,140 @@ export class ProcessQueue<M extends QueuedMessage> {
     this.#pulledTo = startOffset
   }
 
-  /** Messages held: waiting, in hand and kept. */
+  /** Number of waiting, in-flight and retained messages. */
   get size(): number {
-    return this.waiting + this.#inHand + this.#kept.length
+    return this.waiting + this.#inFlight + this.#retained.length
   }
 
-  /** Whether nothing can arrive, nor be taken, before the program commits or rolls back. */
-  get isFullOfKept(): boolean {
-    return !this.hasRoom && this.waiting + this.#inHand === 0
+  /** Whether the buffer is full of retained messages, so that only a commit or rollback can unblock it. */
+  get isFullOfRetained(): boolean {
+    return !this.hasCapacity && this.waiting + this.#inFlight === 0
   }
 
   get waiting(): number {
     return this.#messages.length - this.#next + this.#released.length
   }
 
-  get inHand(): number {
-    return this.#inHand
+  get inFlight(): number {
+    return this.#inFlight
   }
 
   get bytes(): number {
     return this.#bytes
   }
 
-  /** The queueOffset at which the next pull begins. */
+  /** The queue offset of the next pull. */
   get pulledTo(): number {
     return this.#pulledTo
   }
 
   /**
-   * False: stop pulling until messages are settled. Behind one that nobody settles the others do not pile up without end:
-   * all of them would come again after a crash (RocketMQ consumeConcurrentlyMaxSpan).
+   * False if pulling must pause. The span limit bounds how many messages after a stuck one are redelivered following a
+   * crash (RocketMQ consumeConcurrentlyMaxSpan).
    */
-  get hasRoom(): boolean {
+  get hasCapacity(): boolean {
     const { maxMessages, maxBytes, maxSpan } = this.#limits
     return this.size < maxMessages && this.#bytes < maxBytes && this.#messages.length - this.#head < maxSpan
   }
 
-  /** The queueOffset up to which (excluded) everything is settled: what a restarted consumer may begin at. */
+  /** The queue offset before which every message is settled. */
   get commitOffset(): number {
     return this.#messages[this.#head]?.queueOffset ?? this.#pulledTo
   }
 
-  /** The queueOffset of what `take` gives next, or of what is pulled next when nothing waits. */
+  /** The queue offset of the next message to take, or of the next pull if no message is waiting. */
   get nextOffset(): number {
-    const again = this.#released[0]
-    const next = again === undefined ? this.#messages[this.#next] : this.#messages[again - this.#firstPlace]
+    const released = this.#released[0]
+    const next = released === undefined ? this.#messages[this.#next] : this.#messages[released - this.#firstSlot]
     return next?.queueOffset ?? this.#pulledTo
   }
 
-  /** Smallest and largest queueOffset held, or undefined when empty. For people who look in from outside. */
+  /** The range of buffered queue offsets, for diagnostics; undefined if empty. */
   get span(): { readonly first: number; readonly last: number } | undefined {
     const first = this.#messages[this.#head]
     const last = this.#messages.findLast((message) => message !== undefined)
     return first === undefined || last === undefined ? undefined : { first: first.queueOffset, last: last.queueOffset }
   }
 
-  /** One pull's messages, ascending, and where the next pull begins. */
-  arrived(messages: readonly M[], nextOffset: number): void {
+  /** Appends the messages of one pull, in ascending order, and sets the offset of the next pull. */
+  append(messages: readonly M[], nextOffset: number): void {
     let floor = this.#pulledTo
     for (const message of messages) {
-      assert(
-        message.queueOffset >= floor,
-        'message % arrived after the queue was pulled to %',
-        message.queueOffset,
-        floor,
-      )
+      assert(message.queueOffset >= floor, 'pulled message % is before the pull offset %', message.queueOffset, floor)
       floor = message.queueOffset + 1
       this.#messages.push(message)
       this.#bytes += message.bytes
     }
-    assert(nextOffset >= floor, 'the next pull, at %, begins before the end of what arrived, %', nextOffset, floor)
+    assert(nextOffset >= floor, 'next pull offset % is before the end of the pulled messages, %', nextOffset, floor)
     this.#pulledTo = nextOffset
   }
 
-  /** The next message in order, or undefined when none waits. */
+  /** Takes the next message in order, or returns undefined if no message is waiting. */
   take(): Taken<M> | undefined {
-    const again = this.#released.shift()
-    if (again !== undefined) {
-      const message = this.#messages[again - this.#firstPlace]
-      assert(message !== undefined, 'a released message is gone')
-      this.#inHand += 1
-      return { message, place: again }
+    const released = this.#released.shift()
+    if (released !== undefined) {
+      const message = this.#messages[released - this.#firstSlot]
+      assert(message !== undefined, 'released message is missing')
+      this.#inFlight += 1
+      return { message, slot: released }
     }
     const message = this.#messages[this.#next]
     if (message === undefined) return undefined
-    const place = this.#firstPlace + this.#next
+    const slot = this.#firstSlot + this.#next
     this.#next += 1
-    this.#inHand += 1
-    return { message, place }
+    this.#inFlight += 1
+    return { message, slot }
   }
 
-  /** The message is done with: handled, sent back, or skipped. */
-  settle(place: number): void {
-    const at = place - this.#firstPlace
+  /** Removes a message that was handled, sent back or skipped. */
+  settle(slot: number): void {
+    const at = slot - this.#firstSlot
     const message = this.#messages[at]
-    assert(message !== undefined, 'place % is settled twice', place)
-    assert(at < this.#next, 'place % was never taken', place)
+    assert(message !== undefined, 'slot % was settled twice', slot)
+    assert(at < this.#next, 'slot % was never taken', slot)
     this.#messages[at] = undefined
-    this.#inHand -= 1
+    this.#inFlight -= 1
     this.#bytes -= message.bytes
     while (this.#head < this.#next && this.#messages[this.#head] === undefined) this.#head += 1
     this.#compact()
   }
 
-  /** The message goes back to where it came from: the next `take` hands it out again. */
-  release(place: number): void {
-    assert(this.#messages[place - this.#firstPlace] !== undefined, 'place % is released after it was settled', place)
-    const at = this.#released.findIndex((other) => other > place)
-    this.#released.splice(at < 0 ? this.#released.length : at, 0, place)
-    this.#inHand -= 1
+  /** Returns a message to the buffer, so that `take` delivers it again. */
+  release(slot: number): void {
+    assert(this.#messages[slot - this.#firstSlot] !== undefined, 'slot % was released after being settled', slot)
+    const at = this.#released.findIndex((other) => other > slot)
+    this.#released.splice(at < 0 ? this.#released.length : at, 0, slot)
+    this.#inFlight -= 1
   }
 
-  /** The message is handled, and settled with the others that are kept. */
-  keep(place: number): void {
-    this.#inHand -= 1
-    this.#kept.push(place)
+  /** Retains a handled message until the next commit or rollback. */
+  retain(slot: number): void {
+    this.#inFlight -= 1
+    this.#retained.push(slot)
   }
 
-  settleKept(): void {
-    const kept = this.#kept.splice(0)
-    this.#inHand += kept.length
-    for (const place of kept) this.settle(place)
+  settleRetained(): void {
+    const retained = this.#retained.splice(0)
+    this.#inFlight += retained.length
+    for (const slot of retained) this.settle(slot)
   }
 
-  /** The next `take` hands the first of them out again. */
-  releaseKept(): void {
-    const kept = this.#kept.splice(0)
-    this.#inHand += kept.length
-    for (const place of kept) this.release(place)
+  /** Returns all retained messages to the buffer. */
+  releaseRetained(): void {
+    const retained = this.#retained.splice(0)
+    this.#inFlight += retained.length
+    for (const slot of retained) this.release(slot)
   }
 
   #compact(): void {
     if (this.#head === this.#messages.length) {
-      this.#firstPlace += this.#head
+      this.#firstSlot += this.#head
       this.#messages = []
       this.#next = 0
       this.#head = 0
     } else if (this.#head >= 256 && this.#head * 2 >= this.#messages.length) {
       this.#messages = this.#messages.slice(this.#head)
-      this.#firstPlace += this.#head
+      this.#firstSlot += this.#head
       this.#next -= this.#head
       this.#head = 0
     }

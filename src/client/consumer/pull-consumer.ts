@@ -1,36 +1,38 @@
-/** Consumes at the program's own pace (RocketMQ DefaultLitePullConsumer): it polls, seeks, pauses and commits. */
-import { checkedSignal, checkQueue, checkQueues, checkWithin } from '../core/call-options.ts'
+/** Pull consumer (RocketMQ DefaultLitePullConsumer). */
+import { isDate } from 'node:util/types'
+import { maxOffset, minOffset, searchOffset } from '../core/broker-client.ts'
 import { ClientCore } from '../core/client-core.ts'
 import { abortedError, clientErrors, noRoute } from '../core/errors.ts'
-import { compareQueues, queueKey } from '../core/message-queue.ts'
-import type { MessageQueue } from '../core/message-queue.ts'
+import { compareQueues, queueKey, type MessageQueue } from '../core/message-queue.ts'
 import { checkTopicName } from '../core/names.ts'
 import type { Namespace } from '../core/namespace.ts'
-import { checkKeys } from '../core/options.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
-import { subscriptionOf } from '../core/subscription.ts'
-import type { Filter } from '../core/subscription.ts'
+import { withoutListenerLimit } from '../core/signals.ts'
+import { subscriptionOf, type Filter } from '../core/subscription.ts'
 import { ConsumerRates } from '../core/topic-rates.ts'
-import { assignmentOf } from './assignment.ts'
-import type { Assignment, Listed } from './assignment.ts'
+import { checkArgument, checkQueue, checkQueues, integer, parseOptions } from '../core/validation.ts'
+import { ObservedHandling } from '../producer/observed-handling.ts'
+import { assignmentOf, type Assignment, type MemberLists } from './assignment.ts'
 import { consumerHeartbeat } from './consumer-heartbeat.ts'
 import { consumerRequests } from './consumer-requests.ts'
 import { Membership } from './membership.ts'
-import type { OffsetStore } from './offset-store.ts'
-import { offsetStoreOf } from './offset-stores.ts'
-import { pollKeys, resolvePullOptions } from './pull-options.ts'
-import type { PollOptions, PullConsumerOptions, ResolvedPullOptions } from './pull-options.ts'
-import { queuePlace } from './seek-position.ts'
-import type { Place } from './seek-position.ts'
-import { ObservedHandling } from '../producer/observed-handling.ts'
+import { offsetStoreOf, type OffsetStore } from './offset-store.ts'
 import { PollBuffer } from './poll-buffer.ts'
+import {
+  pollSchema,
+  resolvePullOptions,
+  type PollOptions,
+  type PullConsumerOptions,
+  type ResolvedPullOptions,
+} from './pull-options.ts'
 
 const PULL = 'CONSUME_ACTIVELY'
-const POLL_TIMEOUT_MS = 5_000
-/** One wait of an iteration, which waits again. */
+/** Timeout of each poll made by the async iterator. */
 const ITERATION_MS = 60_000
 
 /**
+ * Consumes messages by polling, with explicit control over seeking, pausing and committing.
+ *
  * ```ts
  * const consumer = new PullConsumer({ namesrv: '127.0.0.1:9876', group: 'audit', from: 'first' }).subscribe('Orders')
  * while (!isStopping) {
@@ -40,8 +42,8 @@ const ITERATION_MS = 60_000
  * await consumer.close()
  * ```
  *
- * `subscribe` shares the queues with the other members of the group; `assign` takes the queues that are named, whoever
- * else reads them. Delivery is at least once: what a poll gave is consumed when the next one is called.
+ * `subscribe` shares a topic's queues with the group; `assign` reads specific queues regardless of other members.
+ * Delivery is at least once: messages count as consumed at the next `poll`, `commit` or `close`.
  */
 export class PullConsumer implements AsyncIterable<ReceivedMessage> {
   readonly #options: ResolvedPullOptions
@@ -51,28 +53,28 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
   readonly #membership: Membership
   readonly #polled: PollBuffer
   readonly #observed: ObservedHandling
-  /** The queues of `assign`; undefined: they are shared out. */
+  /** The queues passed to `assign`; undefined when using `subscribe`. */
   #assigned: readonly MessageQueue[] | undefined
   readonly #paused = new Set<string>()
   #state: 'new' | 'started' | 'closed' = 'new'
   #joining: Promise<void> | undefined
   #closed: Promise<void> | undefined
   #isPolling = false
-  /** A loop has a message that it has not gone past. */
+  /** Whether a `for await` body is processing a message. */
   #isInLoop = false
 
-  /** Errors: `CLIENT_OPTION`. */
+  /** @throws `CLIENT_OPTION` if an option is invalid. */
   constructor(options: PullConsumerOptions) {
     this.#options = resolvePullOptions(options)
     this.#namespace = this.#options.namespace
     const rates = new ConsumerRates(this.#options.clock)
     const core = new ClientCore({
       options: this.#options,
-      isFollowerTold: true,
+      heartbeatsFollowers: true,
       heartbeatData: (clientId) =>
         consumerHeartbeat(clientId, this.#membership.subscriptions, { ...this.#options, consumeType: PULL }),
       onConnectionLost: () => this.#membership.connectionLost(),
-      onHeartbeat: (address, { members }) => this.#membership.heard(address, members),
+      onHeartbeat: (address, { members }) => this.#membership.onHeartbeat(address, members),
       routes: consumerRequests({
         member: { ...this.#options, ordered: false, consumeType: PULL },
         startMs: this.#options.clock.nowMs(),
@@ -96,7 +98,7 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
       rates,
       isLocking: false,
       use: {
-        share: (topic, listed) => this.#share(topic, listed),
+        allocate: (topic, memberLists) => this.#allocate(topic, memberLists),
         onMessages: () => this.#polled.wake(),
         onLost: () => undefined,
         isPaused: (queue) => this.#paused.has(queueKey(queue)),
@@ -104,21 +106,25 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
     })
   }
 
-  /** This client's name as brokers see it. */
+  /** The ID that identifies this client to brokers. */
   get clientId(): string {
     return this.#core.clientId
   }
 
-  /** The queues this consumer holds now. */
+  /** The queues currently assigned to this consumer. */
   get assigned(): readonly MessageQueue[] {
     return this.#membership.feeds.map(({ queue }) => this.#namespace.unwrapQueue(queue))
   }
 
-  /** Shares a topic's queues with the group; again: changes its filter. Errors: as `assign`. */
+  /**
+   * Subscribes to a topic or replaces its filter. The topic's queues are divided among the group.
+   * @throws `CLIENT_STATE` after `assign`; `CLIENT_CLOSED`, `CLIENT_OPTION`, `CLIENT_MESSAGE_ILLEGAL`
+   */
   subscribe(topic: string, filter: Filter = '*'): this {
     checkTopicName(topic)
     this.#checkOpen()
-    if (this.#assigned !== undefined) throw clientErrors.create('CLIENT_STATE', 'this consumer’s queues are assigned')
+    if (this.#assigned !== undefined)
+      throw clientErrors.create('CLIENT_STATE', 'cannot call subscribe() after assign()')
     this.#membership.subscribe(subscriptionOf(this.#namespace.wrap(topic), filter, this.#options.clock.nowMs()))
     return this
   }
@@ -128,13 +134,13 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
   }
 
   /**
-   * Takes exactly these queues, in place of those assigned before. Errors: `CLIENT_STATE` after `subscribe`,
-   * `CLIENT_CLOSED`, `CLIENT_OPTION`, `CLIENT_MESSAGE_ILLEGAL` for an impossible topic name.
+   * Reads exactly the given queues, replacing any earlier assignment.
+   * @throws `CLIENT_STATE` after `subscribe`; `CLIENT_CLOSED`, `CLIENT_OPTION`, `CLIENT_MESSAGE_ILLEGAL`
    */
   assign(queues: readonly MessageQueue[], filter: Filter = '*'): this {
     this.#checkOpen()
     if (this.#assigned === undefined && this.#membership.subscriptions.length > 0) {
-      throw clientErrors.create('CLIENT_STATE', 'this consumer’s queues are shared out')
+      throw clientErrors.create('CLIENT_STATE', 'cannot call assign() after subscribe()')
     }
     checkQueues(queues)
     for (const { topic } of queues) checkTopicName(topic)
@@ -150,7 +156,10 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
     return this
   }
 
-  /** The queues of a topic that may be read, sorted: what `assign` takes. Errors: `CLIENT_NO_ROUTE`. */
+  /**
+   * Lists the readable queues of a topic, sorted, for use with `assign`.
+   * @throws `CLIENT_NO_ROUTE` if the topic does not exist.
+   */
   async queues(topic: string): Promise<readonly MessageQueue[]> {
     checkTopicName(topic)
     this.#checkOpen()
@@ -159,11 +168,16 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
     return route.readQueues.map((queue) => this.#namespace.unwrapQueue(queue))
   }
 
-  /** Joins the group and begins to pull. The first poll does it by itself. Errors: as `PushConsumer.start`. */
+  /**
+   * Joins the group and starts pulling. The first `poll` calls this implicitly.
+   * @throws `CLIENT_STATE`, `CLIENT_CLOSED`; `CLIENT_REJECTED` if the broker rejects an SQL filter.
+   */
   start(): Promise<void> {
     this.#checkOpen()
     if (this.#membership.subscriptions.length === 0) {
-      return Promise.reject(clientErrors.create('CLIENT_STATE', 'nothing is subscribed to or assigned'))
+      return Promise.reject(
+        clientErrors.create('CLIENT_STATE', 'the consumer has no subscriptions; call subscribe() or assign() first'),
+      )
     }
     this.#state = 'started'
     this.#joining ??= this.#join()
@@ -171,18 +185,15 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
   }
 
   /**
-   * The next messages, in order within each queue; none when there are none in time, or the consumer is closed meanwhile.
-   * What the poll before gave counts as consumed now. Errors: `CLIENT_STATE` for a second poll beside this one,
-   * `CLIENT_CLOSED`, `CLIENT_ABORTED`, `CLIENT_OPTION`.
+   * Marks the previous batch as consumed and returns the next, in order within each queue. Returns an empty array on
+   * timeout or if the consumer closes while waiting.
+   * @throws `CLIENT_STATE` if another poll is in progress; `CLIENT_CLOSED`, `CLIENT_ABORTED`, `CLIENT_OPTION`
    */
   async poll(options: PollOptions = {}): Promise<readonly ReceivedMessage[]> {
-    checkKeys(options, 'poll', pollKeys)
-    const { timeoutMs = POLL_TIMEOUT_MS, maxMessages = this.#options.pollBatch } = options
-    const signal = checkedSignal(options.signal)
-    checkWithin('timeoutMs', timeoutMs, { low: 0, high: 3_600_000 })
-    checkWithin('maxMessages', maxMessages, { low: 1, high: 65_536 })
+    const { timeoutMs, maxMessages = this.#options.pollBatch, signal } = parseOptions(pollSchema, options, 'poll')
+    if (signal !== undefined) withoutListenerLimit(signal)
     this.#checkOpen()
-    if (this.#isPolling) throw clientErrors.create('CLIENT_STATE', 'a poll is under way already')
+    if (this.#isPolling) throw clientErrors.create('CLIENT_STATE', 'another poll is in progress')
     if (signal?.aborted === true) throw abortedError(signal)
     this.#isPolling = true
     try {
@@ -195,8 +206,8 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
   }
 
   /**
-   * One message at a time, until the consumer is closed. Asking for the next settles the last; leaving the loop gives the
-   * last one back.
+   * Yields one message at a time until the consumer closes. Requesting the next message marks the previous one as
+   * consumed; exiting the loop releases it for redelivery.
    */
   async *[Symbol.asyncIterator](): AsyncGenerator<ReceivedMessage, undefined> {
     try {
@@ -208,24 +219,25 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
       return undefined
     } finally {
       this.#isInLoop = false
-      this.#polled.giveBack()
+      this.#polled.releaseAll()
     }
   }
 
-  /**
-   * Runs something that belongs to a message in hand: with OpenTelemetry its span, which lasts until the message is
-   * settled, is the active one meanwhile.
-   */
-  within<T>(message: ReceivedMessage, run: () => T): T {
-    return this.#observed.within(message, run)
+  /** Calls `run` with the OpenTelemetry span of a polled message active. The span ends when the message is settled. */
+  withSpan<T>(message: ReceivedMessage, run: () => T): T {
+    return this.#observed.withSpan(message, run)
   }
 
-  /** Goes on at this place: what was given and not yet polled past counts no more. Errors: see `seekTo`. */
+  /**
+   * Moves a queue to `queueOffset` and returns it. Messages of that queue from the last poll are not marked as
+   * consumed.
+   * @throws `CLIENT_OPTION` if the offset is out of range; `CLIENT_CLOSED` or a request error.
+   */
   seek(queue: MessageQueue, queueOffset: number): Promise<number> {
     return this.#seekTo(queue, { queueOffset })
   }
 
-  /** Goes on with the first message that was stored at that time or later. */
+  /** Seeks to the first message stored at or after `time` and returns its queue offset. See {@link seek}. */
   seekToTime(queue: MessageQueue, time: Date): Promise<number> {
     return this.#seekTo(queue, { time })
   }
@@ -238,7 +250,7 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
     return this.#seekTo(queue, 'end')
   }
 
-  /** Nothing more of these queues is given until they are resumed; their place stays. */
+  /** Suspends delivery from the given queues until `resume`. Their positions are kept. */
   pause(...queues: readonly MessageQueue[]): void {
     checkQueues(queues)
     for (const queue of queues) this.#paused.add(queueKey(this.#namespace.wrapQueue(queue)))
@@ -253,7 +265,10 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
     this.#polled.wake()
   }
 
-  /** Commits all that was given so far. Errors: those of the offset store. */
+  /**
+   * Marks all polled messages as consumed and commits the offsets.
+   * @throws `CLIENT_CLOSED`, `CLIENT_OFFSET_FILE` or a request error.
+   */
   async commit(): Promise<void> {
     this.#checkOpen()
     this.#polled.settle()
@@ -261,23 +276,24 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
     if (failure !== undefined) throw failure
   }
 
-  /** The queueOffset that the group committed, or undefined when it never did. */
+  /** Returns the committed queue offset, or undefined if the group has not committed one. */
   async committed(queue: MessageQueue): Promise<number | undefined> {
     checkQueue(queue)
     this.#checkOpen()
     return this.#offsets.read(this.#namespace.wrapQueue(queue), this.#core.closing)
   }
 
-  /** The queueOffset of what `poll` gives next of a queue that is held; undefined for others. */
+  /** Returns the queue offset of the next message to poll, or undefined if the queue is not assigned. */
   position(queue: MessageQueue): number | undefined {
     checkQueue(queue)
     return this.#membership.feedOf(this.#namespace.wrapQueue(queue))?.messages.nextOffset
   }
 
   /**
-   * Ends a poll that waits, commits (with `autoCommit`), leaves the group, closes. Safe to call twice. What the last poll gave
-   * counts as consumed, so it is to be handled by then: where a signal ends the program, close behind the loop that polls and not
-   * beside it. The message that a `for await` has in hand comes again, as when the loop is left.
+   * Ends a pending poll, commits (with `autoCommit`), leaves the group and disconnects. Idempotent.
+   *
+   * Messages from the last poll count as consumed, so call this after the polling loop has exited, not concurrently
+   * from a signal handler. A message still being processed by `for await` is redelivered.
    */
   close(): Promise<void> {
     this.#closed ??= this.#close()
@@ -287,7 +303,7 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
   async #close(): Promise<void> {
     const wasStarted = this.#state === 'started'
     this.#state = 'closed'
-    if (this.#isInLoop) this.#polled.giveBack()
+    if (this.#isInLoop) this.#polled.releaseAll()
     else this.#polled.settle()
     this.#membership.stop()
     this.#polled.wake()
@@ -314,32 +330,64 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
     const { clock } = this.#options
     const endMs = clock.monotonicMs() + timeoutMs
     for (;;) {
-      // It may have fired while the consumer joined its group, too.
+      // The signal may also have aborted while joining the group.
       if (signal?.aborted === true) throw abortedError(signal)
-      const here = this.#polled.take(max)
-      const leftMs = endMs - clock.monotonicMs()
-      if (here.length > 0 || leftMs <= 0 || this.#state === 'closed') return here
-      await this.#polled.wait(leftMs, signal)
+      const messages = this.#polled.take(max)
+      const remainingMs = endMs - clock.monotonicMs()
+      if (messages.length > 0 || remainingMs <= 0 || this.#state === 'closed') return messages
+      await this.#polled.wait(remainingMs, signal)
     }
   }
 
-  async #seekTo(given: MessageQueue, place: Place): Promise<number> {
-    checkQueue(given)
+  async #seekTo(input: MessageQueue, target: SeekTarget): Promise<number> {
+    checkQueue(input)
     this.#checkOpen()
-    const queue = this.#namespace.wrapQueue(given)
+    const queue = this.#namespace.wrapQueue(input)
     const { requestTimeoutMs: timeoutMs } = this.#options
-    const queueOffset = await queuePlace(this.#core, queue, place, timeoutMs)
-    this.#polled.forget(queue)
+    const queueOffset = await resolveSeekTarget(this.#core, queue, target, timeoutMs)
+    this.#polled.releaseQueue(queue)
     this.#membership.seek(queue, queueOffset)
     return queueOffset
   }
 
-  async #share(topic: string, listed: Listed): Promise<Assignment | undefined> {
-    if (this.#assigned === undefined) return assignmentOf(this.#core, this.#options, topic, listed)
+  async #allocate(topic: string, memberLists: MemberLists): Promise<Assignment | undefined> {
+    if (this.#assigned === undefined) return assignmentOf(this.#core, this.#options, topic, memberLists)
     return { queues: this.#assigned.filter((queue) => queue.topic === topic), isShared: false }
   }
 
   #checkOpen(): void {
     if (this.#state === 'closed') throw clientErrors.create('CLIENT_CLOSED', 'the consumer is closed')
   }
+}
+
+type SeekTarget = 'begin' | 'end' | { readonly queueOffset: number } | { readonly time: Date }
+
+/**
+ * Resolves a seek target to a queue offset (RocketMQ DefaultLitePullConsumerImpl.seek).
+ * @throws `CLIENT_OPTION` for an out-of-range offset or an invalid date; the errors of `ClientCore.callLeader`.
+ */
+async function resolveSeekTarget(
+  core: Pick<ClientCore, 'callLeader' | 'invoke' | 'closing'>,
+  queue: MessageQueue,
+  target: SeekTarget,
+  timeoutMs: number,
+): Promise<number> {
+  const limits = { timeoutMs, signal: core.closing, isRead: true }
+  const begin = (): Promise<number> =>
+    core.callLeader(queue, (address, options) => minOffset(core.invoke, address, queue, options), limits)
+  const end = (): Promise<number> =>
+    core.callLeader(queue, (address, options) => maxOffset(core.invoke, address, queue, options), limits)
+  if (target === 'begin') return begin()
+  if (target === 'end') return end()
+  if ('time' in target) {
+    if (!isDate(target.time))
+      throw clientErrors.create('CLIENT_OPTION', `time must be a Date, got ${String(target.time)}`)
+    const timestampMs = target.time.getTime()
+    if (Number.isNaN(timestampMs)) throw clientErrors.create('CLIENT_OPTION', 'time must be a valid Date')
+    const at = { queue, timestampMs }
+    return core.callLeader(queue, (address, options) => searchOffset(core.invoke, address, at, options), limits)
+  }
+  const [low, high] = await Promise.all([begin(), end()])
+  checkArgument(`queueOffset in ${queueKey(queue)}`, integer(low, high), target.queueOffset)
+  return target.queueOffset
 }

@@ -1,43 +1,45 @@
-/** The options of pull consumers, and of their polls. */
-import { knownKeys } from '../../lib/known-keys.ts'
-import { checkKeys, checkRanges, given } from '../core/options.ts'
-import type { Given } from '../core/options.ts'
-import { groupKeys, resolveGroupOptions } from './group-options.ts'
-import type { GroupOptions, ResolvedGroupOptions } from './group-options.ts'
+/** Options of `PullConsumer`. */
+import * as z from 'zod/mini'
+import type { WithDefaults } from '../core/options.ts'
+import { abortSignal, boolean, integer, parseOptions, withDefault, type Fields } from '../core/validation.ts'
+import { groupFields, resolveGroupOptions, type GroupOptions, type ResolvedGroupOptions } from './group-options.ts'
 
 export interface PullConsumerOptions extends GroupOptions {
   /**
-   * True (default): what one `poll` gave counts as consumed when the next is called, and is committed every
-   * `commitIntervalMs`, when a queue is given up, and at `close()`. False: only `commit()` commits,
-   * but for the place where a new group begins (`from: 'last'`).
+   * If true, consumed offsets are committed every `commitIntervalMs`, when a queue is revoked and on `close()`. If
+   * false, only `commit()` commits them, apart from a new group's initial offset with `from: 'last'`. Default true.
    */
   readonly autoCommit?: boolean | undefined
-  /** Most messages of one poll that does not say. Default 32. */
+  /** Default for the `maxMessages` option of `poll`, 1 to 65,536. Default 32. */
   readonly pollBatch?: number | undefined
 }
 
 export interface PollOptions {
-  /** Longest wait for the first message. Default 5,000; 0: what is here already. */
+  /** How long to wait for the first message, in milliseconds. 0 returns only buffered messages. Default 5,000. */
   readonly timeoutMs?: number | undefined
-  /** Default: the consumer's `pollBatch`. */
+  /** Maximum number of messages to return. Default: the consumer's `pollBatch`. */
   readonly maxMessages?: number | undefined
-  /** Ends the wait: `CLIENT_ABORTED`. */
+  /** Aborting rejects the poll with `CLIENT_ABORTED`. */
   readonly signal?: AbortSignal | undefined
 }
 
-export const pollKeys = knownKeys<PollOptions>({ timeoutMs: true, maxMessages: true, signal: true })
+/** @internal */
+export const pollSchema = z.strictObject({
+  timeoutMs: withDefault(integer(0, 3_600_000), 5_000),
+  maxMessages: z.optional(integer(1, 65_536)),
+  signal: z.optional(abortSignal),
+} satisfies Fields<PollOptions>)
 
-const keys = knownKeys<PullConsumerOptions>({ ...groupKeys, autoCommit: true, pollBatch: true })
+const schema = z.strictObject({
+  ...groupFields,
+  autoCommit: withDefault(boolean, true),
+  pollBatch: withDefault(integer(1, 65_536), 32),
+} satisfies Fields<PullConsumerOptions>)
 
-export type ResolvedPullOptions = ResolvedGroupOptions & Given<Pick<PullConsumerOptions, 'pollBatch'>>
+export type ResolvedPullOptions = ResolvedGroupOptions & WithDefaults<Pick<PullConsumerOptions, 'pollBatch'>>
 
-const pullDefaults = { autoCommit: true, pollBatch: 32 } as const
-
-/** Errors: `CLIENT_OPTION`. */
+/** @throws `CLIENT_OPTION` */
 export function resolvePullOptions(options: PullConsumerOptions): ResolvedPullOptions {
-  checkKeys(options, 'a pull consumer', keys)
-  const { autoCommit: storesOffsets, ...rest } = { ...pullDefaults, ...given(options) }
-  const resolved = { ...rest, ...resolveGroupOptions(options), storesOffsets, keepsHandled: false }
-  checkRanges(resolved)
-  return resolved
+  const { autoCommit: commitsAutomatically, ...parsed } = parseOptions(schema, options, 'PullConsumer')
+  return { ...parsed, ...resolveGroupOptions(options), storesOffsets: commitsAutomatically, keepsHandled: false }
 }

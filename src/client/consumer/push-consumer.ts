@@ -1,54 +1,52 @@
-/** Consumes messages: pulls ahead, hands them to a handler or an iteration, keeps the group's offsets. */
+/** Push consumer (RocketMQ DefaultMQPushConsumer). */
 import { retryTopic } from '../../message/topic-name.ts'
-import { signalOf } from '../core/call-options.ts'
-import type { RunOptions } from '../core/call-options.ts'
+import { signalOf, type RunOptions } from '../core/call-options.ts'
 import { ClientCore } from '../core/client-core.ts'
 import { clientErrors } from '../core/errors.ts'
 import type { MessageQueue } from '../core/message-queue.ts'
 import { checkTopicName } from '../core/names.ts'
-import { checkFunction } from '../core/options.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
-import { subscriptionOf } from '../core/subscription.ts'
-import type { Filter } from '../core/subscription.ts'
+import { subscriptionOf, type Filter } from '../core/subscription.ts'
 import { ConsumerRates } from '../core/topic-rates.ts'
-import { PopCapacity } from '../pop/pop-capacity.ts'
+import { checkFunction } from '../core/validation.ts'
+import { PopCapacity } from '../pop/popped-feed.ts'
 import { PoppedFeeds } from '../pop/popped-feeds.ts'
+import { ObservedHandling } from '../producer/observed-handling.ts'
 import { assignmentOf } from './assignment.ts'
 import { brokerAssignment } from './broker-assignment.ts'
 import { consumerHeartbeat } from './consumer-heartbeat.ts'
-import { resolveConsumerOptions } from './consumer-options.ts'
-import type { PushConsumerOptions, ResolvedConsumerOptions } from './consumer-options.ts'
+import { resolveConsumerOptions, type PushConsumerOptions, type ResolvedConsumerOptions } from './consumer-options.ts'
 import { consumerRequests } from './consumer-requests.ts'
-import { ObservedHandling } from '../producer/observed-handling.ts'
 import { Dispatcher } from './dispatcher.ts'
-import { FailureHandling } from './failure-handling.ts'
+import { FailureHandling, sendBackVia } from './failure-handling.ts'
 import { Membership } from './membership.ts'
 import type { MessageHandler } from './message-context.ts'
-import { offsetStoreOf } from './offset-stores.ts'
 import { MessageOutlet } from './message-outlet.ts'
-import { sendBackVia } from './send-back.ts'
+import { offsetStoreOf } from './offset-store.ts'
 import { SubscriptionMismatch } from './subscription-mismatch.ts'
 
 const PUSH = 'CONSUME_PASSIVELY'
-/** The most that a broker gives to one pop. */
+/** The largest batch that a broker returns for one pop. */
 const POP_BATCH = 32
 
 /**
+ * Prefetches messages, delivers them to a handler or an async iterator, and commits the group's offsets.
+ *
  * ```ts
  * const consumer = new PushConsumer({ namesrv: '127.0.0.1:9876', group: 'billing', from: 'first' })
  * consumer.subscribe('Orders', 'new || changed')
  * await consumer.run(async (message) => { await bill(JSON.parse(message.body.toString())) })
- * …
+ * // On shutdown:
  * await consumer.close()
  * ```
  *
- * or, one message at a time, each settled when the next is asked for:
+ * Alternatively, iterate:
  *
  * ```ts
  * for await (const message of consumer) await bill(message)
  * ```
  *
- * Delivery is at least once. With `ordered`, messages of one queue are handled strictly one after the other.
+ * Delivery is at least once. With `ordered`, the messages of each queue are handled strictly in sequence.
  */
 export class PushConsumer implements AsyncIterable<ReceivedMessage> {
   readonly #options: ResolvedConsumerOptions
@@ -62,21 +60,21 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
   #closed: Promise<void> | undefined
   #isPaused = false
 
-  /** Errors: `CLIENT_OPTION`. */
+  /** @throws `CLIENT_OPTION` if an option is invalid. */
   constructor(options: PushConsumerOptions) {
     this.#options = resolveConsumerOptions(options)
     const { clock, log, ordered, model, clientRebalance } = this.#options
     const rates = new ConsumerRates(clock)
-    const watch = new SubscriptionMismatch(this.#options)
+    const mismatch = new SubscriptionMismatch(this.#options)
     const core = new ClientCore({
       options: this.#options,
-      isFollowerTold: true,
+      heartbeatsFollowers: true,
       heartbeatData: (clientId) =>
         consumerHeartbeat(clientId, this.#membership.subscriptions, { ...this.#options, consumeType: PUSH }),
       onConnectionLost: () => this.#membership.connectionLost(),
-      onHeartbeat: (address, news) => {
-        this.#membership.heard(address, news.members)
-        watch.heard(news.subscribedApart)
+      onHeartbeat: (address, status) => {
+        this.#membership.onHeartbeat(address, status.members)
+        mismatch.report(status.mismatchedTopics)
       },
       routes: consumerRequests({
         member: { ...this.#options, consumeType: PUSH },
@@ -97,13 +95,13 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
       isLocking: ordered && model === 'cluster',
       popped: this.#popped,
       use: {
-        share: (topic, listed) =>
+        allocate: (topic, memberLists) =>
           clientRebalance
-            ? assignmentOf(core, this.#options, topic, listed)
+            ? assignmentOf(core, this.#options, topic, memberLists)
             : brokerAssignment(core, this.#options, topic),
         onMessages: (feed) => this.#dispatcher.offer(feed),
         isPaused: () => this.#isPaused,
-        onLost: (feed, why) => this.#dispatcher.tell(feed, why),
+        onLost: (feed, reason) => this.#dispatcher.abortHandlers(feed, reason),
       },
     })
     this.#observed = new ObservedHandling(this.#options)
@@ -112,12 +110,15 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
     this.#outlet = new MessageOutlet(this.#dispatcher, this.#observed)
   }
 
-  /** This client's name as brokers see it. */
+  /** The ID that identifies this client to brokers. */
   get clientId(): string {
     return this.#core.clientId
   }
 
-  /** The queues this consumer holds now, and those that it pops (`clientRebalance: false`; queueId -1: all of a broker). */
+  /**
+   * The queues currently assigned to this consumer, including popped ones. A queueId of -1 means all queues of a
+   * broker.
+   */
   get assigned(): readonly MessageQueue[] {
     const { namespace } = this.#options
     const feeds = [...this.#membership.feeds, ...(this.#popped?.feeds ?? [])]
@@ -125,8 +126,9 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
   }
 
   /**
-   * Adds a topic, or changes its filter; before or after the start. All members of a group should subscribe to the same.
-   * Errors: `CLIENT_OPTION`, `CLIENT_MESSAGE_ILLEGAL` for an impossible topic name.
+   * Subscribes to a topic or replaces its filter, before or after starting. All members of a group should have the same
+   * subscriptions. `filter` defaults to all messages.
+   * @throws `CLIENT_OPTION` (invalid filter), `CLIENT_MESSAGE_ILLEGAL` (invalid topic name), `CLIENT_CLOSED`
    */
   subscribe(topic: string, filter: Filter = '*'): this {
     checkTopicName(topic)
@@ -141,8 +143,8 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
   }
 
   /**
-   * Joins the group and begins to pull. `run` and iteration do it by themselves. Errors: `CLIENT_STATE`; `CLIENT_REFUSED` for
-   * an SQL filter that brokers do not understand, after which the consumer is closed.
+   * Joins the group and starts pulling. `run` and iteration call this implicitly.
+   * @throws `CLIENT_STATE`; `CLIENT_REJECTED` if the broker rejects an SQL filter, which also closes the consumer.
    */
   async start(): Promise<void> {
     if (this.#state !== 'new') throw clientErrors.create('CLIENT_STATE', `the consumer is ${this.#state}`)
@@ -154,7 +156,10 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
     if (this.#state === 'started') await this.#membership.join().catch((error: unknown) => this.#failed(error))
   }
 
-  /** Hands every message to `handler`. Resolves when the consumer has started; it runs until `close`. Errors: `CLIENT_OPTION`. */
+  /**
+   * Starts the consumer and passes every message to `handler` until `close()`. Resolves once the consumer has started.
+   * @throws `CLIENT_OPTION`, `CLIENT_CLOSED` and the errors of {@link start}.
+   */
   async run(handler: MessageHandler, options?: RunOptions): Promise<void> {
     checkFunction('handler', handler)
     const signal = signalOf('run', options)
@@ -167,8 +172,8 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
   }
 
   /**
-   * One message at a time. Asking for the next settles the last; leaving the loop gives the last one back, and so does a `close`
-   * beside it, which waits for handlers alone.
+   * Yields one message at a time. Requesting the next message marks the previous one as consumed. Exiting the loop or
+   * calling `close()` releases it for redelivery; `close()` does not wait for the loop body.
    */
   [Symbol.asyncIterator](): AsyncIterator<ReceivedMessage, undefined> {
     this.#checkOpen()
@@ -179,8 +184,8 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
   }
 
   /**
-   * Takes and hands out nothing more until `resume`, as while a database is away: messages wait, and do not fail one after the other until
-   * they are dead letters. What handlers have begun goes on.
+   * Suspends pulling and delivery until `resume()`, for example to avoid exhausting retries during a database outage.
+   * Running handlers continue.
    */
   pause(): void {
     this.#isPaused = true
@@ -196,27 +201,25 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
   }
 
   /**
-   * Runs something that belongs to the message an iteration gave last: with OpenTelemetry its span, which lasts until the
-   * message is settled, is the active one meanwhile.
+   * Calls `run` with the OpenTelemetry span of an iterated message active. The span ends when the message is settled.
    */
-  within<T>(message: ReceivedMessage, run: () => T): T {
-    return this.#observed.within(message, run)
+  withSpan<T>(message: ReceivedMessage, run: () => T): T {
+    return this.#observed.withSpan(message, run)
   }
 
   /**
-   * Commits what is consumed now, without waiting for the interval; with `autoCommit: false` all that was handled so far is.
-   * Errors: those of the offset store.
+   * Commits consumed offsets immediately. With `autoCommit: false`, first marks all handled messages as consumed.
+   * @throws `CLIENT_OFFSET_FILE` or a request error.
    */
   async commit(): Promise<void> {
-    for (const feed of this.#membership.feeds) feed.settleKept()
+    for (const feed of this.#membership.feeds) feed.settleRetained()
     const failure = await this.#membership.commit()
     if (failure !== undefined) throw failure
   }
 
   /**
-   * Stops pulling, waits for the handlers that run (at most `closeTimeoutMs`), commits, leaves the group, closes. Safe to
-   * call twice.
-   * A handler that awaits it waits for itself until then: it may call it, and return.
+   * Stops pulling, waits up to `closeTimeoutMs` for running handlers, commits, leaves the group and disconnects.
+   * Idempotent. A handler may call `close()` but must not await it, or it blocks until the timeout.
    */
   close(): Promise<void> {
     this.#closed ??= this.#close()
@@ -237,7 +240,7 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
     this.#state = 'closing'
     this.#membership.stop()
     await this.#dispatcher.stop(this.#options.closeTimeoutMs)
-    await this.#popped?.whenAnswered()
+    await this.#popped?.whenSettled()
     await Promise.all([wasStarted ? this.#membership.leave() : undefined, this.#observed.close()])
     this.#state = 'closed'
     this.#core.close()
@@ -257,7 +260,7 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
 
   #checkSubscribed(): void {
     if (this.#membership.subscriptions.length > 0) return
-    throw clientErrors.create('CLIENT_STATE', 'nothing is subscribed to')
+    throw clientErrors.create('CLIENT_STATE', 'the consumer has no subscriptions; call subscribe() first')
   }
 
   #checkOpen(): void {

@@ -1,25 +1,18 @@
-/**
- * One queue that this consumer holds: pulls it, keeps what was pulled, knows how far it is consumed. Pulling pauses while
- * too much waits for the handlers.
- */
+/** The pull loop and message buffer of one assigned queue. Pulling pauses while the buffer is full. */
 import { sleep } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
-import { pull } from '../core/broker-api.ts'
-import type { PullAnswer } from '../core/broker-api.ts'
+import { pull, type PullResponse } from '../core/broker-client.ts'
 import type { ClientCore } from '../core/client-core.ts'
 import { clientErrors } from '../core/errors.ts'
+import { FailureReporter } from '../core/failure-reporter.ts'
+import type { Delivery, Feed, SendBack } from '../core/feed.ts'
 import { Idle } from '../core/idle.ts'
 import type { MessageQueue } from '../core/message-queue.ts'
-import type { Feed } from '../core/feed.ts'
-import type { ResolvedGroupOptions } from './group-options.ts'
-import { ProcessQueue } from './process-queue.ts'
-import { QueueDelivery } from './queue-delivery.ts'
-import { receivedMessages } from '../core/received-message.ts'
-import type { ReceivedMessage } from '../core/received-message.ts'
-import { wants } from '../core/subscription.ts'
+import { receivedMessages, type ReceivedMessage } from '../core/received-message.ts'
+import { matchesTag, type SubscriptionData } from '../core/subscription.ts'
 import type { TopicRates } from '../core/topic-rates.ts'
-import { FailureReporter } from '../core/failure-reporter.ts'
-import type { SubscriptionData } from '../core/subscription.ts'
+import type { ResolvedGroupOptions } from './group-options.ts'
+import { ProcessQueue, type Taken } from './process-queue.ts'
 
 export interface QueueFeedDeps {
   readonly core: ClientCore
@@ -29,48 +22,48 @@ export interface QueueFeedDeps {
     readonly startOffset: number
     readonly subscription: SubscriptionData
   }
-  /** False: its messages may be another member's by now; in order that depends on the queue's lock. */
-  isOpen(queue: MessageQueue): boolean
-  /** True: the program wants nothing of it now. */
+  /** False in ordered mode if the queue's lock has expired or was lost. */
+  isOwned(queue: MessageQueue): boolean
+  /** Whether the application has paused the queue. */
   isPaused(queue: MessageQueue): boolean
   readonly rates: TopicRates
-  /** Messages wait to be taken. */
+  /** Called when messages are available. */
   onMessages(feed: QueueFeed): void
 }
 
-/** A pull's answer may be this late before the broker counts as lost. */
+/** Added to the long-polling timeout to give the request timeout. */
 const PULL_GRACE_MS = 3_000
-const REFUSED_PAUSE_MS = 1_000
+const REJECTED_PAUSE_MS = 1_000
 const ROUTE_PAUSE_MS = 50
 
 export class QueueFeed implements Feed {
   readonly queue: MessageQueue
   readonly #deps: QueueFeedDeps
   #messages: ProcessQueue<ReceivedMessage>
-  /** What is stored as this queue's offset; undefined: nothing that this feed knows of. */
+  /** The last offset known to be committed. */
   #committed: number | undefined = undefined
   #isDropped = false
-  /** Ends the pull that is held by the broker. */
+  /** Aborts the current pull. */
   #pulling = new AbortController()
   #wakePull: (() => void) | undefined
   /**
-   * Messages came, and the broker has more. They are offered once the next pull has left: the broker then reads while handlers
-   * run. Before it, handlers that end at once would work through all of them first, and each side would wait for the other.
+   * Set when the broker has more messages, to defer dispatch until the next pull is sent. The broker then reads while
+   * handlers run, instead of each side waiting for the other.
    */
-  #isOfferOwed = false
+  #isOfferDeferred = false
   #address = ''
-  /** Whom the route named when the pull was ended for that last. */
+  /** The address that the pull was last redirected to. */
   #movedTo: string | undefined = undefined
-  /** Place → how often the message was given back. */
-  readonly #givenBack = new Map<number, number>()
-  readonly #idle = new Idle(() => this.#inHand === 0)
-  #inHand = 0
+  /** Slot → number of times its message was released. */
+  readonly #releaseCounts = new Map<number, number>()
+  readonly #idle = new Idle(() => this.#inFlight === 0)
+  #inFlight = 0
   readonly rates: TopicRates
   lastPullMs: number
   lastConsumeMs: number
   isListed = false
   lanes = 0
-  readonly #trouble: FailureReporter
+  readonly #failures: FailureReporter
 
   constructor(deps: QueueFeedDeps) {
     const { options, at } = deps
@@ -78,7 +71,7 @@ export class QueueFeed implements Feed {
     this.queue = at.queue
     this.#messages = this.#newMessages(at.startOffset)
     this.rates = deps.rates
-    this.#trouble = new FailureReporter(deps.core.queueTroubles, `pulling from ${at.queue.brokerName} fails`)
+    this.#failures = new FailureReporter(deps.core.queueFailures, `failed to pull from ${at.queue.brokerName}`)
     this.lastPullMs = options.clock.monotonicMs()
     this.lastConsumeMs = this.lastPullMs
   }
@@ -91,24 +84,24 @@ export class QueueFeed implements Feed {
     return this.#isDropped
   }
 
-  /** Those from before a reset too. */
+  /** Includes messages taken before a reset. */
   get inHand(): number {
-    return this.#inHand
+    return this.#inFlight
   }
 
   get mayTake(): boolean {
     if (this.#isDropped || this.#messages.waiting === 0) return false
-    return this.#deps.isOpen(this.queue) && !this.#deps.isPaused(this.queue)
+    return this.#deps.isOwned(this.queue) && !this.#deps.isPaused(this.queue)
   }
 
-  /** The offset to commit; undefined when it is stored already, or when it may be another member's by now. */
+  /** The offset to commit; undefined if it is already committed or the queue's lock is not held. */
   get uncommitted(): number | undefined {
-    if (!this.#deps.isOpen(this.queue)) return undefined
+    if (!this.#deps.isOwned(this.queue)) return undefined
     const { commitOffset } = this.#messages
     return commitOffset === this.#committed ? undefined : commitOffset
   }
 
-  noteCommitted(queueOffset: number): void {
+  markCommitted(queueOffset: number): void {
     this.#committed = queueOffset
   }
 
@@ -116,10 +109,11 @@ export class QueueFeed implements Feed {
   async run(): Promise<void> {
     while (!this.#isDropped) {
       try {
-        const next = this.#messages.hasRoom && !this.#deps.isPaused(this.queue) ? this.#pullOnce() : this.#room()
-        // Requests leave at the end of the turn, and this comes behind them.
-        if (this.#isOfferOwed) this.#deps.options.clock.endOfTurn(this.#offer)
-        this.#isOfferOwed = false
+        const next =
+          this.#messages.hasCapacity && !this.#deps.isPaused(this.queue) ? this.#pullOnce() : this.#waitForWake()
+        // Requests are written at the end of the turn; this callback runs after them.
+        if (this.#isOfferDeferred) this.#deps.options.clock.endOfTurn(this.#offer)
+        this.#isOfferDeferred = false
         await next
       } catch (error) {
         if (this.#isDropped) return
@@ -128,32 +122,34 @@ export class QueueFeed implements Feed {
     }
   }
 
-  /** Gives the queue up: no more pulls, what waits is forgotten. Messages in hand may still be settled. */
+  /** Stops pulling and delivering. In-flight messages can still be settled. */
   drop(): void {
     this.#isDropped = true
     this.#pulling.abort()
     this.#wakePull?.()
   }
 
-  /** Begins anew at `queueOffset`, forgetting what waits. Whatever is in hand no longer counts. */
+  /** Discards the buffer and restarts at `queueOffset`. In-flight messages no longer affect the offset. */
   reset(queueOffset: number): void {
     this.#messages = this.#newMessages(queueOffset)
-    this.#givenBack.clear()
+    this.#releaseCounts.clear()
     this.#committed = undefined
     this.#restartPull()
   }
 
-  /** It is not paused any more. */
+  /** Resumes pulling after a pause. */
   wake(): void {
     this.#wakePull?.()
   }
 
-  /** Resolves when no message is in hand. */
+  /** Resolves when no message is in flight. */
   whenIdle(): Promise<void> {
-    return this.#idle.when()
+    return this.#idle.wait()
   }
 
-  /** The route changed: a pull held by a broker that no longer leads is useless. Told once for each topic, which change together. */
+  /**
+   * Restarts the pull if its broker is no longer the leader. May be called once per topic for a single leader change.
+   */
   leaderChanged(): void {
     const reader = this.#deps.core.routes.reader(this.queue.brokerName)
     if (reader === this.#address || reader === this.#movedTo) return
@@ -164,58 +160,60 @@ export class QueueFeed implements Feed {
   take(): QueueDelivery | undefined {
     const taken = this.#messages.take()
     if (taken === undefined) return undefined
-    this.#inHand += 1
-    return new QueueDelivery(this, taken, this.#givenBack.get(taken.place) ?? 0)
+    this.#inFlight += 1
+    return new QueueDelivery(this, taken, this.#releaseCounts.get(taken.slot) ?? 0)
   }
 
   handled(delivery: QueueDelivery, isCommitted: boolean): void {
-    const { keepsHandled, log } = this.#deps.options
-    if (!keepsHandled) return this.settle(delivery)
-    const { source, place } = delivery
-    source.keep(place)
-    this.#inHand -= 1
-    if (isCommitted) this.settleKept()
-    this.#idle.look()
-    if (source === this.#messages && source.isFullOfKept) {
-      log.warn({ queue: this.queue }, 'nothing more is pulled before the program commits: its limits are full')
+    const { keepsHandled: retainsHandled, log } = this.#deps.options
+    if (!retainsHandled) return this.settle(delivery)
+    const { source, place: slot } = delivery
+    source.retain(slot)
+    this.#inFlight -= 1
+    if (isCommitted) this.settleRetained()
+    this.#idle.check()
+    if (source === this.#messages && source.isFullOfRetained) {
+      log.warn(
+        { queue: this.queue },
+        'buffer is full of uncommitted messages; pulling is paused until commit() is called',
+      )
     }
   }
 
-  /** What was handled so far counts as consumed. */
-  settleKept(): void {
-    this.#messages.settleKept()
-    if (this.#messages.hasRoom) this.#wakePull?.()
+  /** Marks all handled messages as consumed. */
+  settleRetained(): void {
+    this.#messages.settleRetained()
+    if (this.#messages.hasCapacity) this.#wakePull?.()
   }
 
-  rollBack({ source, place }: QueueDelivery): void {
-    source.keep(place)
-    source.releaseKept()
-    this.#inHand -= 1
-    this.#idle.look()
+  rollBack({ source, place: slot }: QueueDelivery): void {
+    source.retain(slot)
+    source.releaseRetained()
+    this.#inFlight -= 1
+    this.#idle.check()
     this.#offer()
   }
 
-  settle({ source, place }: QueueDelivery): void {
-    source.settle(place)
-    this.#inHand -= 1
-    if (source === this.#messages && this.#givenBack.size > 0) this.#givenBack.delete(place)
-    this.#idle.look()
-    if (source === this.#messages && this.#wakePull !== undefined && source.hasRoom) this.#wakePull()
+  settle({ source, place: slot }: QueueDelivery): void {
+    source.settle(slot)
+    this.#inFlight -= 1
+    if (source === this.#messages && this.#releaseCounts.size > 0) this.#releaseCounts.delete(slot)
+    this.#idle.check()
+    if (source === this.#messages && this.#wakePull !== undefined && source.hasCapacity) this.#wakePull()
   }
 
-  release({ source, place }: QueueDelivery): void {
-    source.release(place)
-    this.#inHand -= 1
-    if (source === this.#messages) this.#givenBack.set(place, (this.#givenBack.get(place) ?? 0) + 1)
-    this.#idle.look()
+  release({ source, place: slot }: QueueDelivery): void {
+    source.release(slot)
+    this.#inFlight -= 1
+    if (source === this.#messages) this.#releaseCounts.set(slot, (this.#releaseCounts.get(slot) ?? 0) + 1)
+    this.#idle.check()
     this.#offer()
   }
 
   async #pullOnce(): Promise<void> {
     const { core, options, at } = this.#deps
     const address = core.routes.reader(this.queue.brokerName)
-    if (address === undefined)
-      throw clientErrors.create('CLIENT_NO_LEADER', `${this.queue.brokerName} has no leader now`)
+    if (address === undefined) throw clientErrors.create('CLIENT_NO_LEADER', `${this.queue.brokerName} has no leader`)
     this.#address = address
     const source = this.#messages
     const { group, pullBatch, suspendTimeoutMs } = options
@@ -229,38 +227,38 @@ export class QueueFeed implements Feed {
     }
     this.lastPullMs = options.clock.monotonicMs()
     const timeoutMs = suspendTimeoutMs + PULL_GRACE_MS
-    const answer = await pull(core.invoke, address, request, { timeoutMs, signal: this.#pulling.signal })
+    const response = await pull(core.invoke, address, request, { timeoutMs, signal: this.#pulling.signal })
     if (this.#isDropped || source !== this.#messages) return
-    this.#trouble.over()
-    await this.#take(answer)
+    this.#failures.reset()
+    await this.#onPullResponse(response)
   }
 
-  async #take(answer: PullAnswer): Promise<void> {
+  async #onPullResponse(response: PullResponse): Promise<void> {
     const { options, at } = this.#deps
     const { subscription } = at
     const messages = this.#messages
-    if (answer.status === 'offsetMoved') return this.#move(answer)
-    // A broker that answers with a lower offset than was asked for knows less than this consumer: the offset stays.
-    const nextOffset = Math.max(answer.nextOffset, messages.pulledTo)
-    if (answer.status !== 'found') {
-      const isFurther = nextOffset > messages.pulledTo
-      messages.arrived([], nextOffset)
-      // A slave of RocketMQ holds no pull: while its master is away it would be asked thousands of times a second.
-      if (answer.status === 'noneMatched' && !isFurther) await this.#pause(REFUSED_PAUSE_MS)
+    if (response.status === 'offsetMoved') return this.#move(response)
+    // Never move backwards: a lower next offset means that the broker is lagging.
+    const nextOffset = Math.max(response.nextOffset, messages.pulledTo)
+    if (response.status !== 'found') {
+      const hasAdvanced = nextOffset > messages.pulledTo
+      messages.append([], nextOffset)
+      // RocketMQ slaves do not long-poll, so back off to avoid a busy loop while the master is down.
+      if (response.status === 'noneMatched' && !hasAdvanced) await this.#pause(REJECTED_PAUSE_MS)
       return
     }
     const from = { brokerName: this.queue.brokerName, namespace: options.namespace }
-    const all = receivedMessages(answer.body, from, options.checkCrc)
-    const wanted = all.filter(
+    const all = receivedMessages(response.body, from, options.checkCrc)
+    const matching = all.filter(
       (message) =>
         message.queueOffset >= messages.pulledTo &&
-        (subscription.tagsSet.length === 0 || wants(subscription, message.tag)),
+        (subscription.tagsSet.length === 0 || matchesTag(subscription, message.tag)),
     )
     const last = all.at(-1)
-    messages.arrived(wanted, Math.max(nextOffset, last === undefined ? 0 : last.queueOffset + 1))
-    this.rates.pulled(wanted.length, { startMs: this.lastPullMs, nowMs: options.clock.monotonicMs() })
-    if (wanted.length === 0) return
-    if (messages.pulledTo < answer.maxOffset) this.#isOfferOwed = true
+    messages.append(matching, Math.max(nextOffset, last === undefined ? 0 : last.queueOffset + 1))
+    this.rates.pulled(matching.length, { startMs: this.lastPullMs, nowMs: options.clock.monotonicMs() })
+    if (matching.length === 0) return
+    if (messages.pulledTo < response.maxOffset) this.#isOfferDeferred = true
     else this.#offer()
   }
 
@@ -268,20 +266,23 @@ export class QueueFeed implements Feed {
     if (!this.#isDropped) this.#deps.onMessages(this)
   }
 
-  /** The offset asked for is not in the queue any more, or not yet, or the group was moved: go where the broker says. */
-  async #move(answer: PullAnswer): Promise<void> {
+  /**
+   * Handles PULL_OFFSET_MOVED: the offset is out of range or was reset. Continues at the offset that the broker
+   * returns.
+   */
+  async #move(response: PullResponse): Promise<void> {
     const messages = this.#messages
     const { log } = this.#deps.options
-    const moved = { queue: this.queue, from: messages.pulledTo, to: answer.nextOffset }
-    if (messages.pulledTo >= answer.minOffset && messages.pulledTo <= answer.maxOffset) {
+    const moved = { queue: this.queue, from: messages.pulledTo, to: response.nextOffset }
+    if (messages.pulledTo >= response.minOffset && messages.pulledTo <= response.maxOffset) {
       log.info(moved, 'the offset was reset by an administrator')
-      return this.reset(answer.nextOffset)
+      return this.reset(response.nextOffset)
     }
-    log.info(moved, 'the offset is outside the queue: consuming goes on where the broker says')
-    if (answer.nextOffset >= messages.pulledTo) return messages.arrived([], answer.nextOffset)
-    // Backwards: what is still to be handled lies above and is handled first.
-    while (messages.size > 0 && !this.#isDropped && messages === this.#messages) await this.#room()
-    if (!this.#isDropped && messages === this.#messages) this.reset(answer.nextOffset)
+    log.info(moved, 'offset is out of range; continuing at the offset returned by the broker')
+    if (response.nextOffset >= messages.pulledTo) return messages.append([], response.nextOffset)
+    // Drain the buffer before moving backwards.
+    while (messages.size > 0 && !this.#isDropped && messages === this.#messages) await this.#waitForWake()
+    if (!this.#isDropped && messages === this.#messages) this.reset(response.nextOffset)
   }
 
   async #recover(error: unknown): Promise<void> {
@@ -289,11 +290,11 @@ export class QueueFeed implements Feed {
     const code = errorCode(error)
     if (code === 'RMQ_ASSERTION') throw error
     if (code === 'CLIENT_ABORTED') return
-    this.#trouble.met(error, { queue: this.queue }, this.lastPullMs)
+    this.#failures.report(error, { queue: this.queue }, this.lastPullMs)
     if (code === 'CLIENT_CONNECT') core.routes.suspect(this.#address)
-    if (code === 'CLIENT_REFUSED' || code === 'CLIENT_PROTOCOL') {
-      // A leader that was elected a moment ago may not know this group yet.
-      if (await core.heartbeatTo(this.#address)) await this.#pause(REFUSED_PAUSE_MS)
+    if (code === 'CLIENT_REJECTED' || code === 'CLIENT_PROTOCOL') {
+      // A newly elected leader may not have this group registered yet.
+      if (await core.heartbeatTo(this.#address)) await this.#pause(REJECTED_PAUSE_MS)
     }
     try {
       await core.routes.refresh(this.queue.topic)
@@ -307,8 +308,8 @@ export class QueueFeed implements Feed {
     await sleep(this.#deps.options.clock, milliseconds, this.#pulling.signal).catch(() => undefined)
   }
 
-  /** Resolves when something was settled, or the feed ended or begins anew. */
-  #room(): Promise<void> {
+  /** Resolves when a message is settled or the feed is resumed, dropped or reset. */
+  #waitForWake(): Promise<void> {
     return new Promise((resolve) => {
       this.#wakePull = () => {
         this.#wakePull = undefined
@@ -330,5 +331,53 @@ export class QueueFeed implements Feed {
       maxSpanPerQueue: maxSpan,
     } = this.#deps.options
     return new ProcessQueue(startOffset, { maxMessages, maxBytes, maxSpan })
+  }
+}
+
+export class QueueDelivery implements Delivery {
+  readonly feed: QueueFeed
+  readonly message: ReceivedMessage
+  readonly place: number
+  /** The originating buffer, which differs from the feed's after a reset. */
+  readonly source: ProcessQueue<ReceivedMessage>
+  readonly deliveries: number
+
+  /** `timesReleased` counts earlier deliveries by this consumer. */
+  constructor(feed: QueueFeed, { message, slot }: Taken<ReceivedMessage>, timesReleased: number) {
+    this.feed = feed
+    this.message = message
+    this.place = slot
+    this.source = feed.messages
+    this.deliveries = message.reconsumeTimes + timesReleased
+  }
+
+  /** Pulled messages have no visibility timeout. */
+  get untilMs(): number {
+    return Number.POSITIVE_INFINITY
+  }
+
+  handled(isCommitted: boolean): void {
+    this.feed.handled(this, isCommitted)
+  }
+
+  settle(): void {
+    this.feed.settle(this)
+  }
+
+  release(): void {
+    this.feed.release(this)
+  }
+
+  rollBack(): void {
+    this.feed.rollBack(this)
+  }
+
+  sendBack(send: SendBack, delayLevel: number): Promise<void> {
+    return send(this.message, delayLevel)
+  }
+
+  /** No-op: this consumer owns the queue. */
+  extend(): Promise<void> {
+    return Promise.resolve()
   }
 }

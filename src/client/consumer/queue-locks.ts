@@ -1,56 +1,55 @@
 /**
- * The locks of the queues that a consumer handles in order (RocketMQ RebalanceImpl.lock, ProcessQueue). A queue is handled
- * only while its lock is held. The broker keeps a lock for 60 s from its last renewal; this side counts on 30 s of them,
- * from when the renewal was asked for, so that it stops long before another member can begin.
+ * Broker-side queue locks for ordered consumption (RocketMQ RebalanceImpl.lock, ProcessQueue). The broker's lease lasts
+ * 60 s from the last renewal. The client trusts it for only 30 s from sending the request, so it stops well before
+ * another member can start.
  *
- *        asked        renewed       …                lapsed here          free at the broker
+ *      requested     renewed                     expires locally      expires on the broker
  *     ─────┴──────── 20 s ┴──────────────────────── 30 s ┴───────────────────────── 60 s ┴─────▶
- *           handlers are called                     │ no handler is called   │ the place is lost, too
+ *           handlers run                                 │ delivery is suspended         │ the queue is lost
  */
 import type { Clock } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import { LockBatchRequestBody, LockBatchResponseBody } from '../../remoting/bodies/queue.ts'
 import { RequestCode } from '../../remoting/codes.ts'
-import { succeeded } from '../core/broker-api.ts'
+import { succeeded } from '../core/broker-client.ts'
 import type { ClientCore } from '../core/client-core.ts'
-import { queueKey } from '../core/message-queue.ts'
-import type { MessageQueue } from '../core/message-queue.ts'
+import { queueKey, type MessageQueue } from '../core/message-queue.ts'
 
 export interface QueueLocksDeps {
   readonly core: Pick<ClientCore, 'options' | 'clientId' | 'closing' | 'invoke' | 'callLeader'>
   readonly group: string
   readonly timeoutMs: number
-  /** Another member has it, or may have had it: what is known of its place counts no more. */
+  /** Called when another member holds or may have held the lock, which invalidates the local offset. */
   onLost(queue: MessageQueue): void
-  /** A lock that had lapsed is held again, and nobody had it meanwhile. */
+  /** Called when a locally expired lock is renewed within the broker's lease. */
   onRegained(queue: MessageQueue): void
 }
 
 interface Lock {
   readonly queue: MessageQueue
-  /** When the request that got it, or renewed it last, was made. */
-  asked: Moment
+  /** When the last successful lock request was sent. */
+  requestedAt: Timestamp
 }
 
-interface Moment {
+interface Timestamp {
   readonly monotonicMs: number
-  /** The monotonic clock may stand while the machine is suspended, and the broker's does not. */
+  /** The monotonic clock may stop while the machine is suspended, but the broker's lease keeps running. */
   readonly wallMs: number
 }
 
-/** How often locks are renewed (ProcessQueue.REBALANCE_LOCK_INTERVAL). */
+/** Renewal interval (ProcessQueue.REBALANCE_LOCK_INTERVAL). */
 export const LOCK_RENEWAL_MS = 20_000
-/** How long a lock is believed in (ProcessQueue.REBALANCE_LOCK_MAX_LIVE_TIME). */
-const BELIEVED_MS = 30_000
-/** How long the broker keeps it (RebalanceLockManager.REBALANCE_LOCK_MAX_LIVE_TIME). */
+/** How long the client trusts a lock (ProcessQueue.REBALANCE_LOCK_MAX_LIVE_TIME). */
+const TRUSTED_MS = 30_000
+/** The broker's lease (RebalanceLockManager.REBALANCE_LOCK_MAX_LIVE_TIME). */
 const LEASE_MS = 60_000
 
 export class QueueLocks {
   readonly #deps: QueueLocksDeps
   readonly #clock: Clock
   readonly #locks = new Map<string, Lock>()
-  /** Locks that are asked for. */
-  readonly #taking = new Set<Promise<unknown>>()
+  /** Lock requests in flight. */
+  readonly #acquiring = new Set<Promise<unknown>>()
   #isRenewing = false
 
   constructor(deps: QueueLocksDeps) {
@@ -58,81 +57,81 @@ export class QueueLocks {
     this.#clock = deps.core.options.clock
   }
 
-  /** False: another member holds it. Errors: those of `ClientCore.callLeader`. */
-  async take(queue: MessageQueue): Promise<boolean> {
-    const taking = this.#take(queue)
-    this.#taking.add(taking)
+  /** Acquires a lock; returns false if another member holds it. Throws the errors of `ClientCore.callLeader`. */
+  async acquire(queue: MessageQueue): Promise<boolean> {
+    const acquiring = this.#acquire(queue)
+    this.#acquiring.add(acquiring)
     try {
-      return await taking
+      return await acquiring
     } finally {
-      this.#taking.delete(taking)
+      this.#acquiring.delete(acquiring)
     }
   }
 
-  /** Whether its messages may be handled now. */
+  /** Whether the lock is still valid locally. */
   isHeld(queue: MessageQueue): boolean {
     const lock = this.#locks.get(queueKey(queue))
-    if (lock === undefined || this.#clock.monotonicMs() - lock.asked.monotonicMs >= BELIEVED_MS) return false
-    if (this.#clock.nowMs() - lock.asked.wallMs < BELIEVED_MS) return true
+    if (lock === undefined || this.#clock.monotonicMs() - lock.requestedAt.monotonicMs >= TRUSTED_MS) return false
+    if (this.#clock.nowMs() - lock.requestedAt.wallMs < TRUSTED_MS) return true
     this.#renewSoon()
     return false
   }
 
-  /** When the lock was asked for last, by the wall clock; 0: never. */
+  /** Wall-clock time of the last successful lock request; 0 if the lock is not held. */
   lastLockMs(queue: MessageQueue): number {
-    return this.#locks.get(queueKey(queue))?.asked.wallMs ?? 0
+    return this.#locks.get(queueKey(queue))?.requestedAt.wallMs ?? 0
   }
 
-  /** Never rejects: what could not be renewed lapses, and is tried again. */
+  /** Renews all locks. Never rejects; failures are retried at the next renewal. */
   async renew(): Promise<void> {
     await Promise.all([...this.#byBroker([...this.#locks.values()])].map((locks) => this.#renewAt(locks)))
   }
 
-  /** Lets other members have it at once. Never rejects: what the broker does not hear of is free when its lease is over. */
-  async free(queues: readonly MessageQueue[]): Promise<void> {
+  /** Releases locks. Never rejects; if the request fails, the lease expires instead. */
+  async release(queues: readonly MessageQueue[]): Promise<void> {
     const held = queues.flatMap((queue) => this.#locks.get(queueKey(queue)) ?? [])
     for (const { queue } of held) this.#locks.delete(queueKey(queue))
     await Promise.all([...this.#byBroker(held)].map((locks) => this.#unlock(locks.map(({ queue }) => queue))))
   }
 
-  /** Those that are asked for, too: an answer that comes when nobody wants the queue any more would keep it for a minute. */
-  async freeAll(): Promise<void> {
-    await Promise.allSettled(this.#taking)
-    await this.free([...this.#locks.values()].map(({ queue }) => queue))
+  /** Waits for pending acquisitions first; a lock granted afterwards would block its queue for a full lease. */
+  async releaseAll(): Promise<void> {
+    await Promise.allSettled(this.#acquiring)
+    await this.release([...this.#locks.values()].map(({ queue }) => queue))
   }
 
-  /** Renewals are timed by a clock that stood: the next one may be far. */
+  /** Renews immediately after a suspend, which also delays the renewal timer. */
   #renewSoon(): void {
     if (this.#isRenewing) return
     this.#isRenewing = true
     void this.renew().finally(() => (this.#isRenewing = false))
   }
 
-  async #take(queue: MessageQueue): Promise<boolean> {
-    const asked = this.#now()
+  async #acquire(queue: MessageQueue): Promise<boolean> {
+    const requestedAt = this.#now()
     if (!(await this.#lock([queue])).has(queueKey(queue))) return false
-    this.#locks.set(queueKey(queue), { queue, asked })
+    this.#locks.set(queueKey(queue), { queue, requestedAt })
     return true
   }
 
   async #renewAt(locks: readonly Lock[]): Promise<void> {
-    const asked = this.#now()
+    const requestedAt = this.#now()
     let held: ReadonlySet<string>
     try {
       held = await this.#lock(locks.map(({ queue }) => queue))
     } catch (error) {
-      this.#deps.core.options.log.debug({ error: errorMessage(error) }, 'locks of queues could not be renewed')
+      this.#deps.core.options.log.debug({ error: errorMessage(error) }, 'failed to renew queue locks')
       return
     }
     for (const lock of locks) {
       const key = queueKey(lock.queue)
       if (this.#locks.get(key) !== lock) continue
-      // The broker may have given it away and got it back: then its answer tells nothing of the place.
-      const { monotonicMs, wallMs } = lock.asked
-      const wasOver = Math.max(asked.monotonicMs - monotonicMs, asked.wallMs - wallMs) >= LEASE_MS
-      if (held.has(key) && !wasOver) {
+      // After the lease expires, another member may have held the lock, even if this renewal succeeds.
+      const { monotonicMs, wallMs } = lock.requestedAt
+      const hadExpired = Math.max(requestedAt.monotonicMs - monotonicMs, requestedAt.wallMs - wallMs) >= LEASE_MS
+      if (held.has(key) && !hadExpired) {
         const hadLapsed = !this.isHeld(lock.queue)
-        lock.asked = asked
+        lock.requestedAt = requestedAt
         if (hadLapsed) this.#deps.onRegained(lock.queue)
         continue
       }
@@ -142,18 +141,18 @@ export class QueueLocks {
     }
   }
 
-  /** Queues of one broker group. Resolves with the keys of those that this client holds then. */
+  /** Locks queues of one broker group and returns the keys of those acquired. */
   async #lock(queues: readonly MessageQueue[]): Promise<ReadonlySet<string>> {
     const [queue] = queues
     if (queue === undefined) return new Set()
     const request = { code: RequestCode.LOCK_BATCH_MQ, body: this.#body(queues) }
     const { core, timeoutMs } = this.#deps
-    const answer = await core.callLeader(
+    const response = await core.callLeader(
       queue,
       async (address, options) => succeeded(await core.invoke(address, request, options)),
       { timeoutMs, signal: core.closing },
     )
-    return new Set(LockBatchResponseBody.decode(answer.body).lockOKMQSet.map(queueKey))
+    return new Set(LockBatchResponseBody.decode(response.body).lockOKMQSet.map(queueKey))
   }
 
   async #unlock(queues: readonly MessageQueue[]): Promise<void> {
@@ -168,7 +167,7 @@ export class QueueLocks {
         { timeoutMs },
       )
     } catch (error) {
-      core.options.log.debug({ queue, error: errorMessage(error) }, 'a queue could not be unlocked')
+      core.options.log.debug({ queue, error: errorMessage(error) }, 'failed to unlock a queue')
     }
   }
 
@@ -191,7 +190,7 @@ export class QueueLocks {
     return groups.values()
   }
 
-  #now(): Moment {
+  #now(): Timestamp {
     return { monotonicMs: this.#clock.monotonicMs(), wallMs: this.#clock.nowMs() }
   }
 }

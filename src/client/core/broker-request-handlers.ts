@@ -1,18 +1,16 @@
 /**
- * What brokers ask of every consumer, however it gets its messages (RocketMQ ClientRemotingProcessor): the group changed (40),
- * how are you (307), handle this message now (309).
+ * Handles the broker requests common to all consumers: NOTIFY_CONSUMER_IDS_CHANGED, GET_CONSUMER_RUNNING_INFO and
+ * CONSUME_MESSAGE_DIRECTLY (RocketMQ ClientRemotingProcessor).
  */
 import type { Clock } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
+import { toJson } from '../../net/json-dialect.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import { boolean, defineHeader, EmptyHeader, string } from '../../remoting/header.ts'
-import { toJson } from '../../net/json-dialect.ts'
-import { route } from '../../remoting/route.ts'
-import type { Reply, Route } from '../../remoting/route.ts'
-import { receivedMessages } from './received-message.ts'
-import type { ReceivedMessage } from './received-message.ts'
+import { route, type Reply, type Route } from '../../remoting/route.ts'
 import type { MessageQueue } from './message-queue.ts'
 import type { Namespace } from './namespace.ts'
+import { receivedMessages, type ReceivedMessage } from './received-message.ts'
 import type { SubscriptionData } from './subscription.ts'
 import type { ConsumerRates } from './topic-rates.ts'
 
@@ -27,21 +25,21 @@ export interface BrokerRequestHandlers {
   }
   readonly startMs: number
   readonly rates: ConsumerRates
-  /** ProcessQueueInfo of each queue that it pulls, by MessageQueue. */
+  /** MessageQueue and ProcessQueueInfo of each pulled queue. */
   pulled(): readonly (readonly [queue: object, info: object])[]
   popped(): readonly PoppedQueue[]
   subscriptions(): readonly SubscriptionData[]
-  /** The leader at `address` says that the group changed, or that it leads now. */
-  noticed(address: string): void
+  /** Called when the leader at `address` announces a membership change or its own election. */
+  onGroupChanged(address: string): void
   handleDirectly(message: ReceivedMessage): Promise<void>
 }
 
-/** A queue that it pops, or all of a broker. */
+/** A popped queue, or all queues of a broker. */
 export interface PoppedQueue {
   readonly queue: MessageQueue
-  readonly unanswered: number
+  readonly unacknowledged: number
   readonly isDropped: boolean
-  /** Monotonic. */
+  /** Monotonic time. */
   readonly lastPopMs: number
 }
 
@@ -56,14 +54,14 @@ const directHeader = defineHeader({
   brokerName: string.optional(),
 })
 
-export function askedConsumer(asked: BrokerRequestHandlers): Route<unknown>[] {
-  const own = asked.member.group
+export function brokerRequestRoutes(handlers: BrokerRequestHandlers): Route<unknown>[] {
+  const ownGroup = handlers.member.group
   return [
     route({
       code: RequestCode.NOTIFY_CONSUMER_IDS_CHANGED,
       request: EmptyHeader,
       handle(_header, call) {
-        asked.noticed(call.connection.remoteAddress)
+        handlers.onGroupChanged(call.connection.remoteAddress)
         return { code: ResponseCode.SUCCESS }
       },
     }),
@@ -71,36 +69,36 @@ export function askedConsumer(asked: BrokerRequestHandlers): Route<unknown>[] {
       code: RequestCode.GET_CONSUMER_RUNNING_INFO,
       request: runningHeader,
       handle({ consumerGroup }) {
-        if (consumerGroup !== own) return noSuchGroup(consumerGroup)
-        return { code: ResponseCode.SUCCESS, body: Buffer.from(runningInfo(asked)) }
+        if (consumerGroup !== ownGroup) return noSuchGroup(consumerGroup)
+        return { code: ResponseCode.SUCCESS, body: Buffer.from(runningInfo(handlers)) }
       },
     }),
     route({
       code: RequestCode.CONSUME_MESSAGE_DIRECTLY,
       request: directHeader,
       async handle({ consumerGroup, brokerName }, call) {
-        if (consumerGroup !== own) return noSuchGroup(consumerGroup)
-        return consumeDirectly(asked, call.body, brokerName ?? '')
+        if (consumerGroup !== ownGroup) return noSuchGroup(consumerGroup)
+        return consumeDirectly(handlers, call.body, brokerName ?? '')
       },
     }),
   ]
 }
 
-/** Of a group that is not this consumer's. */
+/** The response to a request addressed to another group. */
 export function noSuchGroup(group: string): Reply {
   return { code: ResponseCode.SYSTEM_ERROR, remark: `The Consumer Group <${group}> not exist in this consumer` }
 }
 
-/** ConsumeMessageDirectlyResult. */
-async function consumeDirectly(asked: BrokerRequestHandlers, body: Buffer, brokerName: string): Promise<Reply> {
-  const { clock, ordered, namespace } = asked.member
+/** Responds with a ConsumeMessageDirectlyResult. */
+async function consumeDirectly(handlers: BrokerRequestHandlers, body: Buffer, brokerName: string): Promise<Reply> {
+  const { clock, ordered, namespace } = handlers.member
   const startMs = clock.nowMs()
   let consumeResult = 'CR_SUCCESS'
   let remark: string | null = null
   try {
     const [message] = receivedMessages(body, { brokerName, namespace }, true)
     if (message === undefined) return { code: ResponseCode.SYSTEM_ERROR, remark: 'the request has no message' }
-    await asked.handleDirectly(message)
+    await handlers.handleDirectly(message)
   } catch (error) {
     consumeResult = 'CR_THROW_EXCEPTION'
     remark = errorMessage(error)
@@ -110,39 +108,39 @@ async function consumeDirectly(asked: BrokerRequestHandlers, body: Buffer, broke
   return { code: ResponseCode.SUCCESS, body: Buffer.from(JSON.stringify(result)) }
 }
 
-/** ConsumerRunningInfo, whose mqTable has objects for keys. */
-function runningInfo(asked: BrokerRequestHandlers): string {
-  const { namesrv, ordered, consumeType, clock } = asked.member
+/** Serializes a ConsumerRunningInfo, whose `mqTable` has object keys. */
+function runningInfo(handlers: BrokerRequestHandlers): string {
+  const { namesrv, ordered, consumeType, clock } = handlers.member
   const properties = {
     PROP_NAMESERVER_ADDR: `${namesrv.join(';')};`,
     PROP_CONSUME_TYPE: consumeType,
     PROP_CONSUME_ORDERLY: String(ordered),
     PROP_CLIENT_VERSION: 'V5_3_3',
-    PROP_CONSUMER_START_TIMESTAMP: String(Math.round(asked.startMs)),
+    PROP_CONSUMER_START_TIMESTAMP: String(Math.round(handlers.startMs)),
   }
-  const subscriptions = asked.subscriptions()
+  const subscriptions = handlers.subscriptions()
   return toJson({
     jstack: null,
-    mqPopTable: new Map(asked.popped().map((popped) => [keyOf(popped.queue), popQueueInfo(popped, clock)])),
-    mqTable: new Map(asked.pulled()),
+    mqPopTable: new Map(handlers.popped().map((popped) => [keyOf(popped.queue), popQueueInfo(popped, clock)])),
+    mqTable: new Map(handlers.pulled()),
     properties,
-    statusTable: asked.rates.status(subscriptions.map(({ topic }) => topic)),
+    statusTable: handlers.rates.status(subscriptions.map(({ topic }) => topic)),
     subscriptionSet: subscriptions,
     userConsumerInfo: {},
   })
 }
 
 /** PopProcessQueueInfo. */
-function popQueueInfo({ unanswered, isDropped, lastPopMs }: PoppedQueue, clock: Clock): object {
-  return { waitAckCount: unanswered, droped: isDropped, lastPopTimestamp: wallMs(clock, lastPopMs) }
+function popQueueInfo({ unacknowledged, isDropped, lastPopMs }: PoppedQueue, clock: Clock): object {
+  return { waitAckCount: unacknowledged, droped: isDropped, lastPopTimestamp: wallMs(clock, lastPopMs) }
 }
 
-/** A queue as the key of a map: its members in the order of Java's. */
+/** A queue as a map key, with fields in Java's order. */
 export function keyOf({ topic, brokerName, queueId }: MessageQueue): object {
   return { brokerName, queueId, topic }
 }
 
-/** What a monotonic time was by the wall clock. */
+/** Converts monotonic time to wall-clock time. */
 export function wallMs(clock: Clock, monotonicMs: number): number {
   return Math.round(clock.nowMs() - (clock.monotonicMs() - monotonicMs))
 }

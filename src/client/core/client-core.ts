@@ -1,7 +1,7 @@
 /**
- * What producers, consumers and the admin client share: connections, name servers, routes, heartbeats. Knows nothing of
- * messages.
+ * Infrastructure shared by producers, consumers and the admin client: connections, name servers, routes and heartbeats.
  */
+import { LanguageCode } from '../../lib/client-versions.ts'
 import { sleep, type Timer } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
@@ -15,57 +15,56 @@ import {
   queryRoute,
   succeeded,
   unregister,
-  type GroupNews,
+  type GroupStatus,
   type HeartbeatData,
   type Invoke,
   type InvokeOptions,
   type Request,
   type Unregistration,
-} from './broker-api.ts'
+} from './broker-client.ts'
 import { credentialsOf } from './credentials.ts'
 import { channels, type RouteEvent } from './diagnostics.ts'
-import { abortedError, clientErrors, isElsewhere, ownError } from './errors.ts'
+import { abortedError, clientErrors, shouldReroute, toClientError } from './errors.ts'
+import type { FailureReporterDeps } from './failure-reporter.ts'
 import { newClientId, type Identity } from './identity.ts'
 import { parseBody } from './java-json.ts'
 import { NamesrvSelector } from './namesrv-selector.ts'
 import type { ResolvedClientOptions } from './options.ts'
 import { RouteCache } from './route-cache.ts'
 import { RouteRefresher } from './route-refresher.ts'
-import { controllerForMany } from './signals.ts'
+import { sharedController } from './signals.ts'
 import { LEADER_ID, leaderOf, parseBrokerGroups, type TopicRoute } from './topic-route.ts'
-import type { FailureReporterDeps } from './failure-reporter.ts'
-import { LanguageCode } from '../../lib/client-versions.ts'
 
 export interface ClientCoreDeps {
   readonly options: ResolvedClientOptions
-  /** Answers to what servers ask of this client. */
+  /** Handlers for requests from brokers. */
   readonly routes?: readonly Route<unknown>[]
-  /** What the heartbeats say; undefined: there is nothing to say. */
+  /** Builds the heartbeat payload. Undefined disables heartbeats. */
   readonly heartbeatData?: (clientId: string) => HeartbeatData | undefined
-  /** Whether followers get heartbeats too, as consumers give them: they may serve pulls. */
-  readonly isFollowerTold?: boolean
+  /** Whether to send heartbeats to followers too. Consumers do, because followers may serve pulls. */
+  readonly heartbeatsFollowers?: boolean
   readonly onConnectionLost?: (address: string) => void
-  /** A broker answered a heartbeat. */
-  readonly onHeartbeat?: (address: string, news: GroupNews) => void
+  /** Called with each heartbeat response. */
+  readonly onHeartbeat?: (address: string, status: GroupStatus) => void
 }
 
 export type BrokerCall<T> = (address: string, options: InvokeOptions) => Promise<T>
 
 export interface LeaderCallOptions {
-  /** All attempts together. */
+  /** Total timeout across all attempts. */
   readonly timeoutMs: number
   readonly signal?: AbortSignal | undefined
-  /** Whether a slave may answer while its master is away, by what it has. */
+  /** Whether a slave may serve the request while its master is down. */
   readonly isRead?: boolean
 }
 
 const ROUTE_BACK_OFF_MS = { first: 25, longest: 150 }
-/** Requests written to one connection that its broker has not taken: what it takes in a fraction of an attempt's time. */
+/** Limit on unsent request bytes per connection, sized to drain in a fraction of the attempt timeout. */
 const OUTGOING_BYTES = 8 * 1024 * 1024
-/** Addresses of lost connections kept at most. */
+/** Maximum number of lost connections to remember. */
 const LOST_MAX = 1_024
-/** Every so many queries without news another name server is asked: this one may be cut off from the brokers. */
-const NAMESRV_TURNS = 3
+/** Switch name servers after this many unchanged results, in case the current one is partitioned from the brokers. */
+const NAMESRV_ROTATE_EVERY = 3
 
 export class ClientCore {
   readonly options: ResolvedClientOptions
@@ -73,21 +72,23 @@ export class ClientCore {
   readonly clientId: string
   readonly routes: RouteCache
   readonly remoting: RemotingClient
-  /** For what ails all queues of a broker at once: it is warned of once a minute, and not for each queue. */
-  readonly queueTroubles: FailureReporterDeps
+  /**
+   * Rate-limited reporting for failures that affect all queues of a broker: one warning per minute, not one per queue.
+   */
+  readonly queueFailures: FailureReporterDeps
   readonly #deps: ClientCoreDeps
-  readonly #closing = controllerForMany()
+  readonly #closing = sharedController()
   readonly #timers: Timer[] = []
-  readonly #rounds: RouteRefresher
-  readonly #introduced = new WeakSet<Connection>()
-  /** Brokers whose connection broke. */
+  readonly #refresher: RouteRefresher
+  readonly #registered = new WeakSet<Connection>()
+  /** Addresses of brokers whose connection was lost. */
   readonly #lost = new Set<string>()
   readonly #namesrv: NamesrvSelector
-  /** Brokers that a heartbeat is on its way to; true: they are told again behind it, of what changed meanwhile. */
-  readonly #telling = new Map<string, boolean>()
-  #alive: Timer | undefined
-  /** A heartbeat behind the goodbye would have brokers count this client in for two minutes more. */
-  #hasLeft = false
+  /** Address → whether another heartbeat must follow the one in flight. */
+  readonly #heartbeatsInFlight = new Map<string, boolean>()
+  #keepAlive: Timer | undefined
+  /** Suppresses heartbeats after unregistering, which would register the client for another two minutes. */
+  #isUnregistered = false
 
   constructor(deps: ClientCoreDeps) {
     const { options } = deps
@@ -108,95 +109,101 @@ export class ClientCore {
       limits: { invocationsMax: 1_000_000, outgoingBytesRequestMax: OUTGOING_BYTES },
       onConnection: (connection, address) => this.#watch(connection, address),
     })
-    const rare = new RateLimitedLogger({ clock, log })
-    const ofQueues: FailureReporterDeps['log'] = {
-      debug: (about, text) => log.debug(about, text),
-      warn: (about, text) => rare.warn(about, text),
+    const rateLimited = new RateLimitedLogger({ clock, log })
+    const queueLog: FailureReporterDeps['log'] = {
+      debug: (fields, text) => log.debug(fields, text),
+      warn: (fields, text) => rateLimited.warn(fields, text),
     }
-    this.queueTroubles = { clock, log: ofQueues }
+    this.queueFailures = { clock, log: queueLog }
     this.routes = new RouteCache({
       clock,
       backOffMs: ROUTE_BACK_OFF_MS,
       maxTopics: options.maxTopics,
-      query: (topic, fruitless) => this.#queryRoute(topic, fruitless),
+      query: (topic, unchangedCount) => this.#queryRoute(topic, unchangedCount),
     })
     this.routes.onChange((route) => this.#routeChanged(route))
-    this.#rounds = new RouteRefresher({ routes: this.routes, log })
+    this.#refresher = new RouteRefresher({ routes: this.routes, log })
   }
 
-  /** Fires when `close` begins. */
+  /** Aborted when `close` is called. */
   get closing(): AbortSignal {
     return this.#closing.signal
   }
 
   start(): void {
     const { clock, heartbeatIntervalMs, routeRefreshMs } = this.options
-    this.#alive = clock.keepAlive()
+    this.#keepAlive = clock.keepAlive()
     this.#timers.push(
       clock.every(heartbeatIntervalMs, () => this.heartbeatAll()),
-      clock.every(routeRefreshMs, () => this.#rounds.begin()),
+      clock.every(routeRefreshMs, () => this.#refresher.begin()),
     )
   }
 
-  /** Cuts all connections; what waits for an answer fails. */
+  /** Closes all connections. Pending requests fail. */
   close(): void {
     if (this.#closing.signal.aborted) return
     this.#closing.abort(clientErrors.create('CLIENT_CLOSED', 'the client is closed'))
     for (const timer of this.#timers) timer.cancel()
-    this.#rounds.close()
+    this.#refresher.close()
     this.remoting.close()
-    this.#alive?.cancel()
+    this.#keepAlive?.cancel()
   }
 
-  /** One request to one address. */
+  /** Sends one request to one address. */
   readonly invoke: Invoke = async (address: string, request: Request, options?: InvokeOptions) => {
     const { timeoutMs = this.options.requestTimeoutMs, signal } = options ?? {}
     if (signal?.aborted === true) throw abortedError(signal)
-    const answer = this.remoting.invoke(address, { language: LanguageCode.OTHER, ...request }, timeoutMs)
+    const response = this.remoting.invoke(address, { language: LanguageCode.OTHER, ...request }, timeoutMs)
     try {
-      return await (signal === undefined ? answer : unlessAborted(answer, signal))
+      return await (signal === undefined ? response : unlessAborted(response, signal))
     } catch (error) {
-      if (errorCode(error) === 'REMOTING_TIMEOUT') this.#leaveSilent(address, request, timeoutMs)
-      throw ownError(error)
+      if (errorCode(error) === 'REMOTING_TIMEOUT') this.#onTimeout(address, request, timeoutMs)
+      throw toClientError(error)
     }
   }
 
   /**
-   * An answer of a broker is overdue, and nothing came by its connection for long, maybe as nothing was asked. One that is slow
-   * answers a heartbeat all the same, and keeps what is on its way: that would be sent twice. By whom none is answered is left.
+   * Probes an idle connection with a heartbeat after a request timeout. A slow broker responds and keeps its
+   * connection, which avoids resending in-flight requests; an unresponsive one is disconnected.
    */
-  askSilent(address: string): void {
-    if (this.remoting.isSilent(address)) void this.#tellNews(address)
+  probeIfSilent(address: string): void {
+    if (this.remoting.isSilent(address)) void this.#queueHeartbeat(address)
   }
 
-  #leaveSilent(address: string, { code }: Request, timeoutMs: number): void {
-    // Name servers hold no request: one that did not answer in time says nothing.
+  #onTimeout(address: string, { code }: Request, timeoutMs: number): void {
+    // Name servers never long-poll, so a timeout means that the server is unresponsive.
     if (this.options.namesrv.includes(address)) this.remoting.leaveSilent(address, timeoutMs)
-    else if (code !== RequestCode.HEART_BEAT && this.#deps.heartbeatData !== undefined) this.askSilent(address)
+    else if (code !== RequestCode.HEART_BEAT && this.#deps.heartbeatData !== undefined) this.probeIfSilent(address)
     else this.remoting.leaveSilent(address)
   }
 
-  /** Tells a server something that needs no answer. Best effort. */
-  tell(address: string, request: Request): void {
+  /** Sends a one-way request. Best effort. */
+  invokeOneway(address: string, request: Request): void {
     this.remoting.invokeOneway(address, { language: LanguageCode.OTHER, ...request }).catch((error: unknown) => {
-      this.options.log.debug({ address, error: errorMessage(error) }, 'a one-way request could not be sent')
+      this.options.log.debug({ address, error: errorMessage(error) }, 'failed to send a one-way request')
     })
   }
 
-  /** One request to whichever name server answers. Errors: `CLIENT_NO_NAMESRV`. */
+  /**
+   * Sends a request to the first reachable name server.
+   * @throws `CLIENT_NO_NAMESRV`
+   */
   async invokeNamesrv(request: Request, options?: InvokeOptions): Promise<RemotingCommand> {
     return this.#namesrv.any((address, timeoutMs) => this.invoke(address, request, { ...options, timeoutMs }))
   }
 
-  /** Whether a name server knows the leader of any broker group. Errors: `CLIENT_NO_NAMESRV`, `CLIENT_REFUSED`. */
-  async isAnyoneLeading(): Promise<boolean> {
+  /**
+   * Whether any broker group has a registered leader.
+   * @throws `CLIENT_NO_NAMESRV`, `CLIENT_REJECTED`
+   */
+  async hasAnyLeader(): Promise<boolean> {
     const { body } = succeeded(await this.invokeNamesrv({ code: RequestCode.GET_BROKER_CLUSTER_INFO }))
     return parseBrokerGroups(parseBody(body)).some((group) => leaderOf(group) !== undefined)
   }
 
   /**
-   * Calls the leader of a broker group, following leadership: on a lost connection, a silent or a deposed leader the route
-   * is asked for again and the call repeated until `timeoutMs` is over. For requests that may be made twice.
+   * Calls the leader of a broker group. After a connection failure, timeout or "not leader" response, refreshes the
+   * route and retries until `timeoutMs` expires. The request must be safe to repeat.
    */
   async callLeader<T>(
     at: { readonly topic: string; readonly brokerName: string },
@@ -205,22 +212,22 @@ export class ClientCore {
   ): Promise<T> {
     const { clock } = this.options
     const deadlineMs = clock.monotonicMs() + timeoutMs
-    let failure: unknown = clientErrors.create('CLIENT_NO_LEADER', `${at.brokerName} has no leader now`)
-    const whereNow = (): string | undefined =>
+    let failure: unknown = clientErrors.create('CLIENT_NO_LEADER', `${at.brokerName} has no leader`)
+    const currentAddress = (): string | undefined =>
       isRead ? this.routes.reader(at.brokerName) : this.routes.leader(at.brokerName)
-    if (whereNow() === undefined) await this.#tryRefresh(at.topic)
+    if (currentAddress() === undefined) await this.#tryRefresh(at.topic)
     for (;;) {
       if (this.closing.aborted) throw clientErrors.create('CLIENT_CLOSED', 'the client is closed')
       if (signal?.aborted === true) throw abortedError(signal)
-      const leftMs = deadlineMs - clock.monotonicMs()
-      if (leftMs <= 0) throw failure
-      const address = whereNow()
+      const remainingMs = deadlineMs - clock.monotonicMs()
+      if (remainingMs <= 0) throw failure
+      const address = currentAddress()
       if (address !== undefined) {
         try {
-          const attemptMs = Math.min(leftMs, this.options.requestTimeoutMs)
+          const attemptMs = Math.min(remainingMs, this.options.requestTimeoutMs)
           return await call(address, { timeoutMs: attemptMs, signal })
         } catch (error) {
-          if (!isElsewhere(error)) throw error
+          if (!shouldReroute(error)) throw error
           failure = error
           this.routes.suspect(address)
         }
@@ -229,57 +236,60 @@ export class ClientCore {
     }
   }
 
-  /** A heartbeat to every broker of every route: leaders always, followers if this client is told to. */
+  /** Sends a heartbeat to every known leader and, if configured, to followers. */
   heartbeatAll(): void {
     for (const group of this.routes.brokers()) {
       for (const [brokerId, address] of group.addresses) {
-        if (brokerId === LEADER_ID || this.#deps.isFollowerTold === true) void this.#tellNews(address)
+        if (brokerId === LEADER_ID || this.#deps.heartbeatsFollowers === true) void this.#queueHeartbeat(address)
       }
     }
   }
 
-  /** One at a time: the routes of all topics change together, and each heartbeat of a consumer has all that it subscribes to. */
-  async #tellNews(address: string): Promise<void> {
-    const isUnderWay = this.#telling.has(address)
-    this.#telling.set(address, isUnderWay)
-    if (isUnderWay) return
+  /**
+   * Coalesces heartbeats per broker: routes of many topics change together, and each heartbeat carries every
+   * subscription.
+   */
+  async #queueHeartbeat(address: string): Promise<void> {
+    const isInFlight = this.#heartbeatsInFlight.has(address)
+    this.#heartbeatsInFlight.set(address, isInFlight)
+    if (isInFlight) return
     do {
-      this.#telling.set(address, false)
+      this.#heartbeatsInFlight.set(address, false)
       await this.heartbeatTo(address)
-    } while (this.#telling.get(address) === true)
-    this.#telling.delete(address)
+    } while (this.#heartbeatsInFlight.get(address) === true)
+    this.#heartbeatsInFlight.delete(address)
   }
 
   /**
-   * Tells the leaders of a topic's brokers of this client, for what they send it by themselves. Resolves when one has heard it: the
-   * others hear it before whatever is sent to them next, and to wait for one that is away would take seconds.
+   * Registers with the leaders of a route, so that they can push requests to this client. Resolves on the first success
+   * to avoid waiting for an unavailable broker; the others receive the heartbeat before any later request.
    */
-  async introduce(route: TopicRoute | undefined): Promise<void> {
-    const heard = [...(route?.brokers.values() ?? [])].map(async ({ brokerName }) => {
+  async register(route: TopicRoute | undefined): Promise<void> {
+    const registrations = [...(route?.brokers.values() ?? [])].map(async ({ brokerName }) => {
       if (await this.heartbeatOnce(this.routes.leader(brokerName) ?? '')) return
-      throw clientErrors.create('CLIENT_NO_LEADER', `${brokerName} has not heard of this client`)
+      throw clientErrors.create('CLIENT_NO_LEADER', `failed to register with ${brokerName}`)
     })
-    await Promise.any(heard).catch(() => undefined)
+    await Promise.any(registrations).catch(() => undefined)
   }
 
-  /** As `heartbeatTo`, unless this connection to it had one. */
+  /** Sends a heartbeat unless one has already succeeded on the current connection. */
   async heartbeatOnce(address: string): Promise<boolean> {
     const connection = this.remoting.existing(address)
-    if (connection !== undefined && this.#introduced.has(connection)) return true
+    if (connection !== undefined && this.#registered.has(connection)) return true
     if (!(await this.heartbeatTo(address))) return false
-    const made = this.remoting.existing(address)
-    if (made !== undefined) this.#introduced.add(made)
+    const current = this.remoting.existing(address)
+    if (current !== undefined) this.#registered.add(current)
     return true
   }
 
-  /** Resolves when the broker has it, or has not: heartbeats are best effort. */
+  /** Sends a heartbeat and returns whether it succeeded. Never rejects. */
   async heartbeatTo(address: string): Promise<boolean> {
     const data = this.#deps.heartbeatData?.(this.clientId)
-    if (data === undefined || this.#hasLeft || this.closing.aborted) return false
+    if (data === undefined || this.#isUnregistered || this.closing.aborted) return false
     try {
-      const news = await heartbeat(this.invoke, address, data)
-      // Asked for by itself: where nobody listens, an argument of the call would never be.
-      this.#deps.onHeartbeat?.(address, news)
+      const status = await heartbeat(this.invoke, address, data)
+      // The request is a separate statement because `?.()` skips evaluating its arguments.
+      this.#deps.onHeartbeat?.(address, status)
       return true
     } catch (error) {
       this.options.log.debug({ address, error: errorMessage(error) }, 'heartbeat failed')
@@ -287,15 +297,17 @@ export class ClientCore {
     }
   }
 
-  /** Says goodbye to every broker this client is connected to, for good. Best effort. */
-  async unregisterAll(who: Omit<Unregistration, 'clientId'>): Promise<void> {
-    this.#hasLeft = true
+  /** Unregisters from every connected broker and stops heartbeats permanently. Best effort. */
+  async unregisterAll(groups: Omit<Unregistration, 'clientId'>): Promise<void> {
+    this.#isUnregistered = true
     const addresses = this.routes
       .brokers()
       .flatMap((group) => [...group.addresses.values()])
       .filter((address) => this.remoting.existing(address) !== undefined)
     await Promise.allSettled(
-      [...new Set(addresses)].map((address) => unregister(this.invoke, address, { ...who, clientId: this.clientId })),
+      [...new Set(addresses)].map((address) =>
+        unregister(this.invoke, address, { ...groups, clientId: this.clientId }),
+      ),
     )
   }
 
@@ -308,10 +320,10 @@ export class ClientCore {
     }
   }
 
-  async #queryRoute(topic: string, fruitless: number): Promise<TopicRoute | undefined> {
-    if (fruitless % NAMESRV_TURNS === NAMESRV_TURNS - 1) this.#namesrv.turn()
-    // A name server that was started a moment ago knows no topic yet: "does not exist" is true when all say so.
-    return this.#namesrv.knowing((address, timeoutMs) => queryRoute(this.invoke, address, topic, { timeoutMs }))
+  async #queryRoute(topic: string, unchangedCount: number): Promise<TopicRoute | undefined> {
+    if (unchangedCount % NAMESRV_ROTATE_EVERY === NAMESRV_ROTATE_EVERY - 1) this.#namesrv.rotate()
+    // A name server that has just started has no routes, so a topic is missing only if it is missing on all of them.
+    return this.#namesrv.firstDefined((address, timeoutMs) => queryRoute(this.invoke, address, topic, { timeoutMs }))
   }
 
   #routeChanged(route: TopicRoute): void {
@@ -326,13 +338,13 @@ export class ClientCore {
   }
 
   /**
-   * A broker forgets a client with its connection, and its group shares out what it held. Whoever is back says so at once: it
-   * would go on with queues that others have until its next heartbeat.
+   * A broker unregisters a client when its connection closes, and the group reassigns its queues. Register again on
+   * reconnect, or the client would keep consuming those queues until its next heartbeat.
    */
   #watch(connection: Connection, address: string): void {
     if (this.#lost.delete(address)) void this.heartbeatOnce(address)
     connection.onClose(() => {
-      // A name server has no queues: whoever asks it next dials anew.
+      // Name server connections carry no state and are reopened on demand.
       if (this.closing.aborted || this.options.namesrv.includes(address)) return
       if (this.#lost.size >= LOST_MAX) this.#lost.clear()
       this.#lost.add(address)

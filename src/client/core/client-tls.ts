@@ -1,72 +1,74 @@
-/** The client's side of TLS: whom it believes, and what it shows. */
+/** Client-side TLS configuration. */
+import * as z from 'zod/mini'
 import type { Clock } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
-import { knownKeys, shapeFault } from '../../lib/known-keys.ts'
 import type { Log } from '../../lib/log.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
-import { nodeSockets } from '../../net/sockets.ts'
-import type { Sockets } from '../../net/sockets.ts'
+import { nodeSockets, type Sockets } from '../../net/sockets.ts'
 import { diallingByTls, fixedContext } from '../../net/tls/dialer.ts'
 import { certificateOf, reasonOf } from '../../net/tls/pem.ts'
 import { clientErrors } from './errors.ts'
+import { boolean, parseOptions, string, withDefault, type Fields } from './validation.ts'
 
-/** Names and meanings are those of Node's `tls.connect`; certificates and keys are PEM texts, not paths. */
+/** TLS options, named as in Node's `tls.connect`. Certificates and keys are PEM contents, not file paths. */
 export interface ClientTls {
-  /** The authorities that servers have their certificates from. Default: those that Node.js knows. */
+  /** Trusted CA certificates. Default: Node's built-in CAs. */
   readonly ca?: string | Buffer | undefined
-  /** For servers that ask for a certificate, with its key. */
+  /** Client certificate for mutual TLS. Requires `key`. */
   readonly cert?: string | Buffer | undefined
   readonly key?: string | Buffer | undefined
-  /** Of the key, if it is encrypted. */
+  /** Passphrase of an encrypted `key`. */
   readonly passphrase?: string | undefined
   /**
-   * The name that is in the servers' certificates. Default: the host that is dialled, which for brokers is the address that
-   * they register with (`brokerIP1`).
+   * Name to verify in server certificates. Default: the host being connected to, which for brokers is the registered
+   * address (`brokerIP1`).
    */
   readonly servername?: string | undefined
-  /** False: servers are not verified, as by stock Java clients. Default true. */
+  /** If false, server certificates are not verified, as in stock Java clients. Default true. */
   readonly rejectUnauthorized?: boolean | undefined
 }
 
-const keys = knownKeys<ClientTls>({
-  ca: true,
-  cert: true,
-  key: true,
-  passphrase: true,
-  servername: true,
-  rejectUnauthorized: true,
-})
+/** Node validates the contents when it creates the secure context. */
+const pem = z.optional(z.custom<string | Buffer>())
 
-/** A function is asked for each connection; while it throws, or gives what cannot be used, the former is. Errors: `CLIENT_OPTION`. */
+const schema = z.strictObject({
+  ca: pem,
+  cert: pem,
+  key: pem,
+  passphrase: z.optional(string),
+  servername: z.optional(string),
+  rejectUnauthorized: withDefault(boolean, true),
+} satisfies Fields<ClientTls>)
+
+/**
+ * Creates TLS sockets. A function is called for each connection; if it throws or returns invalid options, the previous
+ * ones are used.
+ * @throws `CLIENT_OPTION`
+ */
 export function socketsByTls(
   tls: ClientTls | (() => ClientTls),
-  world: { readonly clock: Clock; readonly log: Log },
+  deps: { readonly clock: Clock; readonly log: Log },
 ): Sockets {
-  if (typeof tls !== 'function') return { ...nodeSockets, connect: diallingAs(tls) }
-  let dial = diallingAs(tls())
-  const warnings = new RateLimitedLogger(world)
+  if (typeof tls !== 'function') return { ...nodeSockets, connect: tlsConnector(tls) }
+  let dial = tlsConnector(tls())
+  const warnings = new RateLimitedLogger(deps)
   return {
     ...nodeSockets,
     connect(place, connected) {
       try {
-        dial = diallingAs(tls())
+        dial = tlsConnector(tls())
       } catch (error) {
-        warnings.warn({ error: errorMessage(error) }, 'what the option tls gives cannot be used: the former is')
+        warnings.warn({ error: errorMessage(error) }, 'failed to reload the tls option; using the previous value')
       }
       return dial(place, connected)
     },
   }
 }
 
-function diallingAs(tls: ClientTls): Sockets['connect'] {
-  const fault = shapeFault(tls, 'tls', keys)
-  if (fault !== undefined) throw clientErrors.create('CLIENT_OPTION', fault)
-  const { ca, cert, key, passphrase, servername, rejectUnauthorized = true } = tls
+function tlsConnector(tls: ClientTls): Sockets['connect'] {
+  const { ca, cert, key, passphrase, servername, rejectUnauthorized } = parseOptions(schema, tls, 'tls', 'tls.')
   if ((cert === undefined) !== (key === undefined)) {
-    throw clientErrors.create('CLIENT_OPTION', 'tls: cert and key are given together, or neither')
-  }
-  if (typeof rejectUnauthorized !== 'boolean') {
-    throw clientErrors.create('CLIENT_OPTION', 'tls: rejectUnauthorized is neither true nor false')
+    throw clientErrors.create('CLIENT_OPTION', 'tls.cert and tls.key must be set together')
   }
   const parts = {
     ...(ca !== undefined && { ca }),
@@ -74,14 +76,14 @@ function diallingAs(tls: ClientTls): Sockets['connect'] {
     ...(key !== undefined && { key }),
     ...(passphrase !== undefined && { passphrase }),
   }
-  const how = { rejectUnauthorized, ...(servername !== undefined && { servername }) }
+  const verification = { rejectUnauthorized, ...(servername !== undefined && { servername }) }
   try {
     if (ca !== undefined) certificateOf(ca)
-    return diallingByTls({ context: fixedContext(parts), how })
+    return diallingByTls({ context: fixedContext(parts), how: verification })
   } catch (error) {
     throw clientErrors.create(
       'CLIENT_OPTION',
-      `tls: ${reasonOf(error)}: certificates and keys are PEM texts, not paths`,
+      `tls: ${reasonOf(error)}; pass certificates and keys as PEM contents, not file paths`,
       error,
     )
   }

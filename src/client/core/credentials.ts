@@ -1,52 +1,55 @@
-/** Whose requests those of a client are: by keys that are given once, or by a function, as they change while the program runs. */
+/** Static and rotating client credentials. */
 import type { Clock } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
-import { clientErrors } from './errors.ts'
 import type { Credentials } from '../../net/signing-key.ts'
+import { optionError } from './validation.ts'
 
-type Said = { readonly [Name in keyof Credentials]?: Credentials[Name] | undefined }
+type PartialCredentials = { readonly [Name in keyof Credentials]?: Credentials[Name] | undefined }
 
-export interface CredentialOptions extends Said {
+export interface CredentialOptions extends PartialCredentials {
   readonly credentials?: (() => Credentials) | undefined
   readonly clock: Clock
   readonly log: Log
 }
 
-/** The function may read a file, and every request asks. */
-const ASK_AGAIN_MS = 1_000
+/** Caches the provider's result, since it may read a file and every request needs credentials. */
+const REFRESH_MS = 1_000
 
-/** Undefined where none are given. Errors: `CLIENT_OPTION` for what is half of them, or is said twice. */
+/**
+ * Returns undefined if no credentials are configured.
+ * @throws `CLIENT_OPTION` if the options are incomplete or conflicting.
+ */
 export function credentialsOf(options: CredentialOptions): Credentials | (() => Credentials) | undefined {
   const { credentials } = options
-  const fixed = checked(options)
+  const fixed = validated(options)
   if (credentials === undefined) return fixed
-  if (typeof credentials !== 'function') throw unfit('credentials: that is no function')
-  if (fixed !== undefined) throw unfit('credentials: they are in place of accessKey, secretKey and securityToken')
-  return renewed(credentials, options)
+  if (fixed !== undefined)
+    throw optionError('credentials cannot be combined with accessKey, secretKey or securityToken')
+  return cached(credentials, options)
 }
 
-/** The same object as long as the keys are the same. */
-function renewed(ask: () => Credentials, { clock, log }: CredentialOptions): () => Credentials {
+/** The returned function yields the same object while the keys are unchanged. */
+function cached(provider: () => Credentials, { clock, log }: CredentialOptions): () => Credentials {
   const warnings = new RateLimitedLogger({ clock, log })
-  const now = (): Credentials => {
-    const given = checked(ask())
-    if (given === undefined) throw unfit('credentials: there are none')
-    return given
+  const load = (): Credentials => {
+    const input = validated(provider())
+    if (input === undefined) throw optionError('credentials must return accessKey and secretKey')
+    return input
   }
-  let known = now()
-  let askedMs = clock.monotonicMs()
+  let current = load()
+  let loadedAtMs = clock.monotonicMs()
   return () => {
-    if (clock.monotonicMs() - askedMs < ASK_AGAIN_MS) return known
-    askedMs = clock.monotonicMs()
+    if (clock.monotonicMs() - loadedAtMs < REFRESH_MS) return current
+    loadedAtMs = clock.monotonicMs()
     try {
-      const next = now()
-      if (!isSame(known, next)) known = next
+      const next = load()
+      if (!isSame(current, next)) current = next
     } catch (error) {
-      warnings.warn({ error: errorMessage(error) }, 'the credentials cannot be had now: the former ones are used')
+      warnings.warn({ error: errorMessage(error) }, 'failed to refresh credentials; using the previous ones')
     }
-    return known
+    return current
   }
 }
 
@@ -54,16 +57,12 @@ function isSame(a: Credentials, b: Credentials): boolean {
   return a.accessKey === b.accessKey && a.secretKey === b.secretKey && a.securityToken === b.securityToken
 }
 
-function checked({ accessKey, secretKey, securityToken }: Said): Credentials | undefined {
+function validated({ accessKey, secretKey, securityToken }: PartialCredentials): Credentials | undefined {
   for (const [name, value] of Object.entries({ accessKey, secretKey, securityToken })) {
     if (value === undefined || (typeof value === 'string' && value !== '')) continue
-    throw unfit(`${name}: that is no text, or an empty one`)
+    throw optionError(`${name} must be a non-empty string`)
   }
   if (accessKey !== undefined && secretKey !== undefined) return { accessKey, secretKey, securityToken }
   if (accessKey === undefined && secretKey === undefined && securityToken === undefined) return undefined
-  throw unfit('accessKey and secretKey: one needs the other')
-}
-
-function unfit(why: string): Error {
-  return clientErrors.create('CLIENT_OPTION', why)
+  throw optionError('accessKey and secretKey must be set together')
 }

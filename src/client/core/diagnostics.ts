@@ -1,15 +1,15 @@
 /**
- * `node:diagnostics_channel` hooks, for tracing and metrics. Publishing costs nothing while nobody listens.
+ * `node:diagnostics_channel` hooks for tracing and metrics. Channels without subscribers have no overhead.
  *
- * | channel | when | message |
+ * | Channel | Published when | Message |
  * | --- | --- | --- |
- * | `raftmq:client:send` | an attempt to send leaves | `SendEvent` |
- * | `raftmq:client:acknowledged` | a send ended well | `SendEvent` with `durationMs` |
- * | `raftmq:client:failed` | a send ended badly | `SendEvent` with `durationMs`, `error` |
- * | `raftmq:client:receive` | a message goes to a handler | `ReceiveEvent` |
- * | `raftmq:client:consumed` | a handler is done | `ReceiveEvent` with `durationMs`, `error` if it failed |
- * | `raftmq:client:rebalance` | the queues of a consumer changed | `RebalanceEvent` |
- * | `raftmq:client:route` | a topic's route is new or different | `RouteEvent` |
+ * | `raftmq:client:send` | a send attempt starts | `SendEvent` |
+ * | `raftmq:client:acknowledged` | a send succeeds | `SendEvent` with `durationMs` |
+ * | `raftmq:client:failed` | a send fails | `SendEvent` with `durationMs` and `error` |
+ * | `raftmq:client:receive` | a handler starts | `ReceiveEvent` |
+ * | `raftmq:client:consumed` | a handler finishes | `ReceiveEvent` with `durationMs`, and `error` on failure |
+ * | `raftmq:client:rebalance` | a consumer's assignment changes | `RebalanceEvent` |
+ * | `raftmq:client:route` | a topic's route is discovered or changes | `RouteEvent` |
  */
 import { channel } from 'node:diagnostics_channel'
 import type { MessageQueue } from './message-queue.ts'
@@ -18,7 +18,7 @@ export interface SendEvent {
   readonly queue: MessageQueue | undefined
   readonly topic: string
   readonly messageId: string
-  /** From 1. */
+  /** Attempt number, starting at 1. */
   readonly attempt: number
   readonly durationMs?: number
   readonly error?: Error
@@ -40,7 +40,7 @@ export interface RebalanceEvent {
 
 export interface RouteEvent {
   readonly topic: string
-  /** Broker name → address of its leader, if it has one. */
+  /** Broker name → leader address, or undefined if the group has no leader. */
   readonly leaders: Readonly<Record<string, string | undefined>>
 }
 

@@ -1,77 +1,91 @@
-/** Everything the client can answer with. Match `error.code`; the texts are for people. */
-import { defineErrors, errorCode, errorMessage } from '../../lib/errors.ts'
-import type { RaftmqError } from '../../lib/errors.ts'
+/** The client's error codes. Match on `error.code`; messages are not stable. */
+import { defineErrors, errorCode, errorMessage, type RaftmqError } from '../../lib/errors.ts'
 import { ResponseCode } from '../../remoting/codes.ts'
 
 export const clientErrors = defineErrors({
   CLIENT_OPTION: {
     retriable: false,
-    doc: 'There is no such option, or it has an impossible value. The message names it, and what is allowed.',
+    doc: 'An option or argument is unknown or invalid. The message names it and the allowed values.',
   },
   CLIENT_STATE: {
     retriable: false,
-    doc: 'The call does not fit the state: not started, started twice, or two consumers of one stream.',
+    doc: 'The call is invalid in the current state, for example before `start()`, a second `start()` or a second handler.',
   },
-  CLIENT_CLOSED: { retriable: false, doc: 'The client was closed. What was in flight when it closed is undecided.' },
-  CLIENT_ABORTED: { retriable: false, doc: 'The caller’s AbortSignal fired. A send that was in flight is undecided.' },
-  CLIENT_NO_NAMESRV: { retriable: true, doc: 'No name server answered. Check the addresses.' },
+  CLIENT_CLOSED: { retriable: false, doc: 'The client is closed. Sends that were in flight have an unknown outcome.' },
+  CLIENT_ABORTED: {
+    retriable: false,
+    doc: 'The caller’s AbortSignal was aborted. A send that was in flight has an unknown outcome.',
+  },
+  CLIENT_NO_NAMESRV: { retriable: true, doc: 'No name server responded. Check the `namesrv` addresses.' },
   CLIENT_NO_ROUTE: {
     retriable: true,
-    doc: 'The topic does not exist and cannot be created on the fly, or no queue of it may be written.',
+    doc: 'The topic does not exist and cannot be auto-created, or it has no writable queue.',
   },
-  CLIENT_NO_LEADER: { retriable: true, doc: 'The broker group has no leader now. Certainly not stored.' },
-  CLIENT_CONNECT: { retriable: true, doc: 'No connection could be made. Nothing was sent.' },
-  CLIENT_CONNECTION_LOST: { retriable: true, doc: 'The connection broke after the request was written.' },
+  CLIENT_NO_LEADER: { retriable: true, doc: 'The broker group has no leader. The message was not stored.' },
+  CLIENT_CONNECT: { retriable: true, doc: 'The connection could not be established. Nothing was sent.' },
+  CLIENT_CONNECTION_LOST: { retriable: true, doc: 'The connection was lost after the request was written.' },
   CLIENT_TIMEOUT: {
     retriable: true,
-    doc: 'No answer came in time: whether the request was handled is not known. Sends end with `CLIENT_UNDECIDED` instead.',
+    doc: 'The request timed out and may or may not have been processed. Sends fail with `CLIENT_OUTCOME_UNKNOWN` instead.',
   },
-  CLIENT_NO_REPLY: { retriable: true, doc: 'No reply to a request came in time. It may have been handled.' },
-  CLIENT_BUSY: { retriable: true, doc: 'The broker is overloaded. Certainly not stored.' },
+  CLIENT_NO_REPLY: {
+    retriable: true,
+    doc: '`request()` received no reply in time. The request may have been processed.',
+  },
+  CLIENT_BUSY: { retriable: true, doc: 'The broker is overloaded. The message was not stored.' },
   CLIENT_OVERLOADED: {
     retriable: true,
-    doc: 'Too many sends are in flight in this client. Nothing was sent: wait for some of them.',
+    doc: 'Too many sends are in flight in this client. Nothing was sent; use `waitForCapacity()` for backpressure.',
   },
-  CLIENT_UNDECIDED: {
+  CLIENT_OUTCOME_UNKNOWN: {
     retriable: true,
-    doc: 'The message may or may not be stored: the answer was lost. Sending it again may store it twice.',
+    doc: 'The response was lost, so the message may or may not be stored. Resending it may create a duplicate.',
   },
   CLIENT_MESSAGE_ILLEGAL: {
     retriable: false,
-    doc: 'The message has a key that there is not, or breaks a limit (topic name, body, properties). Nothing was stored.',
+    doc: 'The message has an unknown field or an invalid topic name, body or property. Nothing was stored.',
   },
-  CLIENT_REFUSED: {
+  CLIENT_REJECTED: {
     retriable: false,
-    doc: 'The broker refused the request. `cause` carries its `responseCode` and `remark`.',
+    doc: 'The server rejected the request. `cause` holds its `responseCode` and `remark`.',
   },
-  CLIENT_PROTOCOL: { retriable: false, doc: 'The answer of a server cannot be understood.' },
+  CLIENT_PROTOCOL: { retriable: false, doc: 'The server sent a malformed response.' },
   CLIENT_PAYLOAD: {
     retriable: false,
-    doc: 'The payload of a message is not what its codec writes or reads. `cause` is what the codec said.',
+    doc: 'A codec failed to encode or decode a payload. `cause` holds the codec’s error.',
   },
   CLIENT_QUEUE_LOST: {
     retriable: true,
-    doc: 'The queue went to another member of the group while its message was handled in order: it is handled again there.',
+    doc: 'An ordered queue was reassigned while its message was being handled. The new owner receives the message again.',
   },
-  CLIENT_OFFSET_FILE: { retriable: false, doc: 'The local offsets of a broadcast consumer cannot be read or written.' },
+  CLIENT_OFFSET_FILE: {
+    retriable: false,
+    doc: 'The local offset file of a broadcast consumer cannot be read or written.',
+  },
 })
 
 export type ClientErrorCode = keyof typeof clientErrors.specs
 export type ClientError = RaftmqError<ClientErrorCode>
 
-/** Whether this client threw it: its `code` is one of the table then, and `retriable` says whether the same may work later. */
+/**
+ * Whether `thrown` is a client error. If so, `code` identifies the failure and `retriable` indicates whether a retry
+ * may succeed.
+ */
 export function isClientError(thrown: unknown): thrown is ClientError {
   const code = errorCode(thrown)
   return code !== undefined && Object.hasOwn(clientErrors.specs, code)
 }
 
-/** What a server answered, as the `cause` of a `CLIENT_REFUSED`. */
-export interface BrokerAnswer {
+/** The `cause` of a `CLIENT_REJECTED` error. */
+export interface BrokerResponse {
   readonly responseCode: number
   readonly remark: string
 }
 
-/** The RocketMQ response code behind an error of this client, or undefined when no server spoke. */
+/**
+ * Returns the RocketMQ response code that caused a client error, or undefined if the error did not come from a
+ * response.
+ */
 export function responseCodeOf(thrown: unknown): number | undefined {
   if (typeof thrown !== 'object' || thrown === null || !('cause' in thrown)) return undefined
   const cause = thrown.cause
@@ -79,65 +93,63 @@ export function responseCodeOf(thrown: unknown): number | undefined {
   return typeof cause.responseCode === 'number' ? cause.responseCode : undefined
 }
 
-/** What befalls a request where nobody answers. */
-const silence: ReadonlySet<string> = new Set(['CLIENT_CONNECT', 'CLIENT_CONNECTION_LOST', 'CLIENT_TIMEOUT'])
-/** Response codes of a broker that does not lead, or not yet. */
-const elsewhereResponses: ReadonlySet<number> = new Set([2, 14, 215, 501, 1500])
+/** Errors of requests that received no response. */
+const noResponseCodes: ReadonlySet<string> = new Set(['CLIENT_CONNECT', 'CLIENT_CONNECTION_LOST', 'CLIENT_TIMEOUT'])
+/** SYSTEM_BUSY, SERVICE_NOT_AVAILABLE, FLOW_CONTROL, NOT_LEADER_FOR_QUEUE and GO_AWAY. */
+const rerouteResponses: ReadonlySet<number> = new Set([2, 14, 215, 501, 1500])
 
-/** Whether the answer, or its want, means: not here, ask another one. */
-export function isElsewhere(thrown: unknown): boolean {
+/** Whether the request should be retried after refreshing the route, possibly on another server. */
+export function shouldReroute(thrown: unknown): boolean {
   const code = errorCode(thrown)
-  if (code !== undefined && silence.has(code)) return true
+  if (code !== undefined && noResponseCodes.has(code)) return true
   const responseCode = responseCodeOf(thrown)
-  return responseCode !== undefined && elsewhereResponses.has(responseCode)
+  return responseCode !== undefined && rerouteResponses.has(responseCode)
 }
 
-/** Whether the message behind this failed send may be stored all the same. */
+/** Whether a send that failed with `thrown` may nevertheless have stored its message. */
 export function mayBeStored(thrown: unknown): boolean {
   const code = errorCode(thrown)
-  return code === 'CLIENT_UNDECIDED' || code === 'CLIENT_CLOSED' || code === 'CLIENT_ABORTED'
+  return code === 'CLIENT_OUTCOME_UNKNOWN' || code === 'CLIENT_CLOSED' || code === 'CLIENT_ABORTED'
 }
 
-/** What the system says of a connection that was not made, in words. */
-const connectWords: Readonly<Record<string, string>> = {
-  ECONNREFUSED: 'nothing listens there',
-  ENOTFOUND: 'no such host',
-  EAI_AGAIN: 'the name of the host cannot be looked up now',
-  EHOSTUNREACH: 'the host cannot be reached',
-  ENETUNREACH: 'the network cannot be reached',
+/** Descriptions of common connection errors. */
+const connectErrors: Readonly<Record<string, string>> = {
+  ECONNREFUSED: 'connection refused',
+  ENOTFOUND: 'host not found',
+  EAI_AGAIN: 'temporary DNS failure',
+  EHOSTUNREACH: 'host unreachable',
+  ENETUNREACH: 'network unreachable',
 }
 
-/** `CLIENT_NO_NAMESRV` for `failure`, the last of the attempts, in one line that says every address once. */
+/** Creates a one-line `CLIENT_NO_NAMESRV` error from the last failed attempt. */
 export function noNamesrv(addresses: readonly string[], failure: unknown): ClientError {
-  const where = addresses.join(', ')
+  const addressList = addresses.join(', ')
   if (responseCodeOf(failure) === ResponseCode.REQUEST_CODE_NOT_SUPPORTED) {
-    return clientErrors.create('CLIENT_NO_NAMESRV', `${where}: that is not a name server`, failure)
+    return clientErrors.create('CLIENT_NO_NAMESRV', `${addressList} is not a name server`, failure)
   }
   const raw = errorMessage(failure)
   if (errorCode(failure) === 'CLIENT_CONNECTION_LOST' && raw.endsWith('no remoting command')) {
-    const why = 'that is not a name server, as it speaks another protocol'
-    return clientErrors.create('CLIENT_NO_NAMESRV', `${where}: ${why}`, failure)
+    const reason = 'not a name server (it uses a different protocol)'
+    return clientErrors.create('CLIENT_NO_NAMESRV', `${addressList}: ${reason}`, failure)
   }
   if (errorCode(failure) === 'CLIENT_CONNECTION_LOST' && raw.endsWith('ended by the peer')) {
-    const why = 'the connection was cut off, as by one that takes clients by TLS alone'
-    return clientErrors.create('CLIENT_NO_NAMESRV', `no name server answers at ${where}: ${why}`, failure)
+    const reason = 'the server closed the connection; it may require TLS'
+    return clientErrors.create('CLIENT_NO_NAMESRV', `cannot reach a name server at ${addressList}: ${reason}`, failure)
   }
-  const word = connectWords[/\bE[A-Z]+(?:_[A-Z]+)?\b/.exec(raw)?.[0] ?? '']
-  const why = word ?? raw.replace(/^cannot connect to \S+: /, '')
-  return clientErrors.create('CLIENT_NO_NAMESRV', `no name server answers at ${where}: ${why}`, failure)
+  const description = connectErrors[/\bE[A-Z]+(?:_[A-Z]+)?\b/.exec(raw)?.[0] ?? '']
+  const why = description ?? raw.replace(/^cannot connect to \S+: /, '')
+  return clientErrors.create('CLIENT_NO_NAMESRV', `cannot reach a name server at ${addressList}: ${why}`, failure)
 }
 
-/** Of a topic that no name server knows. */
 export function noRoute(topic: string): ClientError {
-  return clientErrors.create('CLIENT_NO_ROUTE', `the topic ${topic} does not exist`)
+  return clientErrors.create('CLIENT_NO_ROUTE', `topic ${topic} does not exist`)
 }
 
-/** `CLIENT_ABORTED` with the signal's reason as cause. */
+/** Creates a `CLIENT_ABORTED` error with the signal's reason as its cause. */
 export function abortedError(signal: AbortSignal): ClientError {
-  return clientErrors.create('CLIENT_ABORTED', 'the caller aborted', signal.reason)
+  return clientErrors.create('CLIENT_ABORTED', 'the operation was aborted', signal.reason)
 }
 
-/** Errors of the remoting room in the words of this one. */
 const remotingCodes: Readonly<Record<string, ClientErrorCode>> = {
   REMOTING_CONNECT_FAILED: 'CLIENT_CONNECT',
   REMOTING_CONNECTION_CLOSED: 'CLIENT_CONNECTION_LOST',
@@ -146,9 +158,9 @@ const remotingCodes: Readonly<Record<string, ClientErrorCode>> = {
   REMOTING_CLIENT_CLOSED: 'CLIENT_CLOSED',
 }
 
-/** Whatever a request threw, as an error of this room. */
-export function ownError(error: unknown): unknown {
+/** Translates remoting errors to client errors and returns other values unchanged. */
+export function toClientError(error: unknown): unknown {
   const code = errorCode(error)
-  const own = code === undefined || !Object.hasOwn(remotingCodes, code) ? undefined : remotingCodes[code]
-  return own === undefined ? error : clientErrors.create(own, errorMessage(error), error)
+  const clientCode = code === undefined || !Object.hasOwn(remotingCodes, code) ? undefined : remotingCodes[code]
+  return clientCode === undefined ? error : clientErrors.create(clientCode, errorMessage(error), error)
 }

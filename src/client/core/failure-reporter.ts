@@ -1,4 +1,4 @@
-/** Something that may fail now and then and is tried again: the first failure is said quietly, one that lasts once aloud. */
+/** Logs a retried operation's failures: the first at debug level, and one warning if they persist. */
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
@@ -8,39 +8,42 @@ export interface FailureReporterDeps {
   readonly log: Pick<Log, 'debug' | 'warn'>
 }
 
-/** Longer than a failover. */
-const LASTING_MS = 5_000
-/** Whoever held a question for so long had taken it. */
-const HELD_MS = 1_000
+/** Longer than a failover takes. */
+const PERSISTENT_MS = 5_000
+/** A request that stayed open this long was a successful long poll. */
+const LONG_POLL_MS = 1_000
 
 export class FailureReporter {
   readonly #deps: FailureReporterDeps
-  readonly #what: string
+  readonly #message: string
   #sinceMs: number | undefined
-  #isSaid = false
+  #hasWarned = false
 
-  /** `what` fails: the text of the log. */
-  constructor(deps: FailureReporterDeps, what: string) {
+  /** `message` is the log message for a failure. */
+  constructor(deps: FailureReporterDeps, message: string) {
     this.#deps = deps
-    this.#what = what
+    this.#message = message
   }
 
-  /** `askedMs`: when a broker was asked that may hold the question. Held until the connection broke, it had worked so far. */
-  met(error: unknown, about: object, askedMs = Infinity): void {
+  /**
+   * Records a failure. `requestedAtMs` is the start of a long poll; one that stayed open until the connection closed
+   * resets the failure streak.
+   */
+  report(error: unknown, fields: object, requestedAtMs = Infinity): void {
     const { clock, log } = this.#deps
     const nowMs = clock.monotonicMs()
-    if (nowMs - askedMs > HELD_MS && errorCode(error) === 'CLIENT_CONNECTION_LOST') this.over()
-    const fault = errorMessage(error)
-    if (this.#sinceMs === undefined) log.debug({ ...about, error: fault }, this.#what)
+    if (nowMs - requestedAtMs > LONG_POLL_MS && errorCode(error) === 'CLIENT_CONNECTION_LOST') this.reset()
+    const text = errorMessage(error)
+    if (this.#sinceMs === undefined) log.debug({ ...fields, error: text }, this.#message)
     this.#sinceMs ??= nowMs
-    if (this.#isSaid || nowMs - this.#sinceMs < LASTING_MS) return
-    this.#isSaid = true
+    if (this.#hasWarned || nowMs - this.#sinceMs < PERSISTENT_MS) return
+    this.#hasWarned = true
     const forSeconds = Math.round((nowMs - this.#sinceMs) / 1_000)
-    log.warn({ ...about, forSeconds, error: fault }, `${this.#what}, and is tried again`)
+    log.warn({ ...fields, forSeconds, error: text }, `${this.#message}; retrying`)
   }
 
-  over(): void {
+  reset(): void {
     this.#sinceMs = undefined
-    this.#isSaid = false
+    this.#hasWarned = false
   }
 }

@@ -1,45 +1,45 @@
-/** What a consumer takes messages from, a queue that it pulls or one that it pops, and what may become of a message. */
+/** Interfaces between the dispatcher and its message sources (pulled or popped queues). */
 import type { MessageQueue } from './message-queue.ts'
 import type { ReceivedMessage } from './received-message.ts'
 import type { TopicRates } from './topic-rates.ts'
 
 export interface Feed {
   readonly queue: MessageQueue
-  /** Whether `take` gives a message that may be handled now. */
+  /** Whether `take` would return a message that may be handled now. */
   readonly mayTake: boolean
-  /** Messages taken and neither settled nor given back. */
+  /** Number of messages taken and not yet settled or released. */
   readonly inHand: number
   readonly rates: TopicRates
-  /** When a handler was done with one of its messages; monotonic. */
+  /** Monotonic time at which a handler last finished. */
   lastConsumeMs: number
-  /** Whether the dispatcher has this feed in its list. */
+  /** Whether the feed is in the dispatcher's ready list. */
   isListed: boolean
-  /** Lanes of the dispatcher that work on this feed. */
+  /** Number of dispatcher workers on this feed. */
   lanes: number
   take(): Delivery | undefined
 }
 
-/** A message in hand. One of `handled`, `settle`, `release` and `rollBack` is called, once. */
+/** An in-flight message. Exactly one of `handled`, `settle`, `release` and `rollBack` must be called. */
 export interface Delivery {
   readonly feed: Feed
   readonly message: ReceivedMessage
-  /** How often it was handed out before, here or elsewhere. */
+  /** Number of earlier deliveries to any member. */
   readonly deliveries: number
-  /** When it is no longer this consumer's, unless it is extended; monotonic. */
+  /** Monotonic time at which this consumer's claim expires unless extended. */
   readonly untilMs: number
-  /** The program is done with it, and says whether it commits what it handled. */
+  /** Marks the message as handled; `isCommitted` is true if the handler also committed. */
   handled(isCommitted: boolean): void
-  /** It is done with, whether it was handled or sent back. */
+  /** Marks the message as consumed. */
   settle(): void
-  /** It is handed out again. */
+  /** Releases the message for local redelivery. */
   release(): void
-  /** The same, and all that was handled since the last commit before it; none of it counts as delivered. */
+  /** Releases this message and all uncommitted ones before it, without incrementing their delivery counts. */
   rollBack(): void
-  /** Has it delivered again later, or files it with the dead letters. Rejects when the broker did not take it. */
-  sendBack(by: SendBack, delayLevel: number): Promise<void>
-  /** Keeps it away from others for so much longer, from now. */
+  /** Schedules redelivery or dead-letters the message. Rejects if the broker request fails. */
+  sendBack(send: SendBack, delayLevel: number): Promise<void>
+  /** Extends this consumer's claim to `milliseconds` from now. */
   extend(milliseconds: number): Promise<void>
 }
 
-/** `delayLevel`: see `MessageContext`. Rejects when the broker did not take it. */
+/** Sends a message back to the broker; see `MessageContext.delayLevel`. Rejects if the request fails. */
 export type SendBack = (message: ReceivedMessage, delayLevel: number) => Promise<void>

@@ -1,15 +1,18 @@
 /**
- * Asks brokers whether they understand a consumer's SQL filters (46; RocketMQ MQClientInstance.checkClientInBroker): of a
- * topic whose filter they do not, they would give nothing for ever.
+ * Validates SQL filters with the broker (CHECK_CLIENT_CONFIG; RocketMQ MQClientInstance.checkClientInBroker). Otherwise
+ * an invalid filter would silently match nothing.
  */
+import { errorCode } from '../../lib/errors.ts'
 import { CheckClientRequestBody } from '../../remoting/bodies/client.ts'
 import { RequestCode } from '../../remoting/codes.ts'
-import { errorCode } from '../../lib/errors.ts'
-import { succeeded } from './broker-api.ts'
+import { succeeded } from './broker-client.ts'
 import type { ClientCore } from './client-core.ts'
 import type { SubscriptionData } from './subscription.ts'
 
-/** Of topics whose route is known, where somebody answers. Errors: `CLIENT_REFUSED`, with the broker's words. */
+/**
+ * Skips topics without a known route or a reachable leader.
+ * @throws `CLIENT_REJECTED` with the broker's remark.
+ */
 export async function checkFilters(
   core: ClientCore,
   group: string,
@@ -28,7 +31,7 @@ export async function checkFilters(
     try {
       succeeded(await core.invoke(address, { code: RequestCode.CHECK_CLIENT_CONFIG, body }))
     } catch (error) {
-      if (errorCode(error) === 'CLIENT_REFUSED') throw error
+      if (errorCode(error) === 'CLIENT_REJECTED') throw error
     }
   }
 }

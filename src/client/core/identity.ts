@@ -1,17 +1,17 @@
-/** Who this client is: the one file of the room that asks the machine. */
+/** The host and process identity used in client and message IDs. */
 import { networkInterfaces } from 'node:os'
 import { pid } from 'node:process'
 import { systemRandom, type Random } from '../../lib/prng.ts'
 
 export interface Identity {
-  /** This machine's address, 4 bytes: goes into message ids. */
+  /** IPv4 address (4 bytes), embedded in message IDs. */
   readonly ip: Uint8Array
   readonly pid: number
-  /** Numbers of the clients of this process, one after the other. */
+  /** Returns the next client sequence number of this process. */
   readonly nextClient: () => number
 }
 
-/** Threads of a process, and containers whose addresses are the same, do not know of each other's clients: each begins anywhere. */
+/** Starts at a random value, because worker threads and containers can share an address and a PID. */
 export function countingFrom(random: Random): () => number {
   let clients = random.integer(0, 0xffffffff)
   return () => {
@@ -27,8 +27,8 @@ export function machineIdentity(): Identity {
 }
 
 /**
- * `ip@pid#n[@instance]`: one per client object, because queues are shared out by client id. `born` sets apart two
- * processes that had the same pid one after the other.
+ * Returns `ip@pid#n[@instance]`, unique per client object because queue allocation depends on it. `bornMs`
+ * distinguishes processes that reuse a PID.
  */
 export function newClientId(identity: Identity, bornMs: number, instance: string | undefined): string {
   const host = identity.ip.join('.')

@@ -1,4 +1,4 @@
-/** Lets callers wait until nothing is under way. Whoever counts what is says when it may be over. */
+/** Lets callers wait for an idle condition. The owner calls `check` whenever it may have become true. */
 export class Idle {
   readonly #isIdle: () => boolean
   readonly #waiting: (() => void)[] = []
@@ -7,16 +7,15 @@ export class Idle {
     this.#isIdle = isIdle
   }
 
-  /** Resolves when nothing is under way: at once where that is so. */
-  when(): Promise<void> {
+  /** Resolves once the condition holds, immediately if it already does. */
+  wait(): Promise<void> {
     return new Promise((resolve) => {
       this.#waiting.push(resolve)
-      this.look()
+      this.check()
     })
   }
 
-  /** Something has ended. */
-  look(): void {
+  check(): void {
     if (this.#waiting.length > 0 && this.#isIdle()) for (const resolve of this.#waiting.splice(0)) resolve()
   }
 }

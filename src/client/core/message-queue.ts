@@ -1,16 +1,19 @@
-/** One queue of a topic on one broker group: the unit of order, of assignment and of offsets. */
+/** One queue of a topic on one broker group: the unit of ordering, assignment and offset tracking. */
 export interface MessageQueue {
   readonly topic: string
   readonly brokerName: string
   readonly queueId: number
 }
 
-/** A key for maps: equal queues, equal keys. */
+/** Returns a string that identifies the queue, for use as a map key. */
 export function queueKey(queue: MessageQueue): string {
   return `${queue.topic}@${queue.brokerName}@${queue.queueId}`
 }
 
-/** The order of RocketMQ's `MessageQueue.compareTo`: topic, broker name, queue id. All clients of a group must agree on it. */
+/**
+ * Orders by topic, broker name and queue ID, like RocketMQ's `MessageQueue.compareTo`. All group members must sort
+ * identically.
+ */
 export function compareQueues(a: MessageQueue, b: MessageQueue): number {
   return compareText(a.topic, b.topic) || compareText(a.brokerName, b.brokerName) || a.queueId - b.queueId
 }

@@ -1,7 +1,6 @@
 /**
- * RocketMQ's message trace: who sent a message, who handled it, how long it took. Rows are gathered for a moment and sent
- * as messages of their own, whose keys are the ids and keys of the messages they tell of (RocketMQ TraceDataEncoder,
- * AsyncTraceDispatcher), so that `mqadmin queryMsgTraceById` finds and reads them.
+ * Writes RocketMQ message traces (TraceDataEncoder, AsyncTraceDispatcher). Records are batched into messages keyed by
+ * the traced messages' IDs and keys, so that `mqadmin queryMsgTraceById` can find them.
  *
  *   Pub       time region group topic id tags keys storeHost bodyLength costMs type offsetId isSuccess
  *   SubBefore time region group request id retries keys
@@ -9,7 +8,8 @@
  *   EndTransaction time region group topic id tags keys storeHost type transactionId state isFromCheck
  *   Recall    time region group topic id isSuccess
  *
- * fields end with 0x01, rows with 0x02. What there is not is written `null`: the reader of Java cannot do without.
+ * Fields are separated by 0x01 and records end with 0x02. Missing values are written as `null`, which the Java parser
+ * requires.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
@@ -25,7 +25,7 @@ export interface TraceMessage {
 export interface MessageTraceDeps {
   readonly clock: Clock
   readonly log: Log
-  /** Sends one message of trace rows. */
+  /** Sends one trace message. */
   send(message: TraceMessage): Promise<unknown>
 }
 
@@ -48,36 +48,36 @@ export interface Published extends Traced {
 }
 
 export interface Handled extends Traced {
-  /** What links the row before the handler to the one behind it. */
+  /** Correlates the SubBefore and SubAfter records. */
   readonly requestId: string
   readonly startMs: number
   readonly reconsumeTimes: number
 }
 
-export interface Done extends Handled {
+export interface HandlerResult extends Handled {
   readonly costMs: number
   readonly isSuccess: boolean
 }
 
-/** What became of a transaction, as its producer tells the broker. */
-export interface Ended extends Traced {
+/** The outcome of a transaction. */
+export interface TransactionEnd extends Traced {
   readonly topic: string
   readonly tag: string | undefined
   readonly storeHost: string
   readonly atMs: number
   readonly state: keyof typeof states
-  /** The broker had asked. */
+  /** Whether the outcome responds to a transaction check. */
   readonly isFromCheck: boolean
 }
 
-/** A message that waited for its time was taken back, or could not be. */
+/** An attempt to recall a scheduled message. */
 export interface Recalled extends Traced {
   readonly topic: string
   readonly atMs: number
   readonly isSuccess: boolean
 }
 
-interface Row {
+interface TraceRecord {
   readonly text: string
   readonly keys: readonly string[]
 }
@@ -91,20 +91,20 @@ const SUCCESS_CODE = 0
 const FAILED_CODE = 4
 const REGION = 'DefaultRegion'
 
-/** Rows of one message at most, and characters of its body (AsyncTraceDispatcher: 100, 128,000). */
-const ROWS_MAX = 100
+/** Limits per trace message (AsyncTraceDispatcher uses 100 records and 128,000 characters). */
+const RECORDS_MAX = 100
 const BODY_CHARACTERS_MAX = 64_000
-/** Keys travel in the properties, which are far smaller. */
+/** Keys are stored in the properties, which have a much lower size limit. */
 const KEY_CHARACTERS_MAX = 8_000
-const GATHER_MS = 100
-/** Rows that wait at most; more are dropped: a trace never holds up what it tells of. */
-const WAITING_MAX = 4_096
-/** Messages of rows under way at most. */
+const LINGER_MS = 100
+/** Maximum number of buffered records. Further ones are dropped, so that tracing never blocks the application. */
+const BUFFERED_MAX = 4_096
+/** Maximum number of trace messages in flight. */
 const SENDING_MAX = 64
 
 export class MessageTrace {
   readonly #deps: MessageTraceDeps
-  #rows: Row[] = []
+  #records: TraceRecord[] = []
   #timer: Timer | undefined
   readonly #sending = new Set<Promise<unknown>>()
   #dropped = 0
@@ -113,73 +113,73 @@ export class MessageTrace {
     this.#deps = deps
   }
 
-  published(row: Published): void {
-    const { group, topic, messageId, tag, keys, storeHost, bodyBytes, startMs, costMs, isSuccess } = row
-    const about = ['Pub', startMs, REGION, group, topic, messageId, tag, keys.join(' '), storeHost, bodyBytes]
-    this.#add(row, [...about, Math.round(costMs), kinds[row.kind], row.offsetMessageId, isSuccess])
+  published(record: Published): void {
+    const { group, topic, messageId, tag, keys, storeHost, bodyBytes, startMs, costMs, isSuccess } = record
+    const head = ['Pub', startMs, REGION, group, topic, messageId, tag, keys.join(' '), storeHost, bodyBytes]
+    this.#add(record, [...head, Math.round(costMs), kinds[record.kind], record.offsetMessageId, isSuccess])
   }
 
-  /** A handler begins. */
-  handling(row: Handled): void {
-    const { startMs, group, requestId, messageId, reconsumeTimes, keys } = row
-    this.#add(row, ['SubBefore', startMs, REGION, group, requestId, messageId, reconsumeTimes, keys.join(' ')])
+  /** Records the start of a handler. */
+  handling(record: Handled): void {
+    const { startMs, group, requestId, messageId, reconsumeTimes, keys } = record
+    this.#add(record, ['SubBefore', startMs, REGION, group, requestId, messageId, reconsumeTimes, keys.join(' ')])
   }
 
-  /** A handler is done. */
-  handled(row: Done): void {
-    const { requestId, messageId, costMs, isSuccess, keys, startMs, group } = row
+  /** Records the end of a handler. */
+  handled(record: HandlerResult): void {
+    const { requestId, messageId, costMs, isSuccess, keys, startMs, group } = record
     const code = isSuccess ? SUCCESS_CODE : FAILED_CODE
     const cost = Math.round(costMs)
-    this.#add(row, ['SubAfter', requestId, messageId, cost, isSuccess, keys.join(' '), code, startMs + cost, group])
+    this.#add(record, ['SubAfter', requestId, messageId, cost, isSuccess, keys.join(' '), code, startMs + cost, group])
   }
 
-  ended(row: Ended): void {
-    const { group, topic, messageId, tag, keys, storeHost, atMs, state, isFromCheck } = row
-    const about = ['EndTransaction', atMs, REGION, group, topic, messageId, tag, keys.join(' '), storeHost]
-    this.#add(row, [...about, kinds.commit, messageId, states[state], isFromCheck])
+  ended(record: TransactionEnd): void {
+    const { group, topic, messageId, tag, keys, storeHost, atMs, state, isFromCheck } = record
+    const head = ['EndTransaction', atMs, REGION, group, topic, messageId, tag, keys.join(' '), storeHost]
+    this.#add(record, [...head, kinds.commit, messageId, states[state], isFromCheck])
   }
 
-  recalled(row: Recalled): void {
-    const { group, topic, messageId, atMs, isSuccess } = row
-    this.#add(row, ['Recall', atMs, REGION, group, topic, messageId, isSuccess])
+  recalled(record: Recalled): void {
+    const { group, topic, messageId, atMs, isSuccess } = record
+    this.#add(record, ['Recall', atMs, REGION, group, topic, messageId, isSuccess])
   }
 
-  /** Sends what waits; resolves when all is sent, or could not be. */
+  /** Sends the buffered records and resolves when all trace sends have finished. */
   async flush(): Promise<void> {
     this.#send()
     await Promise.allSettled(this.#sending)
   }
 
   #add({ messageId, keys }: Traced, fields: readonly (string | number | boolean | undefined)[]): void {
-    if (this.#rows.length >= WAITING_MAX || this.#sending.size >= SENDING_MAX) {
+    if (this.#records.length >= BUFFERED_MAX || this.#sending.size >= SENDING_MAX) {
       this.#dropped += 1
       return
     }
     const text = fields.map((value) => (value === undefined || value === '' ? 'null' : String(value))).join('\u0001')
-    this.#rows.push({ text: `${text}\u0002`, keys: [messageId, ...keys] })
-    if (this.#rows.length >= ROWS_MAX) this.#send()
-    else this.#timer ??= this.#deps.clock.after(GATHER_MS, () => this.#send())
+    this.#records.push({ text: `${text}\u0002`, keys: [messageId, ...keys] })
+    if (this.#records.length >= RECORDS_MAX) this.#send()
+    else this.#timer ??= this.#deps.clock.after(LINGER_MS, () => this.#send())
   }
 
   #send(): void {
     this.#timer?.cancel()
     this.#timer = undefined
     const { log } = this.#deps
-    if (this.#dropped > 0) log.warn({ rows: this.#dropped }, 'rows of the message trace were dropped: too many wait')
+    if (this.#dropped > 0) log.warn({ records: this.#dropped }, 'trace buffer is full; dropped trace records')
     this.#dropped = 0
-    const rows = this.#rows
-    this.#rows = []
-    for (const message of messagesOf(rows)) {
+    const records = this.#records
+    this.#records = []
+    for (const message of messagesOf(records)) {
       const sending = this.#deps
         .send(message)
-        .catch((error: unknown) => log.debug({ error: errorMessage(error) }, 'a message trace could not be sent'))
+        .catch((error: unknown) => log.debug({ error: errorMessage(error) }, 'failed to send a message trace'))
         .finally(() => this.#sending.delete(sending))
       this.#sending.add(sending)
     }
   }
 }
 
-function messagesOf(rows: readonly Row[]): TraceMessage[] {
+function messagesOf(records: readonly TraceRecord[]): TraceMessage[] {
   const messages: TraceMessage[] = []
   let body = ''
   let keys = new Set<string>()
@@ -190,12 +190,13 @@ function messagesOf(rows: readonly Row[]): TraceMessage[] {
     keys = new Set()
     keyCharacters = 0
   }
-  for (const row of rows) {
-    const more = row.keys.reduce((sum, key) => sum + key.length + 1, 0)
-    if (body.length + row.text.length > BODY_CHARACTERS_MAX || keyCharacters + more > KEY_CHARACTERS_MAX) close()
-    body += row.text
-    for (const key of row.keys) keys.add(key)
-    keyCharacters += more
+  for (const record of records) {
+    const addedCharacters = record.keys.reduce((sum, key) => sum + key.length + 1, 0)
+    if (body.length + record.text.length > BODY_CHARACTERS_MAX || keyCharacters + addedCharacters > KEY_CHARACTERS_MAX)
+      close()
+    body += record.text
+    for (const key of record.keys) keys.add(key)
+    keyCharacters += addedCharacters
   }
   close()
   return messages

@@ -1,15 +1,15 @@
-/** Names that a user gives, who may write no TypeScript. */
+/** Runtime validation of topic and group names. */
 import { groupFault, topicFault } from '../../message/topic-name.ts'
 import { clientErrors } from './errors.ts'
 
-/** Errors: `CLIENT_MESSAGE_ILLEGAL`. */
+/** @throws `CLIENT_MESSAGE_ILLEGAL` */
 export function checkTopicName(topic: string): void {
-  const fault = typeof topic === 'string' ? topicFault(topic) : `topic: ${String(topic)} is no text`
+  const fault = typeof topic === 'string' ? topicFault(topic) : `topic must be a string, got ${String(topic)}`
   if (fault !== undefined) throw clientErrors.create('CLIENT_MESSAGE_ILLEGAL', fault)
 }
 
-/** Errors: `CLIENT_OPTION`. */
+/** @throws `CLIENT_OPTION` */
 export function checkGroupName(group: string): void {
-  const fault = typeof group === 'string' ? groupFault(group) : `group: ${String(group)} is no text`
+  const fault = typeof group === 'string' ? groupFault(group) : `group must be a string, got ${String(group)}`
   if (fault !== undefined) throw clientErrors.create('CLIENT_OPTION', fault)
 }

@@ -1,7 +1,6 @@
 /**
- * Keeps the topics and groups of one application apart from those of another (RocketMQ NamespaceUtil): to brokers, the
- * topic `Orders` and the group `billing` in the namespace `shop` are `shop%Orders`, `shop%billing`, `%RETRY%shop%billing`
- * and `%DLQ%shop%billing`. Programs see the names that they gave. Those of the system are everybody's.
+ * Adds and strips namespace prefixes (RocketMQ NamespaceUtil). In the namespace `shop`, brokers see `shop%Orders`,
+ * `shop%billing`, `%RETRY%shop%billing` and `%DLQ%shop%billing`. System topics and groups are never prefixed.
  */
 import { DLQ_TOPIC_PREFIX, isSystemGroup, isSystemTopic, RETRY_TOPIC_PREFIX } from '../../message/topic-name.ts'
 import { clientErrors } from './errors.ts'
@@ -13,32 +12,38 @@ const LEGAL = /^[\w-]{1,64}$/
 export class Namespace {
   readonly #prefix: string
 
-  /** Undefined: none, and all names are what they are. Errors: `CLIENT_OPTION`. */
+  /**
+   * An undefined name disables prefixing.
+   * @throws `CLIENT_OPTION`
+   */
   constructor(name: string | undefined) {
     if (name !== undefined && (typeof name !== 'string' || !LEGAL.test(name))) {
       throw clientErrors.create(
         'CLIENT_OPTION',
-        `namespace: ${JSON.stringify(name)} is not 1 to 64 letters, digits, _ and -`,
+        `namespace must be 1 to 64 letters, digits, underscores or hyphens, got ${JSON.stringify(name)}`,
       )
     }
     this.#prefix = name === undefined ? '' : name + SEPARATOR
   }
 
-  /** A topic or group as brokers know it; one that is so already stays. */
+  /** Adds the prefix to a topic or group name. Idempotent. */
   wrap(name: string): string {
     if (this.#prefix === '' || isSystemTopic(name) || isSystemGroup(name)) return name
-    const [derived, own] = partsOf(name)
-    return own.startsWith(this.#prefix) ? name : derived + this.#prefix + own
+    const [systemPrefix, base] = partsOf(name)
+    return base.startsWith(this.#prefix) ? name : systemPrefix + this.#prefix + base
   }
 
-  /** As the program knows it; one of another namespace stays. */
+  /** Strips the prefix. Names from other namespaces are unchanged. */
   unwrap(name: string): string {
     if (this.#prefix === '') return name
-    const [derived, own] = partsOf(name)
-    return own.startsWith(this.#prefix) ? derived + own.slice(this.#prefix.length) : name
+    const [systemPrefix, base] = partsOf(name)
+    return base.startsWith(this.#prefix) ? systemPrefix + base.slice(this.#prefix.length) : name
   }
 
-  /** `queue` may be a message, which says where it lies by getters, and is held by nobody for that. */
+  /**
+   * Copies the fields explicitly: the argument may be a message, which exposes them as getters and must not be
+   * retained.
+   */
   wrapQueue({ topic, brokerName, queueId }: MessageQueue): MessageQueue {
     return { topic: this.wrap(topic), brokerName, queueId }
   }
@@ -48,8 +53,8 @@ export class Namespace {
   }
 }
 
-/** `%RETRY%` or `%DLQ%`, if it begins so, and the rest. */
+/** Splits a name into its `%RETRY%` or `%DLQ%` prefix, if any, and the rest. */
 function partsOf(name: string): readonly [derived: string, own: string] {
-  const derived = [RETRY_TOPIC_PREFIX, DLQ_TOPIC_PREFIX].find((prefix) => name.startsWith(prefix)) ?? ''
-  return [derived, name.slice(derived.length)]
+  const systemPrefix = [RETRY_TOPIC_PREFIX, DLQ_TOPIC_PREFIX].find((prefix) => name.startsWith(prefix)) ?? ''
+  return [systemPrefix, name.slice(systemPrefix.length)]
 }

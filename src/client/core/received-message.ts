@@ -1,13 +1,17 @@
-/** A message as a consumer sees it. Fields are read from the record's bytes when they are asked for. */
+/** Messages received by consumers. */
 import { inspect } from 'node:util'
+import { errorCode, toError } from '../../lib/errors.ts'
+import { restoreBody } from '../../message/compression.ts'
 import { encodeOffsetMessageId } from '../../message/message-id.ts'
-import { KEY_SEPARATOR, PropertyName, decodeProperties, findProperty } from '../../message/properties.ts'
+import { decodeProperties, findProperty, KEY_SEPARATOR, PropertyName } from '../../message/properties.ts'
 import {
   decodeRecord,
+  recordBody,
   recordBodyLength,
   recordBornTimestampMs,
   recordFault,
   recordFlag,
+  recordOffset,
   recordProperties,
   recordQueueId,
   recordQueueOffset,
@@ -15,27 +19,23 @@ import {
   recordSize,
   recordStoreTimestampMs,
   recordSysFlag,
-  recordOffset,
   recordTopic,
-  recordBody,
 } from '../../message/record.ts'
-import { errorCode, toError } from '../../lib/errors.ts'
-import { restoreBody } from '../../message/compression.ts'
 import { isRetryTopic } from '../../message/topic-name.ts'
 import { clientErrors } from './errors.ts'
 import type { Namespace } from './namespace.ts'
 
-/** Bytes a compressed body may grow to: far above the 4 MiB a broker takes. */
+/** Limit on the decompressed body size, well above the broker's 4 MiB limit. */
 const RESTORED_BYTES_MAX = 64 * 1024 * 1024
 /** Larger decompressed bodies are cached weakly: a batch of tiny messages could otherwise pin gigabytes. */
 const PINNED_BYTES_MAX = 1024 * 1024
 
-/** Properties that RocketMQ uses itself. */
-const ownNames: ReadonlySet<string> = new Set(Object.values(PropertyName))
+/** Property names reserved by RocketMQ. */
+const systemProperties: ReadonlySet<string> = new Set(Object.values(PropertyName))
 
 export interface MessageOrigin {
   readonly brokerName: string
-  /** The consumer's, whose names come without it. */
+  /** The consumer's namespace, which is stripped from topic names. */
   readonly namespace?: Namespace | undefined
 }
 
@@ -44,16 +44,16 @@ export class ReceivedMessage {
   readonly #record: Buffer
   readonly #at: number
   readonly brokerName: string
-  /** The place in its queue: unique together with topic, broker name and queue id, and never changing. */
+  /** Position in the queue. Together with the stored topic, broker name and queue ID, it identifies the record. */
   readonly queueOffset: number
-  /** The record's size, as stored. */
+  /** Size of the stored record, in bytes. */
   readonly bytes: number
   #body: Buffer | WeakRef<Buffer> | undefined
   #corruption: Error | undefined
   #properties: ReadonlyMap<string, string> | undefined
   #topic: string | undefined
 
-  /** `record[at…]` begins with a whole record (`recordFault` said undefined). */
+  /** Internal. `record` must contain a complete, validated record at byte `at`. */
   constructor(record: Buffer, at: number, { brokerName, namespace }: MessageOrigin) {
     this.#namespace = namespace
     this.#record = record
@@ -63,13 +63,13 @@ export class ReceivedMessage {
     this.bytes = recordSize(record, at)
   }
 
-  /** The topic it was sent to; for a message that comes again, not the retry topic but the first one. */
+  /** The topic that the message was originally sent to, even if it is redelivered through a retry topic. */
   get topic(): string {
-    this.#topic ??= this.#firstTopic()
+    this.#topic ??= this.#originalTopic()
     return this.#topic
   }
 
-  /** The topic it lies in, as brokers know it: `%RETRY%group` when it comes again. */
+  /** The topic that stores this record, including any namespace; `%RETRY%group` for a redelivery. */
   get storedTopic(): string {
     return recordTopic(this.#record, this.#at)
   }
@@ -79,8 +79,8 @@ export class ReceivedMessage {
   }
 
   /**
-   * The body, decompressed if necessary. A view of the pull's bytes: copy what you keep for long. Throws
-   * `MESSAGE_BAD_COMPRESSION` if it is corrupt or decompresses to more than 64 MiB.
+   * The body, decompressed if necessary. It may be a view into the whole pull response, so copy it before retaining it.
+   * @throws `MESSAGE_BAD_COMPRESSION` if it is corrupt or decompresses to more than 64 MiB.
    */
   get body(): Buffer {
     const cached = this.#body instanceof WeakRef ? this.#body.deref() : this.#body
@@ -102,7 +102,7 @@ export class ReceivedMessage {
     return this.#corruption !== undefined
   }
 
-  /** Size of the body as stored. */
+  /** Size of the stored (possibly compressed) body, in bytes. */
   get storedBodyBytes(): number {
     return recordBodyLength(this.#record, this.#at)
   }
@@ -113,14 +113,14 @@ export class ReceivedMessage {
   }
 
   /**
-   * What its producer added of its own, as a message that passes it on takes it. `properties` has what RocketMQ adds, too: sent on,
-   * some of that makes a message wait once more, or for the end of a transaction that is over.
+   * The application-defined properties. Use these when forwarding a message: system properties in `properties` could
+   * delay it again or mark it as a half message.
    */
   get userProperties(): Readonly<Record<string, string>> {
-    return Object.fromEntries([...this.properties].filter(([name]) => !ownNames.has(name)))
+    return Object.fromEntries([...this.properties].filter(([name]) => !systemProperties.has(name)))
   }
 
-  /** One property; cheaper than all of them. */
+  /** Returns one property without decoding the others. */
   property(name: string): string | undefined {
     return this.#properties === undefined
       ? findProperty(recordProperties(this.#record, this.#at), name)
@@ -143,12 +143,12 @@ export class ReceivedMessage {
     return this.property(PropertyName.SHARDING_KEY)
   }
 
-  /** The id its producer gave it; the offset id when a foreign producer gave none. */
+  /** The producer-assigned ID, or the offset message ID if the producer assigned no ID. */
   get messageId(): string {
     return this.property(PropertyName.UNIQ_KEY) ?? this.offsetMessageId
   }
 
-  /** Store host and CommitLog offset in hex: where it lies. */
+  /** The broker-assigned ID: store host and CommitLog offset, in hex. */
   get offsetMessageId(): string {
     const { storeHost, offset } = decodeRecord(this.#record.subarray(this.#at, this.#at + this.bytes), 0)
     return encodeOffsetMessageId(storeHost, offset)
@@ -162,12 +162,12 @@ export class ReceivedMessage {
     return recordStoreTimestampMs(this.#record, this.#at)
   }
 
-  /** How often it was sent back before: 0 the first time. */
+  /** Number of times the message was sent back for redelivery; 0 on the first delivery. */
   get reconsumeTimes(): number {
     return recordReconsumeTimes(this.#record, this.#at)
   }
 
-  /** The producer's own int32. */
+  /** The application-defined 32-bit integer flag. */
   get flag(): number {
     return recordFlag(this.#record, this.#at)
   }
@@ -176,12 +176,12 @@ export class ReceivedMessage {
     return recordSysFlag(this.#record, this.#at)
   }
 
-  /** Its byte offset in the CommitLog, which names it when it is sent back. */
+  /** Byte offset of the record in the CommitLog. */
   get offset(): number {
     return recordOffset(this.#record, this.#at)
   }
 
-  /** What logs show of it: what it is, and not what is in it. */
+  /** Returns the message's metadata for logging, without its body or user properties. */
   toJSON(): object {
     const { topic, messageId, tag, keys, brokerName, queueId, queueOffset, reconsumeTimes, storedBodyBytes } = this
     return { topic, messageId, tag, keys, brokerName, queueId, queueOffset, reconsumeTimes, storedBodyBytes }
@@ -191,7 +191,7 @@ export class ReceivedMessage {
     return this.toJSON()
   }
 
-  #firstTopic(): string {
+  #originalTopic(): string {
     const { storedTopic } = this
     const first = isRetryTopic(storedTopic) ? (this.property(PropertyName.RETRY_TOPIC) ?? storedTopic) : storedTopic
     return this.#namespace?.unwrap(first) ?? first
@@ -199,14 +199,14 @@ export class ReceivedMessage {
 }
 
 /**
- * The messages of a pull's body, each checked to be whole and, if asked, against its checksum.
- * Errors: `CLIENT_PROTOCOL`.
+ * Splits a pull response into messages, validating their framing and optionally their checksums.
+ * @throws `CLIENT_PROTOCOL`
  */
 export function receivedMessages(body: Buffer, from: MessageOrigin, checkCrc: boolean): ReceivedMessage[] {
   const messages: ReceivedMessage[] = []
   for (let at = 0; at < body.length; ) {
     const fault = recordFault(body, at, body.length, checkCrc)
-    if (fault !== undefined) throw clientErrors.create('CLIENT_PROTOCOL', `a pulled message is damaged: ${fault}`)
+    if (fault !== undefined) throw clientErrors.create('CLIENT_PROTOCOL', `received a corrupt message: ${fault}`)
     messages.push(new ReceivedMessage(body, at, from))
     at += recordSize(body, at)
   }

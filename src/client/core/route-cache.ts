@@ -1,55 +1,52 @@
 /**
- * What this client believes of topics and brokers. Asked by every send, so reads are plain map look-ups; refreshed when
- * something says that it is stale, many askers riding on one query, with a back-off while the answers stay the same.
+ * Cache of topic routes. Reads are plain map lookups because every send makes one. Concurrent refreshes share a query,
+ * and refreshes back off while the result is unchanged.
  */
-import type { Clock } from '../../lib/clock.ts'
-import { sleep } from '../../lib/clock.ts'
+import { sleep, type Clock } from '../../lib/clock.ts'
 import { clientErrors } from './errors.ts'
-import { leaderOf, readerOf, sameRoute } from './topic-route.ts'
-import type { BrokerGroup, TopicRoute } from './topic-route.ts'
+import { leaderOf, readerOf, sameRoute, type BrokerGroup, type TopicRoute } from './topic-route.ts'
 
 export interface RouteCacheDeps {
   readonly clock: Clock
   /**
-   * Asks a name server. Undefined: the topic does not exist. Rejects when none answers. `fruitless`: how many queries in a
-   * row brought nothing new before this one.
+   * Queries a name server; returns undefined if the topic does not exist. `unchangedCount` is the number of consecutive
+   * earlier queries that failed or returned no change.
    */
-  query(topic: string, fruitless: number): Promise<TopicRoute | undefined>
-  /** First and longest pause between two queries that brought nothing new. */
+  query(topic: string, unchangedCount: number): Promise<TopicRoute | undefined>
+  /** Initial and maximum backoff between queries that return no change. */
   readonly backOffMs: { readonly first: number; readonly longest: number }
-  /** Topics kept at most; one more is refused. */
+  /** Maximum number of cached topics. */
   readonly maxTopics: number
 }
 
-/** What is known of a topic: for who asks often, to keep. */
-export interface RouteRow {
-  /** The route as last heard. */
+/** A live view of a topic's cache entry, which hot paths can retain. */
+export interface RouteEntry {
   readonly route: TopicRoute | undefined
 }
 
-interface Row extends RouteRow {
+interface Entry extends RouteEntry {
   route: TopicRoute | undefined
   pending: Promise<TopicRoute | undefined> | undefined
-  /** Queries in a row that brought nothing new. */
-  fruitless: number
-  /** When the first of them ended. */
-  fruitlessFromMs: number
+  /** Consecutive queries that failed or returned no change. */
+  unchangedCount: number
+  /** When the first of those queries ended. */
+  unchangedSinceMs: number
   endedAtMs: number
 }
 
-/** A leader that could not be reached is passed over for so long, unless the route changes. */
+/** How long an unreachable leader is avoided, unless the route changes. */
 const SUSPECT_MS = 300
 /**
- * What has lasted for long is asked for more seldom: the pause is this share of it, up to the longest. A broker group may be away
- * for hours, and all topics of all its clients ask for it.
+ * During a long outage, the backoff grows to this fraction of its duration, up to the maximum. Otherwise every topic of
+ * every client would poll the name server at full rate for hours.
  */
-const LASTING = { share: 1 / 20, longestMs: 1_000 }
+const OUTAGE_BACK_OFF = { fraction: 1 / 20, longestMs: 1_000 }
 
 export class RouteCache {
   readonly #deps: RouteCacheDeps
-  readonly #rows = new Map<string, Row>()
+  readonly #entries = new Map<string, Entry>()
   readonly #brokers = new Map<string, BrokerGroup>()
-  /** Broker name → how many topics' routes name it. */
+  /** Broker name → number of routes that include it. */
   readonly #topicsAt = new Map<string, number>()
   readonly #suspects = new Map<string, number>()
   readonly #listeners = new Set<(route: TopicRoute) => void>()
@@ -58,49 +55,49 @@ export class RouteCache {
     this.#deps = deps
   }
 
-  /** The route as last heard, without asking. */
+  /** Returns the cached route without querying. */
   get(topic: string): TopicRoute | undefined {
-    return this.#rows.get(topic)?.route
+    return this.#entries.get(topic)?.route
   }
 
-  /** Of a topic that was asked for; it stays the same. */
-  row(topic: string): RouteRow | undefined {
-    return this.#rows.get(topic)
+  /** Returns the topic's cache entry, whose identity is stable, or undefined before the first refresh. */
+  entry(topic: string): RouteEntry | undefined {
+    return this.#entries.get(topic)
   }
 
   broker(brokerName: string): BrokerGroup | undefined {
     return this.#brokers.get(brokerName)
   }
 
-  /** `host:port` of the group's leader, as last heard. */
+  /** Cached address of the group's leader. */
   leader(brokerName: string): string | undefined {
     return leaderOf(this.#brokers.get(brokerName))
   }
 
-  /** `host:port` at which the group's messages are read, as last heard. */
+  /** Cached address to read the group's messages from. */
   reader(brokerName: string): string | undefined {
     return readerOf(this.#brokers.get(brokerName))
   }
 
-  /** Whether the address is that of a leader, as last heard. */
+  /** Whether the address is a cached leader address. */
   isLeader(address: string): boolean {
     for (const group of this.#brokers.values()) if (leaderOf(group) === address) return true
     return false
   }
 
   /**
-   * Those that topics are in. One that left the cluster is not looked for again and again; where it led stays known, for what it
-   * has yet to be told.
+   * The broker groups that appear in a current route. Removed groups are excluded from heartbeats, but `leader` still
+   * resolves them for outstanding requests.
    */
   brokers(): readonly BrokerGroup[] {
     return [...this.#brokers.values()].filter(({ brokerName }) => (this.#topicsAt.get(brokerName) ?? 0) > 0)
   }
 
   topics(): readonly string[] {
-    return [...this.#rows.keys()]
+    return [...this.#entries.keys()]
   }
 
-  /** Whether the group has a leader that is not under suspicion. */
+  /** Whether the group has a leader that is not marked as suspect. */
   isUsable(brokerName: string): boolean {
     const address = this.leader(brokerName)
     if (address === undefined) return false
@@ -111,81 +108,89 @@ export class RouteCache {
     return true
   }
 
-  /** The address did not answer, or said that it does not lead. */
+  /** Temporarily avoids an address that failed or reported that it is not the leader. */
   suspect(address: string, forMs = SUSPECT_MS): void {
     if (this.#suspects.size >= 1_024) this.#suspects.clear()
     this.#suspects.set(address, this.#deps.clock.monotonicMs() + forMs)
   }
 
-  /** Calls `listener` whenever a route is new or different. */
+  /** Calls `listener` whenever a route is discovered or changes. Returns a function that unsubscribes. */
   onChange(listener: (route: TopicRoute) => void): () => void {
     this.#listeners.add(listener)
     return () => this.#listeners.delete(listener)
   }
 
-  /** The cached route, or that of a first query. */
+  /** Returns the cached route, querying it if absent. */
   async find(topic: string): Promise<TopicRoute | undefined> {
     return this.get(topic) ?? (await this.refresh(topic))
   }
 
   /**
-   * Asks again. Joins a query that waits or is under way: whoever reports a stale route gets an answer that was asked for
-   * after at most one back-off. Errors: those of `query`, `CLIENT_OPTION` over `maxTopics`.
+   * Refreshes a route, joining a pending query if one exists.
+   * @throws The errors of `query`; `CLIENT_OPTION` if `maxTopics` is exceeded.
    */
   refresh(topic: string): Promise<TopicRoute | undefined> {
-    const row = this.#rows.get(topic) ?? this.#newRow(topic)
-    row.pending ??= this.#ask(topic, row).finally(() => {
-      row.pending = undefined
+    const entry = this.#entries.get(topic) ?? this.#newEntry(topic)
+    entry.pending ??= this.#query(topic, entry).finally(() => {
+      entry.pending = undefined
     })
-    return row.pending
+    return entry.pending
   }
 
-  #newRow(topic: string): Row {
-    if (this.#rows.size >= this.#deps.maxTopics) {
-      throw clientErrors.create('CLIENT_OPTION', `more than ${this.#deps.maxTopics} topics in one client (maxTopics)`)
+  #newEntry(topic: string): Entry {
+    if (this.#entries.size >= this.#deps.maxTopics) {
+      throw clientErrors.create(
+        'CLIENT_OPTION',
+        `the client uses more than ${this.#deps.maxTopics} topics; increase maxTopics`,
+      )
     }
     const never = Number.NEGATIVE_INFINITY
-    const row: Row = { route: undefined, pending: undefined, fruitless: 0, fruitlessFromMs: never, endedAtMs: never }
-    this.#rows.set(topic, row)
-    return row
+    const entry: Entry = {
+      route: undefined,
+      pending: undefined,
+      unchangedCount: 0,
+      unchangedSinceMs: never,
+      endedAtMs: never,
+    }
+    this.#entries.set(topic, entry)
+    return entry
   }
 
-  async #ask(topic: string, row: Row): Promise<TopicRoute | undefined> {
+  async #query(topic: string, entry: Entry): Promise<TopicRoute | undefined> {
     const { clock, backOffMs } = this.#deps
-    const sinceLastMs = clock.monotonicMs() - row.endedAtMs
-    if (sinceLastMs > 4 * backOffMs.longest) row.fruitless = 0
-    const pauseMs = this.#pauseMs(row)
+    const sinceLastMs = clock.monotonicMs() - entry.endedAtMs
+    if (sinceLastMs > 4 * backOffMs.longest) entry.unchangedCount = 0
+    const pauseMs = this.#pauseMs(entry)
     if (pauseMs > sinceLastMs) await sleep(clock, pauseMs - sinceLastMs)
     try {
-      const route = await this.#deps.query(topic, row.fruitless)
-      this.#learn(row, route)
+      const route = await this.#deps.query(topic, entry.unchangedCount)
+      this.#update(entry, route)
       return route
     } catch (error) {
-      row.fruitless += 1
+      entry.unchangedCount += 1
       throw error
     } finally {
-      row.endedAtMs = clock.monotonicMs()
-      if (row.fruitless <= 1) row.fruitlessFromMs = row.endedAtMs
+      entry.endedAtMs = clock.monotonicMs()
+      if (entry.unchangedCount <= 1) entry.unchangedSinceMs = entry.endedAtMs
     }
   }
 
-  #pauseMs({ fruitless, fruitlessFromMs, endedAtMs }: Row): number {
-    if (fruitless === 0) return 0
+  #pauseMs({ unchangedCount, unchangedSinceMs, endedAtMs }: Entry): number {
+    if (unchangedCount === 0) return 0
     const { first, longest } = this.#deps.backOffMs
-    const lastingMs = Math.min((endedAtMs - fruitlessFromMs) * LASTING.share, LASTING.longestMs)
-    return Math.max(Math.min(first * 2 ** (fruitless - 1), longest), lastingMs)
+    const outageMs = Math.min((endedAtMs - unchangedSinceMs) * OUTAGE_BACK_OFF.fraction, OUTAGE_BACK_OFF.longestMs)
+    return Math.max(Math.min(first * 2 ** (unchangedCount - 1), longest), outageMs)
   }
 
-  #learn(row: Row, route: TopicRoute | undefined): void {
-    // A topic that is gone keeps its last route: a name server that was just restarted knows no topic for a moment. So it is
-    // no news either, however often it is said.
-    const isSame = route === undefined || sameRoute(row.route, route)
-    row.fruitless = isSame ? row.fruitless + 1 : 0
+  #update(entry: Entry, route: TopicRoute | undefined): void {
+    // Keep the last route of a missing topic, because a restarted name server briefly has no routes.
+    const isSame = route === undefined || sameRoute(entry.route, route)
+    entry.unchangedCount = isSame ? entry.unchangedCount + 1 : 0
     if (route === undefined) return
     if (!isSame) {
-      this.#countTopic(row.route, -1)
+      this.#countTopic(entry.route, -1)
       this.#countTopic(route, 1)
-      row.route = route
+      entry.route = route
     }
     for (const group of route.brokers.values()) {
       if (leaderOf(group) !== this.leader(group.brokerName)) this.#suspects.clear()

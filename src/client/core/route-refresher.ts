@@ -1,42 +1,42 @@
 /**
- * Asks for all known routes again, round after round. Some at a time: those of thousands of topics at once would keep
- * sends, and the name server, waiting.
+ * Refreshes all cached routes with bounded concurrency, so that thousands of topics do not stall sends or the name
+ * server.
  */
 import { errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { RouteCache } from './route-cache.ts'
 
-const AT_ONCE = 32
+const CONCURRENCY = 32
 
 export class RouteRefresher {
   readonly #routes: Pick<RouteCache, 'topics' | 'refresh'>
   readonly #log: Log
-  /** Topics that this round has yet to ask for, the next one last. */
-  #unasked: string[] = []
+  /** Topics remaining in this round, in reverse order. */
+  #remaining: string[] = []
 
   constructor(deps: { readonly routes: Pick<RouteCache, 'topics' | 'refresh'>; readonly log: Log }) {
     this.#routes = deps.routes
     this.#log = deps.log
   }
 
-  /** Begins a round, unless the last one still has topics to ask for. */
+  /** Starts a round, unless the previous one is unfinished. */
   begin(): void {
-    if (this.#unasked.length > 0) return
-    this.#unasked = this.#routes.topics().toReversed()
-    for (let asker = 0; asker < AT_ONCE; asker++) void this.#ask()
+    if (this.#remaining.length > 0) return
+    this.#remaining = this.#routes.topics().toReversed()
+    for (let worker = 0; worker < CONCURRENCY; worker++) void this.#work()
   }
 
-  /** What is under way ends by itself. */
+  /** Ends the round without aborting queries in flight. */
   close(): void {
-    this.#unasked = []
+    this.#remaining = []
   }
 
-  async #ask(): Promise<void> {
-    for (let topic = this.#unasked.pop(); topic !== undefined; topic = this.#unasked.pop()) {
+  async #work(): Promise<void> {
+    for (let topic = this.#remaining.pop(); topic !== undefined; topic = this.#remaining.pop()) {
       try {
         await this.#routes.refresh(topic)
       } catch (error) {
-        this.#log.debug({ topic, error: errorMessage(error) }, 'the route could not be refreshed')
+        this.#log.debug({ topic, error: errorMessage(error) }, 'failed to refresh a route')
       }
     }
   }

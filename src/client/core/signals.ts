@@ -1,18 +1,18 @@
-/** Signals at which many listen at once, each queue or send for itself: that is no leak, of which Node would warn from the eleventh on. */
+/** Disables Node's listener leak warning for signals that legitimately have one listener per queue or send. */
 import { setMaxListeners } from 'node:events'
 
-export function forMany(signal: AbortSignal): AbortSignal {
+export function withoutListenerLimit(signal: AbortSignal): AbortSignal {
   try {
     setMaxListeners(0, signal)
   } catch {
-    // Tests may have others in the place of Node's, as happy-dom does. Those count nobody.
+    // Polyfilled signals, such as happy-dom's, are rejected here but have no listener limit.
   }
   return signal
 }
 
-/** Whose signal is one for many. */
-export function controllerForMany(): AbortController {
+/** Creates a controller whose signal has no listener limit. */
+export function sharedController(): AbortController {
   const controller = new AbortController()
-  forMany(controller.signal)
+  withoutListenerLimit(controller.signal)
   return controller
 }

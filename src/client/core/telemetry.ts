@@ -1,13 +1,11 @@
 /**
- * OpenTelemetry, if the program has it: the trace context travels in the properties of messages (W3C `traceparent`,
- * `tracestate`, `baggage`, as the propagator says that the program registered), and sends and handlers are spans. The
- * package `@opentelemetry/api` is an optional peer: without it nothing of this happens.
+ * Optional OpenTelemetry integration. Sends and handlers create spans, and the application's propagator carries trace
+ * context in message properties. Inactive unless the peer dependency `@opentelemetry/api` is available.
  */
 import { toError } from '../../lib/errors.ts'
-import { clientErrors } from './errors.ts'
 import type { ReceivedMessage } from './received-message.ts'
 
-/** What is used of `@opentelemetry/api`. */
+/** The subset of `@opentelemetry/api` that the client uses. */
 export interface OpenTelemetry {
   readonly context: { active(): unknown; with<T>(context: unknown, run: () => T): T }
   readonly propagation: {
@@ -29,33 +27,33 @@ export interface TelemetrySpan {
   end(): void
 }
 
-export interface SpanOf {
+export interface SpanTarget {
   readonly topic: string
   readonly group: string
   readonly bodyBytes: number
 }
 
-/** What a broker is told of a message that it has. */
+/** Operations that settle a stored message. */
 export type Settlement = 'commit' | 'rollback' | 'recall'
 
-/** A send under way: what its message carries, and how it ends. */
+/** The span of a send, with the properties that propagate its context. */
 export interface SendSpan {
   readonly properties: Readonly<Record<string, string>>
   end(error: Error | undefined, messageId: string | undefined): void
 }
 
-/** A message that is being handled. */
+/** The span of a message being processed. */
 export interface ProcessSpan {
-  /** Runs something with this span as the active one. */
-  within<T>(run: () => T): T
-  /** `error`: why it was not handled; whatever was thrown. */
+  /** Calls `run` with this span active. */
+  withSpan<T>(run: () => T): T
+  /** Ends the span. `error` is the thrown value, or undefined on success. */
   end(error: unknown): void
 }
 
 const PACKAGE = '@opentelemetry/api'
 const NAME = 'raftmq'
-/** Properties that propagators may have written. */
-const CARRIED = [
+/** Properties written by common propagators. */
+const PROPAGATED_PROPERTIES = [
   'traceparent',
   'tracestate',
   'baggage',
@@ -66,17 +64,11 @@ const CARRIED = [
   'x-b3-sampled',
 ]
 
-/** Errors: `CLIENT_OPTION` for what is no `@opentelemetry/api`. */
-export function checkTelemetry(given: OpenTelemetry | false | undefined): void {
-  if (given === undefined || given === false || isOpenTelemetry(given)) return
-  throw clientErrors.create('CLIENT_OPTION', `openTelemetry: that is not ${PACKAGE}`)
-}
-
-/** `given`: the program's own, or false for none; undefined: the installed one, if there is one. Never rejects. */
-export async function loadTelemetry(given: OpenTelemetry | false | undefined): Promise<Telemetry | undefined> {
-  if (given === false) return undefined
-  // Of a name that it cannot read webpack makes an import that finds nothing.
-  const api: unknown = given ?? (await import(/* webpackIgnore: true */ PACKAGE).catch(() => undefined))
+/** Uses the given API, or imports the installed package if it is undefined. False disables telemetry. Never rejects. */
+export async function loadTelemetry(input: OpenTelemetry | false | undefined): Promise<Telemetry | undefined> {
+  if (input === false) return undefined
+  // Without the magic comment, webpack replaces this dynamic import with one that always fails.
+  const api: unknown = input ?? (await import(/* webpackIgnore: true */ PACKAGE).catch(() => undefined))
   return isOpenTelemetry(api) ? new Telemetry(api) : undefined
 }
 
@@ -87,14 +79,14 @@ export class Telemetry {
     this.#api = api
   }
 
-  /** Begins the span of a send, as a child of what is active now. */
-  sending(of: SpanOf): SendSpan {
+  /** Starts a send span as a child of the active context. */
+  sending(target: SpanTarget): SendSpan {
     const { context, propagation, trace, SpanKind } = this.#api
-    const span = this.#span('send', 'send', of, SpanKind.PRODUCER, context.active())
+    const span = this.#span('send', 'send', target, SpanKind.PRODUCER, context.active())
     const carrier: Record<string, string> = {}
     propagation.inject(trace.setSpan(context.active(), span), carrier)
     return {
-      // Of a caller's `tracestate` that it cannot read, the propagator writes an empty one, which no message may have.
+      // Propagators write an empty `tracestate` if the incoming one is invalid, but properties must not be empty.
       properties: Object.fromEntries(Object.entries(carrier).filter(([, value]) => value !== '')),
       end: (error, messageId) => {
         if (messageId !== undefined) span.setAttribute('messaging.message.id', messageId)
@@ -103,23 +95,27 @@ export class Telemetry {
     }
   }
 
-  /** Begins the span of a message that is handled, which follows the one that sent it. */
+  /** Starts a process span as a child of the message's send span. */
   handling(message: ReceivedMessage, group: string): ProcessSpan {
     const { context, propagation, trace, SpanKind } = this.#api
     const sent = propagation.extract(context.active(), carrierOf(message))
-    const of = { topic: message.topic, group, bodyBytes: message.storedBodyBytes }
-    const span = this.#span('process', 'process', of, SpanKind.CONSUMER, sent)
+    const target = { topic: message.topic, group, bodyBytes: message.storedBodyBytes }
+    const span = this.#span('process', 'process', target, SpanKind.CONSUMER, sent)
     span.setAttribute('messaging.message.id', message.messageId)
-    const inside = trace.setSpan(sent, span)
-    return { within: (run) => context.with(inside, run), end: (error) => this.#end(span, error) }
+    const spanContext = trace.setSpan(sent, span)
+    return { withSpan: (run) => context.with(spanContext, run), end: (error) => this.#end(span, error) }
   }
 
-  /** Tells a broker inside a span that is a child of what is active now. */
-  async settling(what: Settlement, of: Omit<SpanOf, 'bodyBytes'>, tell: () => Promise<void>): Promise<void> {
+  /** Runs a settlement request in a child span of the active context. */
+  async settling(
+    operation: Settlement,
+    target: Omit<SpanTarget, 'bodyBytes'>,
+    request: () => Promise<void>,
+  ): Promise<void> {
     const { context, SpanKind } = this.#api
-    const span = this.#span(what, 'settle', of, SpanKind.CLIENT, context.active())
+    const span = this.#span(operation, 'settle', target, SpanKind.CLIENT, context.active())
     try {
-      await tell()
+      await request()
     } catch (error) {
       this.#end(span, error)
       throw error
@@ -127,23 +123,23 @@ export class Telemetry {
     this.#end(span, undefined)
   }
 
-  /** Names and attributes of OpenTelemetry's semantic conventions for messaging. */
+  /** Follows OpenTelemetry's semantic conventions for messaging. */
   #span(
-    what: 'send' | 'process' | Settlement,
+    operation: 'send' | 'process' | Settlement,
     type: 'send' | 'process' | 'settle',
-    of: Omit<SpanOf, 'bodyBytes'> & Partial<SpanOf>,
+    target: Omit<SpanTarget, 'bodyBytes'> & Partial<SpanTarget>,
     kind: number,
     parent: unknown,
   ): TelemetrySpan {
     const attributes = {
       'messaging.system': 'rocketmq',
-      'messaging.operation.name': what,
+      'messaging.operation.name': operation,
       'messaging.operation.type': type,
-      'messaging.destination.name': of.topic,
-      'messaging.consumer.group.name': of.group,
-      ...(of.bodyBytes !== undefined && { 'messaging.message.body.size': of.bodyBytes }),
+      'messaging.destination.name': target.topic,
+      'messaging.consumer.group.name': target.group,
+      ...(target.bodyBytes !== undefined && { 'messaging.message.body.size': target.bodyBytes }),
     }
-    return this.#api.trace.getTracer(NAME).startSpan(`${what} ${of.topic}`, { kind, attributes }, parent)
+    return this.#api.trace.getTracer(NAME).startSpan(`${operation} ${target.topic}`, { kind, attributes }, parent)
   }
 
   #end(span: TelemetrySpan, error: unknown): void {
@@ -158,14 +154,14 @@ export class Telemetry {
 
 function carrierOf(message: ReceivedMessage): Record<string, string> {
   const carrier: Record<string, string> = {}
-  for (const name of CARRIED) {
+  for (const name of PROPAGATED_PROPERTIES) {
     const value = message.property(name)
     if (value !== undefined) carrier[name] = value
   }
   return carrier
 }
 
-function isOpenTelemetry(value: unknown): value is OpenTelemetry {
+export function isOpenTelemetry(value: unknown): value is OpenTelemetry {
   return (
     typeof value === 'object' &&
     value !== null &&

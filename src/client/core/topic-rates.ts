@@ -1,9 +1,8 @@
 /**
- * How a consumer gets on with the messages of a topic, over its last minute: what it tells brokers that ask (307; RocketMQ
- * ConsumerStatsManager, ConsumeStatus).
+ * Per-topic consumer statistics over the last minute, reported in GET_CONSUMER_RUNNING_INFO (RocketMQ
+ * ConsumerStatsManager).
  */
 import type { Clock } from '../../lib/clock.ts'
-import { RollingSum } from './rolling-sum.ts'
 
 const MINUTE_MS = 60_000
 const HOUR_MS = 3_600_000
@@ -17,19 +16,19 @@ export class TopicRates {
   readonly #failed = new RollingSum(MINUTE_MS)
   readonly #failedInHour = new RollingSum(HOUR_MS)
 
-  /** A pull or a pop that brought messages. */
-  pulled(messages: number, { startMs, nowMs }: Span): void {
+  /** Records a non-empty pull or pop. */
+  pulled(messages: number, { startMs, nowMs }: Interval): void {
     this.#pulls.add(1, nowMs)
     this.#pullMs.add(nowMs - startMs, nowMs)
     this.#pulled.add(messages, nowMs)
   }
 
-  consumed({ startMs, nowMs }: Span): void {
+  consumed({ startMs, nowMs }: Interval): void {
     this.#consumed.add(1, nowMs)
     this.#consumeMs.add(nowMs - startMs, nowMs)
   }
 
-  failed({ startMs, nowMs }: Span): void {
+  failed({ startMs, nowMs }: Interval): void {
     this.#failed.add(1, nowMs)
     this.#failedInHour.add(1, nowMs)
     this.#consumeMs.add(nowMs - startMs, nowMs)
@@ -49,13 +48,13 @@ export class TopicRates {
   }
 }
 
-/** From when to when something went on; monotonic. */
-export interface Span {
+/** A monotonic time interval. */
+export interface Interval {
   readonly startMs: number
   readonly nowMs: number
 }
 
-/** Those of all topics of a consumer. */
+/** Statistics for all topics of a consumer. */
 export class ConsumerRates {
   readonly #clock: Clock
   readonly #topics = new Map<string, TopicRates>()
@@ -70,9 +69,51 @@ export class ConsumerRates {
     return rates
   }
 
-  /** By topic. */
+  /** Returns a ConsumeStatus per topic. */
   status(topics: readonly string[]): ReadonlyMap<string, Readonly<Record<string, number>>> {
     const nowMs = this.#clock.monotonicMs()
     return new Map(topics.map((topic) => [topic, this.of(topic).status(nowMs)]))
+  }
+}
+
+const BUCKETS = 12
+
+export class RollingSum {
+  readonly #bucketMs: number
+  /** Completed buckets, oldest first. */
+  #past: number[] = []
+  #current = 0
+  #currentEndsMs = Number.NEGATIVE_INFINITY
+  #firstMs = Number.POSITIVE_INFINITY
+
+  constructor(periodMs: number) {
+    this.#bucketMs = periodMs / BUCKETS
+  }
+
+  add(value: number, nowMs: number): void {
+    if (nowMs >= this.#currentEndsMs) this.#moveTo(nowMs)
+    this.#current += value
+  }
+
+  total(nowMs: number): number {
+    if (nowMs >= this.#currentEndsMs) this.#moveTo(nowMs)
+    return this.#past.reduce((sum, bucket) => sum + bucket, this.#current)
+  }
+
+  /** The average per second over the covered period. */
+  perSecond(nowMs: number): number {
+    const total = this.total(nowMs)
+    const beginMs = Math.max(this.#firstMs, this.#currentEndsMs - BUCKETS * this.#bucketMs)
+    return total / Math.max(1, (nowMs - beginMs) / 1_000)
+  }
+
+  #moveTo(nowMs: number): void {
+    this.#firstMs = Math.min(this.#firstMs, nowMs)
+    const endsMs = (Math.floor(nowMs / this.#bucketMs) + 1) * this.#bucketMs
+    const passed = Math.min(BUCKETS, Math.round((endsMs - this.#currentEndsMs) / this.#bucketMs))
+    const completed = [...this.#past, this.#current, ...Array.from({ length: passed - 1 }, () => 0)]
+    this.#past = completed.slice(1 - BUCKETS)
+    this.#current = 0
+    this.#currentEndsMs = endsMs
   }
 }

@@ -1,14 +1,14 @@
-/** Where a topic lives, as a name server tells it (RocketMQ TopicRouteData). */
-import { field, integerOf, isObject, listOf, parseBody, rowsOf, textOf } from './java-json.ts'
-import { clientErrors } from './errors.ts'
-import { compareQueues, type MessageQueue } from './message-queue.ts'
+/** Topic routes as returned by name servers (RocketMQ TopicRouteData). */
 import { Perm } from '../../message/topic-flags.ts'
+import { clientErrors } from './errors.ts'
+import { field, integerOf, isObject, listOf, parseBody, rowsOf, textOf } from './java-json.ts'
+import { compareQueues, type MessageQueue } from './message-queue.ts'
 
-/** One broker group. */
+/** A broker group: the nodes that share a broker name. */
 export interface BrokerGroup {
   readonly brokerName: string
   readonly cluster: string
-  /** brokerId → `host:port`. 0 is the leader (RocketMQ's master); absent while there is none. */
+  /** brokerId → `host:port`. ID 0 is the leader (RocketMQ's master) and is absent while the group has no leader. */
   readonly addresses: ReadonlyMap<number, string>
 }
 
@@ -16,17 +16,17 @@ export interface TopicRoute {
   readonly topic: string
   readonly brokers: ReadonlyMap<string, BrokerGroup>
   /**
-   * Queues that may be written, sorted, those of leaderless groups included: a sharding key must not move to another
-   * queue because a leader is away for a second. Of an ordered topic whose queues the name server keeps (`orderTopicConf`) those,
-   * also of groups that are in no route any more, and in its order: Java's producers spread their keys by it.
+   * Writable queues, sorted. Includes those of leaderless groups, so that sharding keys do not move during a failover.
+   * For an ordered topic with `orderTopicConf`, this is exactly the configured list in its configured order, as in the
+   * Java client.
    */
   readonly writeQueues: readonly MessageQueue[]
-  /** Queues that may be read, sorted. */
+  /** Readable queues, sorted. */
   readonly readQueues: readonly MessageQueue[]
 }
 
 export const LEADER_ID = 0
-/** More queues than any topic has (RocketMQ's BenchmarkTest: 1,024); a larger number is damage. */
+/** Sanity limit; a larger queue count indicates a corrupt response. */
 const QUEUES_MAX = 65_536
 
 export function leaderOf(group: BrokerGroup | undefined): string | undefined {
@@ -34,8 +34,8 @@ export function leaderOf(group: BrokerGroup | undefined): string | undefined {
 }
 
 /**
- * Where stored messages of a group are read: at its leader, or while there is none at the member with the lowest brokerId,
- * as a slave that outlived its master (RocketMQ MQClientInstance.findBrokerAddressInSubscribe).
+ * The address to read from: the leader or, without one, the member with the lowest brokerId (RocketMQ
+ * MQClientInstance.findBrokerAddressInSubscribe).
  */
 export function readerOf(group: BrokerGroup | undefined): string | undefined {
   const leader = leaderOf(group)
@@ -44,10 +44,13 @@ export function readerOf(group: BrokerGroup | undefined): string | undefined {
   return first?.[1]
 }
 
-/** Reads the body of a GET_ROUTEINFO_BY_TOPIC answer. Errors: `CLIENT_PROTOCOL`. */
+/**
+ * Parses a GET_ROUTEINFO_BY_TOPIC response body.
+ * @throws `CLIENT_PROTOCOL`
+ */
 export function parseTopicRoute(topic: string, body: Buffer): TopicRoute {
   const root = parseBody(body)
-  if (!isObject(root)) throw clientErrors.create('CLIENT_PROTOCOL', `the route of ${topic} is no object`)
+  if (!isObject(root)) throw clientErrors.create('CLIENT_PROTOCOL', `the route of ${topic} is not a JSON object`)
   const brokers = new Map<string, BrokerGroup>()
   for (const data of listOf(root['brokerDatas'])) {
     const group = parseBrokerGroup(data)
@@ -64,24 +67,24 @@ export function parseTopicRoute(topic: string, body: Buffer): TopicRoute {
     for (let queueId = 0; queueId < writes; queueId++) writeQueues.push({ topic, brokerName, queueId })
     for (let queueId = 0; queueId < reads; queueId++) readQueues.push({ topic, brokerName, queueId })
   }
-  const kept = keptQueues(topic, textOf(root['orderTopicConf']) ?? '')
+  const fixed = orderedQueues(topic, textOf(root['orderTopicConf']) ?? '')
   return {
     topic,
     brokers,
-    writeQueues: kept.length > 0 ? kept : writeQueues.sort(compareQueues),
+    writeQueues: fixed.length > 0 ? fixed : writeQueues.sort(compareQueues),
     readQueues: readQueues.sort(compareQueues),
   }
 }
 
-/** Those of `broker-a:4;broker-b:4` (RocketMQ MQClientInstance.topicRouteData2TopicPublishInfo). */
-function keptQueues(topic: string, orderTopicConf: string): MessageQueue[] {
+/** Expands `broker-a:4;broker-b:4` (RocketMQ MQClientInstance.topicRouteData2TopicPublishInfo). */
+function orderedQueues(topic: string, orderTopicConf: string): MessageQueue[] {
   return orderTopicConf.split(';').flatMap((part) => {
     const [brokerName = '', queues] = part.split(':')
     return Array.from({ length: queueCount(topic, queues) }, (_, queueId) => ({ topic, brokerName, queueId }))
   })
 }
 
-/** One BrokerData, or undefined when it has no name. */
+/** Parses a BrokerData; returns undefined if it has no name. */
 function parseBrokerGroup(data: unknown): BrokerGroup | undefined {
   const brokerName = textOf(field(data, 'brokerName'))
   if (brokerName === undefined) return undefined
@@ -94,14 +97,14 @@ function parseBrokerGroup(data: unknown): BrokerGroup | undefined {
   return { brokerName, cluster: textOf(field(data, 'cluster')) ?? '', addresses }
 }
 
-/** The groups of a ClusterInfo, what a name server says of brokers. */
+/** Extracts the broker groups from a ClusterInfo. */
 export function parseBrokerGroups(clusterInfo: unknown): BrokerGroup[] {
   return rowsOf(field(clusterInfo, 'brokerAddrTable')).flatMap(([, data]) => parseBrokerGroup(data) ?? [])
 }
 
 /**
- * The route under which a topic that does not exist yet may be created by sending to it: TBW102's brokers, with as many
- * queues as the broker will make (RocketMQ MQClientInstance.updateTopicRouteInfoFromNameServer).
+ * Derives a provisional route for auto-creating a topic from the route of TBW102 (RocketMQ
+ * MQClientInstance.updateTopicRouteInfoFromNameServer).
  */
 export function autoCreateRoute(topic: string, template: TopicRoute, defaultQueues: number): TopicRoute {
   const renamed = ({ brokerName, queueId }: MessageQueue): MessageQueue[] =>
@@ -114,12 +117,12 @@ export function autoCreateRoute(topic: string, template: TopicRoute, defaultQueu
   }
 }
 
-/** What a send meets whose topic exists and may not be written, as while a broker's write permission is wiped. */
+/** The error for a topic that exists but is not writable, for example after its write permission is revoked. */
 export function noWriteQueueError(topic: string): Error {
-  return clientErrors.create('CLIENT_NO_ROUTE', `no queue of ${topic} may be written`)
+  return clientErrors.create('CLIENT_NO_ROUTE', `topic ${topic} has no writable queue`)
 }
 
-/** Whether two routes say the same. Piece by piece: a client of thousands of topics asks for all of them again and again. */
+/** Compares routes without serializing them, since clients with thousands of topics do this on every refresh. */
 export function sameRoute(a: TopicRoute | undefined, b: TopicRoute | undefined): boolean {
   if (a === undefined || b === undefined) return a === b
   if (a.brokers.size !== b.brokers.size) return false
@@ -133,13 +136,14 @@ function sameAddresses(a: BrokerGroup, b: BrokerGroup | undefined): boolean {
   return true
 }
 
-/** Both in the order that they always have. */
+/** Both lists must be in canonical order. */
 function sameQueues(a: readonly MessageQueue[], b: readonly MessageQueue[]): boolean {
   return a.length === b.length && a.every((queue, at) => compareQueues(queue, b[at] ?? queue) === 0)
 }
 
 function queueCount(topic: string, value: unknown): number {
   const count = integerOf(value) ?? 0
-  if (count < 0 || count > QUEUES_MAX) throw clientErrors.create('CLIENT_PROTOCOL', `${topic} has ${count} queues`)
+  if (count < 0 || count > QUEUES_MAX)
+    throw clientErrors.create('CLIENT_PROTOCOL', `the route of ${topic} has an invalid queue count, ${count}`)
   return count
 }

@@ -1,24 +1,20 @@
 /**
- * Takes the messages of a queue, or of all queues of a broker, by POP: the broker keeps track of each of them, and no
- * member of the group owns the queue. What is not acknowledged in its time comes again, here or elsewhere.
+ * The POP loop for one queue or for all queues of a broker. The broker redelivers messages that are not acknowledged
+ * within their visibility timeout.
  */
-import { sleep } from '../../lib/clock.ts'
-import type { Clock } from '../../lib/clock.ts'
+import { sleep, type Clock } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
-import type { Feed } from '../core/feed.ts'
 import type { ClientCore } from '../core/client-core.ts'
 import { clientErrors } from '../core/errors.ts'
+import { FailureReporter } from '../core/failure-reporter.ts'
+import type { Delivery, Feed, SendBack } from '../core/feed.ts'
 import type { MessageQueue } from '../core/message-queue.ts'
 import type { Namespace } from '../core/namespace.ts'
-import { wants } from '../core/subscription.ts'
-import type { SubscriptionData } from '../core/subscription.ts'
+import type { ReceivedMessage } from '../core/received-message.ts'
+import { matchesTag, type SubscriptionData } from '../core/subscription.ts'
 import type { ConsumerRates, TopicRates } from '../core/topic-rates.ts'
-import { FailureReporter } from '../core/failure-reporter.ts'
-import type { PopCapacity } from './pop-capacity.ts'
-import { acknowledge, changeInvisible, pop } from './pop-requests.ts'
-import type { Popped } from './pop-requests.ts'
-import { PoppedDelivery } from './popped-delivery.ts'
+import { acknowledge, changeInvisible, pop, type Popped } from './pop-requests.ts'
 
 export interface PoppedFeedOptions {
   readonly group: string
@@ -30,7 +26,7 @@ export interface PoppedFeedOptions {
   readonly pollMs: number
   readonly requestTimeoutMs: number
   readonly isFromFirst: boolean
-  /** The queue gives nothing more until what it gave is acknowledged. */
+  /** Whether to wait for all acknowledgements before popping again. */
   readonly ordered: boolean
   readonly maxReconsumeTimes: number
 }
@@ -40,38 +36,38 @@ export interface PoppedFeedDeps {
   readonly options: PoppedFeedOptions
   readonly room: PopCapacity
   readonly rates: ConsumerRates
-  /** queueId -1: all queues of the broker. */
+  /** A queueId of -1 means all queues of the broker. */
   readonly queue: MessageQueue
   readonly subscription: SubscriptionData
-  /** True: the program wants nothing now. */
+  /** Whether the application has paused consumption. */
   readonly isPaused: () => boolean
-  /** Messages wait to be taken. */
+  /** Called when messages are available. */
   onMessages(feed: PoppedFeed): void
 }
 
-const TROUBLE_PAUSE_MS = { first: 200, longest: 5_000 }
-const ANSWER_TIMEOUT_MS = 10_000
-/** Between two pops that find nothing, where brokers are not to hold them for as long (`pollMs`). */
-const NOTHING_PAUSE_MS = 100
-/** What was popped and never handled is others' after this: a broker takes no shorter time for none. */
-const GIVEN_BACK_MS = 100
+const BACK_OFF_MS = { first: 200, longest: 5_000 }
+const SETTLE_TIMEOUT_MS = 10_000
+/** Minimum interval between empty pops, applied if `pollMs` is shorter. */
+const EMPTY_PAUSE_MS = 100
+/** Visibility timeout used to return unhandled messages to the broker promptly. */
+const RELEASE_INVISIBLE_MS = 100
 
 export class PoppedFeed implements Feed {
   readonly queue: MessageQueue
   readonly subscription: SubscriptionData
   readonly options: PoppedFeedOptions
   readonly #deps: PoppedFeedDeps
-  /** In the order in which they came. */
+  /** Buffered messages, in arrival order. */
   #waiting: PoppedDelivery[] = []
-  #inHand = 0
+  #inFlight = 0
   #isDropped = false
-  /** Who is asked for messages. */
+  /** Address of the current pop request. */
   #address = ''
-  /** Ends the waiting for a pop. */
-  #moveOn: ((none: readonly Popped[]) => void) | undefined
-  /** What brokers are told of messages. */
-  readonly #answering = new Set<Promise<unknown>>()
-  readonly #trouble: FailureReporter
+  /** Stops waiting for the current pop. */
+  #abandonPop: ((empty: readonly Popped[]) => void) | undefined
+  /** Acknowledgements and visibility changes in flight. */
+  readonly #settling = new Set<Promise<unknown>>()
+  readonly #failures: FailureReporter
   readonly rates: TopicRates
   lastPopMs: number
   lastConsumeMs: number
@@ -84,7 +80,7 @@ export class PoppedFeed implements Feed {
     this.subscription = deps.subscription
     this.options = deps.options
     this.rates = deps.rates.of(deps.queue.topic)
-    this.#trouble = new FailureReporter(deps.core.queueTroubles, `popping from ${deps.queue.brokerName} fails`)
+    this.#failures = new FailureReporter(deps.core.queueFailures, `failed to pop from ${deps.queue.brokerName}`)
     this.lastPopMs = deps.options.clock.monotonicMs()
     this.lastConsumeMs = this.lastPopMs
   }
@@ -94,41 +90,41 @@ export class PoppedFeed implements Feed {
   }
 
   get inHand(): number {
-    return this.#inHand
+    return this.#inFlight
   }
 
-  /** Messages that are here and not answered for. */
-  get unanswered(): number {
-    return this.#waiting.length + this.#inHand
+  /** Number of buffered and in-flight messages. */
+  get unacknowledged(): number {
+    return this.#waiting.length + this.#inFlight
   }
 
   get mayTake(): boolean {
-    this.#forgetOverdue()
+    this.#dropExpired()
     return !this.#isDropped && !this.#deps.isPaused() && this.#waiting.length > 0
   }
 
   take(): PoppedDelivery | undefined {
     const delivery = this.#waiting.shift()
-    if (delivery !== undefined) this.#inHand += 1
+    if (delivery !== undefined) this.#inFlight += 1
     return delivery
   }
 
-  /** The message in hand is done with; `isAcknowledged` false: it comes again. */
+  /** Finishes an in-flight message. The broker redelivers it unless `isAcknowledged` is true. */
   settle(delivery: PoppedDelivery, isAcknowledged: boolean): void {
-    this.#inHand -= 1
-    if (isAcknowledged) this.#answer(delivery.known().then((popped) => this.#acknowledged(popped)))
-    else this.#deps.room.giveBack(1)
+    this.#inFlight -= 1
+    if (isAcknowledged) this.#track(delivery.latest().then((popped) => this.#acknowledge(popped)))
+    else this.#deps.room.release(1)
   }
 
   release(delivery: PoppedDelivery): void {
-    this.#inHand -= 1
+    this.#inFlight -= 1
     this.#waiting.unshift(delivery)
-    if (this.#isDropped) this.#giveBackAll()
+    if (this.#isDropped) this.#releaseAll()
     else this.#deps.onMessages(this)
   }
 
-  /** The message comes again after so long, unless it is acknowledged by what is returned. */
-  change(popped: Popped, invisibleMs: number): Promise<Popped> {
+  /** Changes the visibility timeout and returns the message with its new receipt. */
+  changeInvisible(popped: Popped, invisibleMs: number): Promise<Popped> {
     const { group } = this.options
     return this.#atLeader(popped, (address) =>
       changeInvisible(this.#deps.core.invoke, address, { group, popped, invisibleMs }),
@@ -137,58 +133,58 @@ export class PoppedFeed implements Feed {
 
   /** Pops until dropped. Never rejects. */
   async run(): Promise<void> {
-    const { room, options, core, isPaused } = this.#deps
-    let pauseMs = TROUBLE_PAUSE_MS.first
+    const { room: capacity, options, core, isPaused } = this.#deps
+    let pauseMs = BACK_OFF_MS.first
     while (!this.#isDropped) {
-      if (room.free === 0 || isPaused() || (options.ordered && this.unanswered + this.#answering.size > 0)) {
-        await room.whenFree()
+      if (capacity.free === 0 || isPaused() || (options.ordered && this.unacknowledged + this.#settling.size > 0)) {
+        await capacity.whenFree()
         continue
       }
       try {
-        const popped = await this.#popWhereLed(Math.min(options.popBatch, room.free))
+        const popped = await this.#popFromLeader(Math.min(options.popBatch, capacity.free))
         this.#arrived(popped)
-        pauseMs = TROUBLE_PAUSE_MS.first
-        this.#trouble.over()
-        if (popped.length === 0 && options.pollMs < NOTHING_PAUSE_MS) {
-          await sleep(options.clock, NOTHING_PAUSE_MS, core.closing)
+        pauseMs = BACK_OFF_MS.first
+        this.#failures.reset()
+        if (popped.length === 0 && options.pollMs < EMPTY_PAUSE_MS) {
+          await sleep(options.clock, EMPTY_PAUSE_MS, core.closing)
         }
       } catch (error) {
         if (errorCode(error) === 'RMQ_ASSERTION') throw error
         if (this.#isDropped) return
-        this.#trouble.met(error, { queue: this.queue }, this.lastPopMs)
+        this.#failures.report(error, { queue: this.queue }, this.lastPopMs)
         await core.routes.refresh(this.queue.topic).catch(() => undefined)
         await sleep(options.clock, pauseMs, core.closing).catch(() => undefined)
-        pauseMs = Math.min(2 * pauseMs, TROUBLE_PAUSE_MS.longest)
+        pauseMs = Math.min(2 * pauseMs, BACK_OFF_MS.longest)
       }
     }
   }
 
-  /** The route changed: a pop held by a broker that no longer leads is waited for no longer. */
+  /** Stops waiting for the current pop if its broker is no longer the leader. */
   leaderChanged(): void {
-    if (this.#deps.core.routes.leader(this.queue.brokerName) !== this.#address) this.#moveOn?.([])
+    if (this.#deps.core.routes.leader(this.queue.brokerName) !== this.#address) this.#abandonPop?.([])
   }
 
-  /** No more pops. What waits goes to others; what is in hand may still be settled. */
+  /** Stops popping and returns buffered messages to the broker. In-flight messages can still be settled. */
   drop(): void {
     this.#isDropped = true
-    this.#giveBackAll()
+    this.#releaseAll()
     this.#deps.room.wake()
   }
 
-  /** Resolves when brokers know, or cannot be told, what became of all that was settled. */
-  async whenAnswered(): Promise<void> {
-    while (this.#answering.size > 0) await Promise.allSettled(this.#answering)
+  /** Resolves when all acknowledgements and visibility changes have finished. */
+  async whenSettled(): Promise<void> {
+    while (this.#settling.size > 0) await Promise.allSettled(this.#settling)
   }
 
-  /** None when another broker leads meanwhile. What the last one gives all the same is taken when it comes. */
-  #popWhereLed(maxMessages: number): Promise<readonly Popped[]> {
+  /** Resolves with no messages if the leader changes. A late response from the old leader is still buffered. */
+  #popFromLeader(maxMessages: number): Promise<readonly Popped[]> {
     return new Promise((resolve, reject) => {
-      let isMovedOn = false
-      this.#moveOn = (none) => {
-        isMovedOn = true
-        resolve(none)
+      let isAbandoned = false
+      this.#abandonPop = (empty) => {
+        isAbandoned = true
+        resolve(empty)
       }
-      this.#pop(maxMessages).then((popped) => (isMovedOn ? this.#arrived(popped) : resolve(popped)), reject)
+      this.#pop(maxMessages).then((popped) => (isAbandoned ? this.#arrived(popped) : resolve(popped)), reject)
     })
   }
 
@@ -197,68 +193,191 @@ export class PoppedFeed implements Feed {
     const { subscription } = this
     const { topic, brokerName, queueId } = this.queue
     const address = core.routes.leader(brokerName)
-    if (address === undefined) throw clientErrors.create('CLIENT_NO_LEADER', `${brokerName} has no leader now`)
+    if (address === undefined) throw clientErrors.create('CLIENT_NO_LEADER', `${brokerName} has no leader`)
     this.#address = address
-    // A broker refuses a group that it has not heard of.
+    // Brokers reject pops from unregistered groups.
     await core.heartbeatOnce(address)
     const { group, namespace, invisibleMs, pollMs, isFromFirst, ordered, clock, requestTimeoutMs } = options
     this.lastPopMs = clock.monotonicMs()
-    const place = { group, namespace, topic, brokerName, queueId, subscription }
-    const request = { maxMessages, invisibleMs, pollMs, ordered, isFromFirst, bornMs: clock.nowMs(), ...place }
+    const target = { group, namespace, topic, brokerName, queueId, subscription }
+    const request = { maxMessages, invisibleMs, pollMs, ordered, isFromFirst, bornMs: clock.nowMs(), ...target }
     const limits = { timeoutMs: pollMs + requestTimeoutMs, signal: core.closing }
     return pop(core.invoke, address, request, limits)
   }
 
   #arrived(all: readonly Popped[]): void {
-    const { room } = this.#deps
-    room.take(all.length)
+    const { room: capacity } = this.#deps
+    capacity.take(all.length)
     const nowMs = this.options.clock.monotonicMs()
     if (all.length > 0) this.rates.pulled(all.length, { startMs: this.lastPopMs, nowMs })
     const untilMs = nowMs + this.options.invisibleMs
     for (const popped of all) {
       const { message } = popped
-      // Equal hashes are not equal tags: what is not wanted is done with.
-      const isWanted = message.storedTopic !== this.queue.topic || wants(this.subscription, message.tag)
-      if (isWanted) this.#waiting.push(new PoppedDelivery(this, popped, untilMs))
-      else this.#answer(this.#acknowledged(popped))
+      // Acknowledge messages that matched only through a tag hash collision.
+      const matches = message.storedTopic !== this.queue.topic || matchesTag(this.subscription, message.tag)
+      if (matches) this.#waiting.push(new PoppedDelivery(this, popped, untilMs))
+      else this.#track(this.#acknowledge(popped))
     }
-    if (this.#isDropped) this.#giveBackAll()
+    if (this.#isDropped) this.#releaseAll()
     else if (this.#waiting.length > 0) this.#deps.onMessages(this)
   }
 
-  /** Their time was over before anybody took them: they come again by themselves. */
-  #forgetOverdue(): void {
+  /** Discards buffered messages whose visibility timeout has expired; the broker redelivers them. */
+  #dropExpired(): void {
     const nowMs = this.#waiting.length === 0 ? 0 : this.options.clock.monotonicMs()
     while (this.#waiting[0] !== undefined && this.#waiting[0].untilMs <= nowMs) {
       this.#waiting.shift()
-      this.#deps.room.giveBack(1)
+      this.#deps.room.release(1)
     }
   }
 
-  #giveBackAll(): void {
-    for (const { popped } of this.#waiting.splice(0)) this.#answer(this.change(popped, GIVEN_BACK_MS))
+  #releaseAll(): void {
+    for (const { popped } of this.#waiting.splice(0)) this.#track(this.changeInvisible(popped, RELEASE_INVISIBLE_MS))
   }
 
-  #acknowledged(popped: Popped): Promise<void> {
+  #acknowledge(popped: Popped): Promise<void> {
     const { invoke } = this.#deps.core
     return this.#atLeader(popped, (address) => acknowledge(invoke, address, this.options.group, popped))
   }
 
-  /** What a broker could not be told comes again. */
-  #answer(telling: Promise<unknown>): void {
-    const answering = telling
+  /** Tracks a settlement request. If it fails, the broker redelivers the message. */
+  #track(request: Promise<unknown>): void {
+    const settling = request
       .catch((error: unknown) => {
-        this.options.log.debug({ queue: this.queue, error: errorMessage(error) }, 'a popped message comes again')
+        this.options.log.debug(
+          { queue: this.queue, error: errorMessage(error) },
+          'failed to settle a popped message; it will be redelivered',
+        )
       })
       .finally(() => {
-        this.#answering.delete(answering)
-        this.#deps.room.giveBack(1)
+        this.#settling.delete(settling)
+        this.#deps.room.release(1)
       })
-    this.#answering.add(answering)
+    this.#settling.add(settling)
   }
 
   #atLeader<T>({ message }: Popped, call: (address: string) => Promise<T>): Promise<T> {
     const at = { topic: this.queue.topic, brokerName: message.brokerName }
-    return this.#deps.core.callLeader(at, call, { timeoutMs: ANSWER_TIMEOUT_MS })
+    return this.#deps.core.callLeader(at, call, { timeoutMs: SETTLE_TIMEOUT_MS })
+  }
+}
+
+/** RocketMQ's default delay levels, in seconds. */
+const LEVEL_SECONDS = [1, 5, 10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1200, 1800, 3600, 7200] as const
+/** Delay level of the first redelivery; each later one uses the next level. */
+const FIRST_LEVEL = 3
+const TO_DEAD_LETTERS = -1
+/** The handler's signal aborts this long before the visibility timeout, leaving time to settle the message. */
+const ABORT_MARGIN_MS = 2_000
+
+class PoppedDelivery implements Delivery {
+  readonly feed: PoppedFeed
+  readonly message: ReceivedMessage
+  popped: Popped
+  untilMs: number
+  /** Number of local redeliveries. */
+  #timesReleased = 0
+  #isSentBack = false
+  /** The pending visibility change. Later requests need the receipt that it returns. Never rejects. */
+  #extending: Promise<unknown> | undefined
+
+  /** `endMs` is the monotonic time at which the visibility timeout expires. */
+  constructor(feed: PoppedFeed, popped: Popped, endMs: number) {
+    this.feed = feed
+    this.popped = popped
+    this.message = popped.message
+    this.untilMs = endMs - abortMarginMs(feed.options.invisibleMs)
+  }
+
+  get deliveries(): number {
+    return this.popped.deliveries + this.#timesReleased
+  }
+
+  handled(): void {
+    this.settle()
+  }
+
+  settle(): void {
+    this.feed.settle(this, !this.#isSentBack)
+  }
+
+  release(): void {
+    this.#timesReleased += 1
+    this.feed.release(this)
+  }
+
+  rollBack(): void {
+    this.feed.release(this)
+  }
+
+  async sendBack(send: SendBack, delayLevel: number): Promise<void> {
+    // Brokers redeliver popped messages indefinitely, so the client enforces the limit, like RocketMQ's proxy.
+    if (delayLevel < 0 || this.deliveries >= this.feed.options.maxReconsumeTimes) {
+      return send(this.message, TO_DEAD_LETTERS)
+    }
+    const level = delayLevel > 0 ? delayLevel : FIRST_LEVEL + this.deliveries
+    const seconds = LEVEL_SECONDS[Math.min(level, LEVEL_SECONDS.length) - 1] ?? 1
+    this.#isSentBack = true
+    // If this fails, the message is redelivered after its current visibility timeout.
+    await this.feed.changeInvisible(await this.latest(), seconds * 1_000).catch(() => undefined)
+  }
+
+  extend(milliseconds: number): Promise<void> {
+    const extended = this.#extend(milliseconds)
+    this.#extending = extended.catch(() => undefined)
+    return extended
+  }
+
+  /** Returns the message with its latest receipt, after any pending visibility change. */
+  async latest(): Promise<Popped> {
+    await this.#extending
+    return this.popped
+  }
+
+  async #extend(milliseconds: number): Promise<void> {
+    const popped = await this.latest()
+    const nowMs = this.feed.options.clock.monotonicMs()
+    this.popped = await this.feed.changeInvisible(popped, milliseconds)
+    this.untilMs = nowMs + milliseconds - abortMarginMs(milliseconds)
+  }
+}
+
+function abortMarginMs(invisibleMs: number): number {
+  return Math.min(ABORT_MARGIN_MS, invisibleMs / 4)
+}
+
+// Limits held messages to the handler concurrency, because the visibility timeout also runs while a message is
+// buffered. Concurrent pops can exceed the limit.
+
+export class PopCapacity {
+  readonly #max: number
+  #held = 0
+  readonly #waiting: (() => void)[] = []
+
+  constructor(max: number) {
+    this.#max = max
+  }
+
+  /** Number of messages that the next pop may request. */
+  get free(): number {
+    return Math.max(0, this.#max - this.#held)
+  }
+
+  take(messages: number): void {
+    this.#held += messages
+  }
+
+  release(messages: number): void {
+    this.#held -= messages
+    if (this.free > 0) this.wake()
+  }
+
+  /** Resolves when capacity is released or `wake` is called. */
+  whenFree(): Promise<void> {
+    return new Promise((resolve) => this.#waiting.push(resolve))
+  }
+
+  wake(): void {
+    for (const resolve of this.#waiting.splice(0)) resolve()
   }
 }

@@ -1,9 +1,7 @@
-/** The queues that a consumer pops: begun when they are assigned, dropped when they are not any more. */
-import type { MessageQueue } from '../core/message-queue.ts'
-import { queueKey } from '../core/message-queue.ts'
+/** Starts and stops POP feeds as queues are assigned and revoked. */
+import { queueKey, type MessageQueue } from '../core/message-queue.ts'
 import type { SubscriptionData } from '../core/subscription.ts'
-import { PoppedFeed } from './popped-feed.ts'
-import type { PoppedFeedDeps } from './popped-feed.ts'
+import { PoppedFeed, type PoppedFeedDeps } from './popped-feed.ts'
 
 export class PoppedFeeds {
   readonly #deps: Omit<PoppedFeedDeps, 'queue' | 'subscription'>
@@ -17,12 +15,12 @@ export class PoppedFeeds {
     return [...this.#feeds.values()]
   }
 
-  /** These queues of the topic, and no others of it. */
+  /** Replaces the assignment for the subscription's topic. */
   assign(subscription: SubscriptionData, queues: readonly MessageQueue[]): void {
-    const wanted = new Set(queues.map(queueKey))
+    const assigned = new Set(queues.map(queueKey))
     this.#drop((feed) => {
       const isSame = feed.subscription.subVersion === subscription.subVersion
-      return feed.queue.topic === subscription.topic && !(isSame && wanted.has(queueKey(feed.queue)))
+      return feed.queue.topic === subscription.topic && !(isSame && assigned.has(queueKey(feed.queue)))
     })
     for (const queue of queues) {
       if (this.#feeds.has(queueKey(queue))) continue
@@ -36,7 +34,6 @@ export class PoppedFeeds {
     for (const feed of this.#feeds.values()) feed.leaderChanged()
   }
 
-  /** The program wants messages again. */
   resume(): void {
     this.#deps.room.wake()
     for (const feed of this.#feeds.values()) this.#deps.onMessages(feed)
@@ -46,18 +43,18 @@ export class PoppedFeeds {
     this.#drop(({ queue }) => !isKept(queue.topic))
   }
 
-  /** No more pops. */
+  /** Stops popping. */
   dropAll(): void {
     for (const feed of this.#feeds.values()) feed.drop()
   }
 
-  /** Resolves when brokers know, or cannot be told, what became of all that was settled. */
-  async whenAnswered(): Promise<void> {
-    await Promise.all(this.feeds.map((feed) => feed.whenAnswered()))
+  /** Resolves when all acknowledgements and visibility changes have finished. */
+  async whenSettled(): Promise<void> {
+    await Promise.all(this.feeds.map((feed) => feed.whenSettled()))
   }
 
-  #drop(isLost: (feed: PoppedFeed) => boolean): void {
-    for (const feed of this.feeds.filter(isLost)) {
+  #drop(isRevoked: (feed: PoppedFeed) => boolean): void {
+    for (const feed of this.feeds.filter(isRevoked)) {
       this.#feeds.delete(queueKey(feed.queue))
       feed.drop()
     }

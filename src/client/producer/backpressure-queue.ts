@@ -1,30 +1,29 @@
 /**
- * Sends that wait until their connection has less to write. What is written to a connection waits in it for as long as the
- * broker takes to read it, while the time of its attempt runs out: it would be asked for again, and the broker would be
- * busy with what nobody waits for any more. Here it waits in order, and is certainly not stored.
+ * FIFO queue of sends waiting for a congested connection to drain. A request in the socket buffer could time out and be
+ * resent while the broker still processes the original; a send that times out here is definitely not stored.
  */
 import type { Clock } from '../../lib/clock.ts'
 
 export interface BackpressureQueueDeps<Waiting> {
   readonly clock: Clock
-  /** Whether the connection to the address takes a request now; one that is not there is made. */
+  /** Whether the connection can accept a request. True if no connection exists yet. */
   readonly hasRoom: (address: string) => boolean
   readonly goOn: (waiting: Waiting) => void
 }
 
-/** A connection writes what is left meanwhile. */
-const LOOK_MS = 5
+/** Polling interval, short enough that the connection's buffer does not run empty. */
+const POLL_MS = 5
 
 export class BackpressureQueue<Waiting> {
   readonly #deps: BackpressureQueueDeps<Waiting>
   readonly #byAddress = new Map<string, Waiting[]>()
-  #isLooking = false
+  #isPolling = false
 
   constructor(deps: BackpressureQueueDeps<Waiting>) {
     this.#deps = deps
   }
 
-  /** Whether a request to the address has to wait: for room, or behind others. */
+  /** Whether a request must be queued, because the connection is congested or earlier requests are waiting. */
   mustWait(address: string): boolean {
     return this.#byAddress.has(address) || !this.#deps.hasRoom(address)
   }
@@ -33,51 +32,51 @@ export class BackpressureQueue<Waiting> {
     const all = this.#byAddress.get(address)
     if (all === undefined) this.#byAddress.set(address, [waiting])
     else all.push(waiting)
-    this.#lookSoon()
+    this.#schedulePoll()
   }
 
-  /** Takes out those that `isWanted`. */
-  take(isWanted: (waiting: Waiting) => boolean): Waiting[] {
+  /** Removes and returns the items that match the predicate. */
+  take(matches: (waiting: Waiting) => boolean): Waiting[] {
     const taken: Waiting[] = []
     for (const [address, all] of this.#byAddress) {
-      const some = all.filter(isWanted)
-      if (some.length === 0) continue
-      taken.push(...some)
+      const matching = all.filter(matches)
+      if (matching.length === 0) continue
+      taken.push(...matching)
       this.#keep(
         address,
-        all.filter((waiting) => !isWanted(waiting)),
+        all.filter((waiting) => !matches(waiting)),
       )
     }
     return taken
   }
 
-  /** The smallest of what `of` says of those that wait; infinity where nobody does. */
-  first(of: (waiting: Waiting) => number): number {
-    let first = Number.POSITIVE_INFINITY
-    for (const all of this.#byAddress.values()) for (const waiting of all) first = Math.min(first, of(waiting))
-    return first
+  /** Returns the minimum of a value over all queued items, or Infinity if the queue is empty. */
+  minimum(valueOf: (waiting: Waiting) => number): number {
+    let minimum = Number.POSITIVE_INFINITY
+    for (const all of this.#byAddress.values()) for (const waiting of all) minimum = Math.min(minimum, valueOf(waiting))
+    return minimum
   }
 
-  #lookSoon(): void {
-    if (this.#isLooking) return
-    this.#isLooking = true
-    this.#deps.clock.after(LOOK_MS, () => {
-      this.#isLooking = false
-      this.#look()
-      if (this.#byAddress.size > 0) this.#lookSoon()
+  #schedulePoll(): void {
+    if (this.#isPolling) return
+    this.#isPolling = true
+    this.#deps.clock.after(POLL_MS, () => {
+      this.#isPolling = false
+      this.#drain()
+      if (this.#byAddress.size > 0) this.#schedulePoll()
     })
   }
 
-  #look(): void {
-    const { hasRoom, goOn } = this.#deps
+  #drain(): void {
+    const { hasRoom: hasCapacity, goOn: resume } = this.#deps
     for (const [address, all] of Array.from(this.#byAddress)) {
-      let gone = 0
-      for (; gone < all.length && hasRoom(address); gone++) {
-        const next = all[gone]
-        if (next !== undefined) goOn(next)
+      let resumed = 0
+      for (; resumed < all.length && hasCapacity(address); resumed++) {
+        const next = all[resumed]
+        if (next !== undefined) resume(next)
       }
-      // Who went on to an address that is none, or another one, may have come back.
-      if (this.#byAddress.get(address) === all) this.#keep(address, all.slice(gone))
+      // Resuming an item may have modified the queues.
+      if (this.#byAddress.get(address) === all) this.#keep(address, all.slice(resumed))
     }
   }
 

@@ -1,59 +1,58 @@
-/** A batch as a send: one request made of several messages, and its answer as one result for each of them. */
+/** Sends several messages as one batch request and splits the response into per-message results. */
 import { Loan } from '../../lib/buffer-pool.ts'
 import { decodeBatch, encodeBatch } from '../../message/batch.ts'
 import { clientErrors } from '../core/errors.ts'
 import { queueKey } from '../core/message-queue.ts'
 import type { Namespace } from '../core/namespace.ts'
 import type { BatchDone } from './batcher.ts'
+import { noop } from './callbacks.ts'
 import { checkMessage } from './message-check.ts'
-import { isDelayed } from './outgoing-message.ts'
-import type { OutgoingMessage, PreparedMessage } from './outgoing-message.ts'
+import { isDelayed, type OutgoingMessage, type PreparedMessage } from './outgoing-message.ts'
 import type { ResolvedProducerOptions } from './producer-options.ts'
 import { requestMemory } from './request-buffers.ts'
 import type { QueueChoice, SendRequest, SendResult } from './send-request.ts'
 import type { Sender } from './sender.ts'
-import { nothing } from './settling.ts'
 
-export interface BatchCarrier {
-  readonly sender: Pick<Sender, 'send' | 'giveUp'>
+export interface BatchSendDeps {
+  readonly sender: Pick<Sender, 'send' | 'cancel'>
   readonly options: Pick<ResolvedProducerOptions, 'clock' | 'namespace' | 'maxBodyBytes'>
 }
 
-/** Sends `members` as one request to the destination of the first message. Returns a function that gives it up. */
+/** Sends `members` as one request to the destination of the first message. Returns a function that cancels it. */
 export function sendMembers(
-  { sender, options }: BatchCarrier,
+  { sender, options }: BatchSendDeps,
   { first, members }: { readonly first: OutgoingMessage; readonly members: readonly PreparedMessage[] },
   done: BatchDone<SendResult>,
 ): (error: Error) => void {
   const { clock, namespace, maxBodyBytes } = options
-  const loan = new Loan()
-  const request = batchRequest(first, members, { bornMs: clock.nowMs(), namespace, loan })
-  // What a callback names lives until the answer: their ids, and not the members with their bodies.
+  const lease = new Loan()
+  const request = batchRequest(first, members, { bornMs: clock.nowMs(), namespace, lease })
+  // Capture only the IDs in the callback, so that message bodies can be garbage-collected before the response.
   const ids = members.map(({ messageId }) => messageId)
   const unpack = (): PreparedMessage[] => unpacked(request.body, ids)
   if (request.body.length > maxBodyBytes) {
-    const why = `the batch has ${request.body.length} bytes, over ${maxBodyBytes} (maxBodyBytes)`
-    done(clientErrors.create('CLIENT_MESSAGE_ILLEGAL', why), undefined, unpack)
-    return nothing
+    const reason = `batch size ${request.body.length} exceeds maxBodyBytes (${maxBodyBytes})`
+    done(clientErrors.create('CLIENT_MESSAGE_ILLEGAL', reason), undefined, unpack)
+    return noop
   }
-  const handle = sender.send(request, (error, answer) => {
-    // Only so has a broker answered, and thus read, each attempt that was written: another may wait in a socket yet.
-    if (answer?.mayBeTwice === false) loan.end()
-    done(error, answer && batchResults(ids, answer), unpack)
+  const handle = sender.send(request, (error, response) => {
+    // Reuse the buffer only if every attempt got a response; otherwise a socket may still reference it.
+    if (response?.mayBeDuplicate === false) lease.end()
+    done(error, response && batchResults(ids, response), unpack)
   })
-  return (error) => sender.giveUp(handle, error)
+  return (error) => sender.cancel(handle, error)
 }
 
 function batchRequest(
   { topic, queue, shardingKey }: OutgoingMessage,
   members: readonly PreparedMessage[],
-  { bornMs, namespace, loan }: { readonly bornMs: number; readonly namespace: Namespace; readonly loan: Loan },
+  { bornMs, namespace, lease }: { readonly bornMs: number; readonly namespace: Namespace; readonly lease: Loan },
 ): SendRequest {
   return {
     topic: namespace.wrap(topic),
     messageId: members[0]?.messageId ?? '',
     messages: members.length,
-    body: encodeBatch(members, requestMemory(loan)),
+    body: encodeBatch(members, requestMemory(lease)),
     properties: '',
     sysFlag: 0,
     flag: 0,
@@ -74,25 +73,28 @@ function unpacked(batch: Buffer, ids: readonly string[]): PreparedMessage[] {
   }))
 }
 
-/** What each member is told: `answer` is that of the whole, with all offset ids in a comma list. */
-function batchResults(ids: readonly string[], answer: SendResult): SendResult[] {
-  const { status, queue, queueOffset, mayBeTwice } = answer
-  const offsetIds = answer.offsetMessageId.split(',')
+/** Splits a batch result, whose offset message IDs are comma-separated, into per-message results. */
+function batchResults(ids: readonly string[], response: SendResult): SendResult[] {
+  const { status, queue, queueOffset, mayBeDuplicate } = response
+  const offsetIds = response.offsetMessageId.split(',')
   return ids.map((messageId, n) => ({
     status,
     messageId,
     offsetMessageId: offsetIds[n] ?? '',
     queue,
     queueOffset: queueOffset + n,
-    mayBeTwice,
+    mayBeDuplicate,
   }))
 }
 
-/** The first of them. Errors: `CLIENT_MESSAGE_ILLEGAL` for what is no list of messages that fit in one batch. */
+/**
+ * Validates a batch and returns its first message.
+ * @throws `CLIENT_MESSAGE_ILLEGAL`
+ */
 export function checkBatch(messages: readonly OutgoingMessage[]): OutgoingMessage | undefined {
-  const given: unknown = messages
-  if (!Array.isArray(given)) {
-    throw clientErrors.create('CLIENT_MESSAGE_ILLEGAL', `a batch is a list of messages, not ${String(given)}`)
+  const input: unknown = messages
+  if (!Array.isArray(input)) {
+    throw clientErrors.create('CLIENT_MESSAGE_ILLEGAL', `a batch must be an array of messages, got ${String(input)}`)
   }
   for (const message of messages) checkMessage(message)
   const [first] = messages
@@ -104,18 +106,21 @@ function checkBatchMember(first: OutgoingMessage, message: OutgoingMessage): voi
   if (message.topic !== first.topic) {
     throw clientErrors.create(
       'CLIENT_MESSAGE_ILLEGAL',
-      `a batch of ${first.topic} holds a message for ${message.topic}`,
+      `all messages in a batch must have the same topic, got ${first.topic} and ${message.topic}`,
     )
   }
   if (isDelayed(message)) {
-    throw clientErrors.create('CLIENT_MESSAGE_ILLEGAL', 'a message with a delay cannot be sent in a batch')
+    throw clientErrors.create('CLIENT_MESSAGE_ILLEGAL', 'delayed messages cannot be sent in a batch')
   }
   if (choiceKey(message.queue ?? message.shardingKey) !== choiceKey(first.queue ?? first.shardingKey)) {
-    throw clientErrors.create('CLIENT_MESSAGE_ILLEGAL', 'the messages of a batch are for different queues')
+    throw clientErrors.create(
+      'CLIENT_MESSAGE_ILLEGAL',
+      'all messages in a batch must have the same queue or sharding key',
+    )
   }
 }
 
-/** Equal keys: equal choice of a queue. */
+/** Returns a string that is equal for equal queue choices. */
 function choiceKey(choice: QueueChoice): string {
   return choice === undefined ? '' : typeof choice === 'string' ? `key ${choice}` : `queue ${queueKey(choice)}`
 }

@@ -1,10 +1,10 @@
 /**
- * Gathers what one turn of the event loop sends to one destination into one batch request: a request costs client and
- * broker more than a message does. Nobody waits for company: a message that is alone leaves as the plain send it is, at
- * the end of the same turn (RocketMQ DefaultMQProducer `autoBatch`, ProduceAccumulator, which wait by a timer).
+ * Automatic batching: combines the messages sent to one destination in one event loop turn into one request. Unlike
+ * RocketMQ's ProduceAccumulator (`autoBatch`), it adds no delay by default, and a single message is sent as a plain
+ * request.
  *
- * Towards the caller each message stays a send of its own: it has its own place and offset id, and a batch that the
- * broker refuses is sent again message by message, so that one illegal message does not speak for its neighbours.
+ * Each message still gets its own result. A rejected batch is resent message by message, so that one invalid message
+ * does not fail the others.
  */
 import { present } from '../../lib/assert.ts'
 import type { Clock } from '../../lib/clock.ts'
@@ -12,28 +12,27 @@ import { errorCode } from '../../lib/errors.ts'
 import { PropertyName } from '../../message/properties.ts'
 import { isRetryTopic } from '../../message/topic-name.ts'
 import { queueKey } from '../core/message-queue.ts'
-import type { Given } from '../core/options.ts'
+import type { WithDefaults } from '../core/options.ts'
+import { callSafely, type Done } from './callbacks.ts'
+import { isDelayed, type OutgoingMessage, type PreparedMessage } from './outgoing-message.ts'
 import type { BatchOptions } from './producer-options.ts'
-import { isDelayed } from './outgoing-message.ts'
-import type { OutgoingMessage, PreparedMessage } from './outgoing-message.ts'
-import { type Done, tell } from './settling.ts'
 
-/** `Handle`: what a message that left by itself is given up by. */
+/** `Handle` identifies an individually sent message for cancellation. */
 export interface BatcherDeps<Result, Handle> {
   readonly clock: Clock
-  readonly limits: Given<BatchOptions>
-  /** Sends two members or more; they share the first one's destination. */
+  readonly limits: WithDefaults<BatchOptions>
+  /** Sends two or more messages to the destination of `first`. */
   sendBatch(first: OutgoingMessage, members: readonly PreparedMessage[], done: BatchDone<Result>): void
-  /** Sends one message to the destination of `first`. `done` is called once, also when it is given up. */
-  sendAlone(first: OutgoingMessage, prepared: PreparedMessage, done: Done<Result>): Handle
-  giveUp(alone: Handle, error: Error): void
-  /** What a turn gathered was sent. */
+  /** Sends one message to the destination of `first`. `done` is called exactly once, even after cancellation. */
+  sendSingle(first: OutgoingMessage, prepared: PreparedMessage, done: Done<Result>): Handle
+  cancel(handle: Handle, error: Error): void
+  /** Called after all pending batches are sent. */
   flushed(): void
-  /** Messages that were sent and not answered. */
+  /** Number of messages awaiting a response. */
   inFlight(): number
 }
 
-/** `unpack`: the members as they were given, out of the batch's bytes. */
+/** Batch callback. `unpack` decodes the original messages from the batch body. */
 export type BatchDone<Result> = (
   error: Error | undefined,
   results: Result[] | undefined,
@@ -41,14 +40,14 @@ export type BatchDone<Result> = (
 ) => void
 
 interface Member<Result, Handle> {
-  /** Undefined while a batch has it: that has a copy, and thousands wait for their answers. */
+  /** Cleared while the batch is in flight, to avoid holding a second copy. */
   prepared: PreparedMessage | undefined
-  /** Undefined once it is answered, given up, or on its way by itself. */
+  /** Cleared once the message is completed, cancelled or sent individually. */
   done: Done<Result> | undefined
-  alone: Handle | undefined
+  handle: Handle | undefined
 }
 
-interface Gathering<Result, Handle> {
+interface PendingBatch<Result, Handle> {
   readonly first: OutgoingMessage
   readonly members: Member<Result, Handle>[]
   bytes: number
@@ -56,23 +55,23 @@ interface Gathering<Result, Handle> {
 }
 
 /**
- * What a turn has for any queue goes to several, in equal shares: of the jobs of one `Promise.all` each consumer of a group has some.
- * Where more is in flight, batches follow each other from queue to queue, and in shares a pipeline is a tenth slower.
+ * Messages without a fixed queue are split into several equal batches, so that a burst spreads across consumers. Above
+ * this in-flight count, consecutive batches already rotate through the queues, and splitting costs 10% of throughput.
  */
-const SHARED_BELOW_IN_FLIGHT = 1_024
-const SHARES_MAX = 4
-const SHARE_MESSAGES_MIN = 16
+const SPLIT_BELOW_IN_FLIGHT = 1_024
+const SPLITS_MAX = 4
+const SPLIT_MESSAGES_MIN = 16
 
-/** What a member adds to its own body and properties in the batch's encoding. */
+/** Encoding overhead per message in a batch. */
 const MEMBER_OVERHEAD_BYTES = 22
 
-/** Properties with which a message is more than a message to store (RocketMQ DefaultMQProducer.canBatch, and WAIT). */
-const NOT_IN_BATCHES: readonly string[] = [
+/** Properties that request special handling and prevent batching (RocketMQ DefaultMQProducer.canBatch, plus WAIT). */
+const UNBATCHABLE_PROPERTIES: readonly string[] = [
   PropertyName.WAIT,
   PropertyName.DELAY,
   PropertyName.TRAN_MSG,
   PropertyName.PGROUP,
-  // Who replies needs the cluster's name, which a broker adds to single messages only.
+  // A reply needs the cluster name, which brokers add only to single messages.
   PropertyName.REPLY_TO_CLIENT,
   PropertyName.TIMER_DELAY_SEC,
   PropertyName.TIMER_DELAY_MS,
@@ -81,8 +80,8 @@ const NOT_IN_BATCHES: readonly string[] = [
 
 export class Batcher<Result, Handle> {
   readonly #deps: BatcherDeps<Result, Handle>
-  #gatherings = new Map<string, Gathering<Result, Handle>>()
-  #isFlushAsked = false
+  #pending = new Map<string, PendingBatch<Result, Handle>>()
+  #isFlushScheduled = false
   #messages = 0
   #bytes = 0
 
@@ -90,81 +89,82 @@ export class Batcher<Result, Handle> {
     this.#deps = deps
   }
 
-  /** Messages that wait for the end of the turn. */
+  /** Number of messages waiting to be flushed. */
   get messages(): number {
     return this.#messages
   }
 
-  /** Bytes of their bodies and properties. */
+  /** Total size of the messages waiting to be flushed. */
   get bytes(): number {
     return this.#bytes
   }
 
-  /** Whether the message may ride in a batch: nothing but a message, not compressed, not too large. */
-  takes(message: OutgoingMessage, prepared: PreparedMessage): boolean {
+  /** Whether a message can be batched: it must be plain, uncompressed and within the size limit. */
+  accepts(message: OutgoingMessage, prepared: PreparedMessage): boolean {
     if (isDelayed(message) || prepared.sysFlag !== 0 || isRetryTopic(message.topic)) return false
     const { properties } = message
-    if (properties !== undefined && NOT_IN_BATCHES.some((name) => Object.hasOwn(properties, name))) return false
-    return weight(prepared) <= this.#deps.limits.maxBytes
+    if (properties !== undefined && UNBATCHABLE_PROPERTIES.some((name) => Object.hasOwn(properties, name))) return false
+    return batchedSize(prepared) <= this.#deps.limits.maxBytes
   }
 
-  /** Returns a function that gives this one message up. */
+  /** Adds a message and returns a function that cancels it. */
   add(message: OutgoingMessage, prepared: PreparedMessage, done: Done<Result>): (error: Error) => void {
     const { limits } = this.#deps
     const key = destination(message)
-    const bytes = weight(prepared)
-    let gathering = this.#gatherings.get(key)
-    if (gathering !== undefined && gathering.bytes + bytes > limits.maxBytes) {
-      this.#gatherings.delete(key)
-      this.#send(gathering)
-      gathering = undefined
+    const bytes = batchedSize(prepared)
+    let batch = this.#pending.get(key)
+    if (batch !== undefined && batch.bytes + bytes > limits.maxBytes) {
+      this.#pending.delete(key)
+      this.#send(batch)
+      batch = undefined
     }
-    const member: Member<Result, Handle> = { prepared, done, alone: undefined }
-    if (gathering === undefined) {
-      gathering = { first: message, members: [member], bytes, isSent: false }
-      this.#gatherings.set(key, gathering)
+    const member: Member<Result, Handle> = { prepared, done, handle: undefined }
+    if (batch === undefined) {
+      batch = { first: message, members: [member], bytes, isSent: false }
+      this.#pending.set(key, batch)
     } else {
-      gathering.members.push(member)
-      gathering.bytes += bytes
+      batch.members.push(member)
+      batch.bytes += bytes
     }
     this.#messages += 1
     this.#bytes += bytes
-    if (gathering.members.length >= limits.maxMessages) {
-      this.#gatherings.delete(key)
-      this.#send(gathering)
-    } else this.#askFlush()
-    const into = gathering
+    if (batch.members.length >= limits.maxMessages) {
+      this.#pending.delete(key)
+      this.#send(batch)
+    } else this.#scheduleFlush()
+    const target = batch
     return (error) => {
-      if (!into.isSent && member.done !== undefined) this.#left(preparedOf(member))
-      if (member.alone === undefined) settle(member, error, undefined)
-      else this.#deps.giveUp(member.alone, error)
+      if (!target.isSent && member.done !== undefined) this.#uncount(preparedOf(member))
+      if (member.handle === undefined) settle(member, error, undefined)
+      else this.#deps.cancel(member.handle, error)
     }
   }
 
-  /** Sends what was gathered for the destination of `message`, which is about to leave by itself: order is kept. */
+  /** Flushes the pending batch for the destination of `message`, to preserve order before sending it individually. */
   flushBefore(message: OutgoingMessage): void {
-    if (this.#gatherings.size === 0) return
+    if (this.#pending.size === 0) return
     const key = destination(message)
-    const gathering = this.#gatherings.get(key)
-    if (gathering === undefined) return
-    this.#gatherings.delete(key)
-    this.#send(gathering)
+    const batch = this.#pending.get(key)
+    if (batch === undefined) return
+    this.#pending.delete(key)
+    this.#send(batch)
   }
 
-  /** Sends whatever was gathered. */
+  /** Sends all pending batches. */
   flush(): void {
-    const gathered = this.#gatherings
-    // Who is answered at once may send again at once: that is for the next flush. And not by `clear`: see `TransitMap`.
-    this.#gatherings = new Map()
-    for (const gathering of gathered.values()) this.#send(gathering)
+    const pending = this.#pending
+    // Swap the map: callbacks may send again synchronously, which belongs to the next flush. On avoiding `clear`, see
+    // `TransitMap`.
+    this.#pending = new Map()
+    for (const batch of pending.values()) this.#send(batch)
     this.#deps.flushed()
   }
 
-  #askFlush(): void {
-    if (this.#isFlushAsked) return
-    this.#isFlushAsked = true
+  #scheduleFlush(): void {
+    if (this.#isFlushScheduled) return
+    this.#isFlushScheduled = true
     const flush = (): void => {
-      this.#isFlushAsked = false
+      this.#isFlushScheduled = false
       this.flush()
     }
     const { clock, limits } = this.#deps
@@ -172,22 +172,22 @@ export class Batcher<Result, Handle> {
     else clock.after(limits.lingerMs, flush)
   }
 
-  #send(gathering: Gathering<Result, Handle>): void {
-    const { first } = gathering
-    gathering.isSent = true
-    if (gathering.members.length === 1) return this.#sendOnly(gathering)
-    const members = gathering.members.filter((member) => member.done !== undefined)
+  #send(batch: PendingBatch<Result, Handle>): void {
+    const { first } = batch
+    batch.isSent = true
+    if (batch.members.length === 1) return this.#sendOnly(batch)
+    const members = batch.members.filter((member) => member.done !== undefined)
     const prepared = members.map(preparedOf)
-    for (const one of prepared) this.#left(one)
+    for (const message of prepared) this.#uncount(message)
     if (members.length < 2) return this.#sendEach(first, members)
-    const isShared = isForAnyQueue(first) && this.#deps.inFlight() < SHARED_BELOW_IN_FLIGHT
-    const length = isShared ? shareOf(members.length) : members.length
+    const isSplit = isForAnyQueue(first) && this.#deps.inFlight() < SPLIT_BELOW_IN_FLIGHT
+    const length = isSplit ? splitLength(members.length) : members.length
     for (let at = 0; at < members.length; at += length) {
-      this.#sendShare(first, members.slice(at, at + length), prepared.slice(at, at + length))
+      this.#sendSplit(first, members.slice(at, at + length), prepared.slice(at, at + length))
     }
   }
 
-  #sendShare(
+  #sendSplit(
     first: OutgoingMessage,
     members: readonly Member<Result, Handle>[],
     prepared: readonly PreparedMessage[],
@@ -195,7 +195,7 @@ export class Batcher<Result, Handle> {
     for (const member of members) member.prepared = undefined
     this.#deps.sendBatch(first, prepared, (error, results, unpack) => {
       const code = errorCode(error)
-      if (code === 'CLIENT_REFUSED' || code === 'CLIENT_MESSAGE_ILLEGAL') {
+      if (code === 'CLIENT_REJECTED' || code === 'CLIENT_MESSAGE_ILLEGAL') {
         const unpacked = unpack()
         for (const [n, member] of members.entries()) member.prepared = unpacked[n]
         this.#sendEach(first, members)
@@ -203,25 +203,25 @@ export class Batcher<Result, Handle> {
     })
   }
 
-  /** Of many topics, most have one message in a turn. */
-  #sendOnly({ first, members }: Gathering<Result, Handle>): void {
-    for (const member of members) if (member.done !== undefined) this.#left(preparedOf(member))
+  /** Fast path for a single message, the common case with many topics. */
+  #sendOnly({ first, members }: PendingBatch<Result, Handle>): void {
+    for (const member of members) if (member.done !== undefined) this.#uncount(preparedOf(member))
     this.#sendEach(first, members)
   }
 
-  /** A message waits no more. */
-  #left(prepared: PreparedMessage): void {
+  /** Removes a message from the pending counters. */
+  #uncount(prepared: PreparedMessage): void {
     this.#messages -= 1
-    this.#bytes -= weight(prepared)
+    this.#bytes -= batchedSize(prepared)
   }
 
-  /** Each is the sender's from now on: with many topics there are many on their way, and nothing of this holds them. */
+  /** Passes each callback directly to the sender, so that the batch can be garbage-collected. */
   #sendEach(first: OutgoingMessage, members: readonly Member<Result, Handle>[]): void {
     for (const member of members) {
       const { done } = member
       if (done === undefined) continue
       member.done = undefined
-      member.alone = this.#deps.sendAlone(first, preparedOf(member), done)
+      member.handle = this.#deps.sendSingle(first, preparedOf(member), done)
     }
   }
 }
@@ -234,19 +234,19 @@ function settle<Result, Handle>(
   const done = member?.done
   if (member === undefined || done === undefined) return
   member.done = undefined
-  tell(done, error, result)
+  callSafely(done, error, result)
 }
 
 function preparedOf({ prepared }: Member<never, unknown>): PreparedMessage {
-  return present(prepared, 'a message that no batch has')
+  return present(prepared, 'a pending message has its payload')
 }
 
 const isForAnyQueue = ({ queue, shardingKey }: OutgoingMessage): boolean =>
   queue === undefined && shardingKey === undefined
 
-function shareOf(messages: number): number {
-  const shares = Math.max(1, Math.min(SHARES_MAX, Math.floor(messages / SHARE_MESSAGES_MIN)))
-  return Math.ceil(messages / shares)
+function splitLength(messages: number): number {
+  const splits = Math.max(1, Math.min(SPLITS_MAX, Math.floor(messages / SPLIT_MESSAGES_MIN)))
+  return Math.ceil(messages / splits)
 }
 
 function destination({ topic, queue, shardingKey }: OutgoingMessage): string {
@@ -254,7 +254,7 @@ function destination({ topic, queue, shardingKey }: OutgoingMessage): string {
   return shardingKey === undefined ? topic : `${topic} key ${shardingKey}`
 }
 
-/** What a message adds to a batch. */
-export function weight(prepared: PreparedMessage): number {
+/** Approximate encoded size of a message in a batch. */
+export function batchedSize(prepared: PreparedMessage): number {
   return prepared.body.length + prepared.properties.length + MEMBER_OVERHEAD_BYTES
 }

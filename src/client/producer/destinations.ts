@@ -1,43 +1,43 @@
-/** Where sends go: the topics that were sent to, by what route, and whose turn it is of their queues. */
+/** Route lookup and queue selection for sends. */
 import { sleep } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
 import type { ClientCore } from '../core/client-core.ts'
 import { clientErrors, noRoute } from '../core/errors.ts'
 import type { MessageQueue } from '../core/message-queue.ts'
-import type { RouteRow } from '../core/route-cache.ts'
+import type { RouteEntry } from '../core/route-cache.ts'
 import { autoCreateRoute, type TopicRoute } from '../core/topic-route.ts'
-import { PAUSE_MS } from './retry-queue.ts'
 import type { ResolvedProducerOptions } from './producer-options.ts'
-import { lapsOf, queueOfKey, RoundRobin } from './queue-selector.ts'
+import { passesOf, queueOfKey, RoundRobin } from './queue-selector.ts'
+import { PAUSE_MS } from './retry-queue.ts'
 import type { SendRequest } from './send-request.ts'
 
-/** A topic that was sent to. */
+/** Per-topic routing state. */
 interface Topic {
-  readonly row: RouteRow | undefined
+  readonly row: RouteEntry | undefined
   readonly turn: RoundRobin
 }
 
-/** Why a topic cannot be sent to now. */
+/** The reason why a topic has no usable route. */
 export interface RouteFailure {
   readonly code: 'CLIENT_NO_ROUTE' | 'CLIENT_NO_LEADER' | 'CLIENT_NO_NAMESRV' | 'CLIENT_OPTION'
   readonly error: Error
-  /** Whether a send has one try less for it. */
+  /** Whether the failure counts against `retries`. */
   readonly counts: boolean
 }
 
-/** How long the borrowed route of a topic that does not exist yet is used before the real one is asked for again. */
-const BORROWED_ROUTE_MS = 1_000
-/** How often it is asked who leads while answers say that it is another: name servers may hear of that later. */
-const FORWARDED_AGAIN_MS = 200
+/** Lifetime of a provisional route for a topic that will be auto-created. */
+const PROVISIONAL_ROUTE_MS = 1_000
+/** Minimum interval between route refreshes triggered by forwarded responses. */
+const FORWARDED_REFRESH_MS = 200
 
 export class Destinations {
   readonly #core: ClientCore
   readonly #options: ResolvedProducerOptions
-  /** Whether a broker owes answers for too long. */
+  /** Whether a broker has stopped responding to pending requests. */
   readonly #isSilent: (address: string) => boolean
   readonly #topics = new Map<string, Topic>()
-  readonly #borrowed = new Map<string, { readonly route: TopicRoute; readonly untilMs: number }>()
+  readonly #provisional = new Map<string, { readonly route: TopicRoute; readonly untilMs: number }>()
   #forwardedMs = Number.NEGATIVE_INFINITY
 
   constructor(core: ClientCore, options: ResolvedProducerOptions, isSilent: (address: string) => boolean) {
@@ -46,7 +46,7 @@ export class Destinations {
     this.#isSilent = isSilent
   }
 
-  /** The queue that a request goes to now; undefined where none of the topic's may be written. `inFlight`: messages. */
+  /** Selects the queue for a request; undefined if the topic has no writable queue. `inFlight` is a message count. */
   choose(
     request: Pick<SendRequest, 'topic' | 'choice' | 'messages'>,
     inFlight: number,
@@ -55,39 +55,39 @@ export class Destinations {
     const known = this.#topics.get(topic)
     const route = known?.row?.route ?? this.route(topic)
     if (route === undefined) return 'noRoute'
-    const { turn } = known ?? this.#learn(topic)
+    const { turn: roundRobin } = known ?? this.#addTopic(topic)
     if (typeof choice === 'object') return choice
     if (typeof choice === 'string') return queueOfKey(route.writeQueues, choice)
-    // One broker group needs no passing over: if its leader is away there is nowhere else to go.
+    // With a single broker group, no alternative exists, so skip the health check.
     const { writeQueues } = route
-    const isOfOne = writeQueues[0]?.brokerName === writeQueues[writeQueues.length - 1]?.brokerName
-    if (isOfOne) return turn.next(writeQueues)
-    return turn.next(writeQueues, this.#isUsable, lapsOf(inFlight, writeQueues.length, request.messages))
+    const isSingleBroker = writeQueues[0]?.brokerName === writeQueues[writeQueues.length - 1]?.brokerName
+    if (isSingleBroker) return roundRobin.next(writeQueues)
+    return roundRobin.next(writeQueues, this.#isUsable, passesOf(inFlight, writeQueues.length, request.messages))
   }
 
-  /** The route as it is known: the topic's own, or the borrowed one of a topic that will be created by sending. */
+  /** Returns the cached route, or the provisional route of a topic that will be auto-created. */
   route(topic: string): TopicRoute | undefined {
     const route = this.#core.routes.get(topic)
     if (route !== undefined) return route
-    const borrowed = this.#borrowed.get(topic)
-    if (borrowed === undefined || borrowed.untilMs > this.#options.clock.monotonicMs()) return borrowed?.route
-    this.#borrowed.delete(topic)
+    const provisional = this.#provisional.get(topic)
+    if (provisional === undefined || provisional.untilMs > this.#options.clock.monotonicMs()) return provisional?.route
+    this.#provisional.delete(topic)
     return undefined
   }
 
-  /** The same, asked for where it is not known. */
+  /** Like `route`, but queries the name server on a cache miss. */
   async find(topic: string): Promise<TopicRoute | undefined> {
-    return this.route(topic) ?? (await this.#core.routes.refresh(topic)) ?? this.#borrow(topic)
+    return this.route(topic) ?? (await this.#core.routes.refresh(topic)) ?? this.#provisionalRoute(topic)
   }
 
-  /** Asks again, whatever is known. Resolves with why there is no route to try, if there is none. */
+  /** Refreshes the route. Resolves with the reason if no route is available. */
   async refresh(topic: string): Promise<RouteFailure | undefined> {
     try {
-      const route = await this.#ask(topic)
+      const route = await this.#query(topic)
       if (route !== undefined) return undefined
-      if (await this.#core.isAnyoneLeading()) return { code: 'CLIENT_NO_ROUTE', error: noRoute(topic), counts: true }
-      // Whoever would know the topic is starting, or electing: nobody can say yet that it does not exist.
-      const error = clientErrors.create('CLIENT_NO_LEADER', 'no broker group has a leader now')
+      if (await this.#core.hasAnyLeader()) return { code: 'CLIENT_NO_ROUTE', error: noRoute(topic), counts: true }
+      // While all brokers are starting or electing, a missing route does not prove that the topic is missing.
+      const error = clientErrors.create('CLIENT_NO_LEADER', 'no broker group has a leader')
       return { code: 'CLIENT_NO_LEADER', error, counts: false }
     } catch (error) {
       if (this.route(topic) !== undefined) return undefined
@@ -98,42 +98,45 @@ export class Destinations {
     }
   }
 
-  /** Asks who leads: it is the same for all topics of a broker, so one of them is asked for. */
+  /** Refreshes leader addresses, querying only enough topics to cover every broker group. */
   refreshLeaders(): void {
-    const asked = new Set<string>()
+    const covered = new Set<string>()
     for (const [topic, { row }] of this.#topics) {
       const brokers = [...(row?.route?.brokers.keys() ?? [])]
-      if (brokers.length > 0 && brokers.every((name) => asked.has(name))) continue
-      for (const name of brokers) asked.add(name)
+      if (brokers.length > 0 && brokers.every((name) => covered.has(name))) continue
+      for (const name of brokers) covered.add(name)
       this.#core.routes.refresh(topic).catch(() => undefined)
     }
   }
 
-  /** A node sent on what it was sent. That way is longer, and stands still when the node does. */
+  /** Called when a follower forwarded a send. Looks up the new leader to avoid the extra hop. */
   forwardedBy(address: string): void {
     const nowMs = this.#options.clock.monotonicMs()
-    if (nowMs - this.#forwardedMs < FORWARDED_AGAIN_MS || !this.#core.routes.isLeader(address)) return
+    if (nowMs - this.#forwardedMs < FORWARDED_REFRESH_MS || !this.#core.routes.isLeader(address)) return
     this.#forwardedMs = nowMs
     this.refreshLeaders()
   }
 
-  async #ask(topic: string): Promise<TopicRoute | undefined> {
+  async #query(topic: string): Promise<TopicRoute | undefined> {
     const { routes } = this.#core
-    return (await routes.refresh(topic)) ?? routes.get(topic) ?? this.#borrow(topic)
+    return (await routes.refresh(topic)) ?? routes.get(topic) ?? this.#provisionalRoute(topic)
   }
 
-  async #borrow(topic: string): Promise<TopicRoute | undefined> {
+  async #provisionalRoute(topic: string): Promise<TopicRoute | undefined> {
     const { clock, autoCreateTopic, autoCreateQueues, maxTopics } = this.#options
     if (!autoCreateTopic) return undefined
     const template = await this.#template()
     if (template === undefined) return undefined
     const route = autoCreateRoute(topic, template, autoCreateQueues)
-    if (this.#borrowed.size >= maxTopics) this.#borrowed.clear()
-    this.#borrowed.set(topic, { route, untilMs: clock.monotonicMs() + BORROWED_ROUTE_MS })
+    if (this.#provisional.size >= maxTopics) this.#provisional.clear()
+    this.#provisional.set(topic, { route, untilMs: clock.monotonicMs() + PROVISIONAL_ROUTE_MS })
     return route
   }
 
-  /** Asked for again while nobody in it can be sent to: a topic that does not exist yet has no route that says who leads. */
+  /**
+   * Returns the route of TBW102, refreshed while it has no usable leader; a missing topic has no route of its own to
+   * refresh.
+   */
   async #template(): Promise<TopicRoute | undefined> {
     const { routes } = this.#core
     const known = routes.get(SystemTopic.autoCreate)
@@ -141,13 +144,13 @@ export class Destinations {
     return isUsable ? known : ((await routes.refresh(SystemTopic.autoCreate)) ?? known)
   }
 
-  #learn(name: string): Topic {
-    const topic = { row: this.#core.routes.row(name), turn: new RoundRobin(this.#options.random) }
+  #addTopic(name: string): Topic {
+    const topic = { row: this.#core.routes.entry(name), turn: new RoundRobin(this.#options.random) }
     this.#topics.set(name, topic)
     return topic
   }
 
-  /** What went to one that keeps silent would wait there, with all that it owes an answer for. */
+  /** Excludes unresponsive leaders, where new sends would queue behind the pending ones. */
   readonly #isUsable = (brokerName: string): boolean => {
     const { routes } = this.#core
     return routes.isUsable(brokerName) && !this.#isSilent(routes.leader(brokerName) ?? '')

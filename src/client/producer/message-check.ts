@@ -1,7 +1,8 @@
-/** Whether what a caller sends is a message, before anything else looks at it. */
+/** Type checks for outgoing messages. Hand-written rather than schema-based, because they run on every send. */
 import { isAnyArrayBuffer, isDate, isMap } from 'node:util/types'
-import { knownKeys, unknownKeyFault } from '../../lib/known-keys.ts'
+import { knownKeys } from '../../lib/known-keys.ts'
 import { clientErrors } from '../core/errors.ts'
+import { unknownName } from '../core/validation.ts'
 import type { OutgoingMessage } from './outgoing-message.ts'
 
 const keys = knownKeys<OutgoingMessage>({
@@ -19,13 +20,14 @@ const keys = knownKeys<OutgoingMessage>({
 })
 
 /**
- * Errors: `CLIENT_MESSAGE_ILLEGAL` for what is no object, has a key that nobody reads, or a value of another type than the
- * message has. Names, sizes and ranges are looked at where they are used.
+ * Checks field names and types. Names, sizes and ranges are validated where they are used.
+ * @throws `CLIENT_MESSAGE_ILLEGAL`
  */
 export function checkMessage(message: OutgoingMessage): void {
-  if (typeof message !== 'object' || message === null) throw illegal(`a message is an object, not ${String(message)}`)
+  if (typeof message !== 'object' || message === null)
+    throw illegal(`message must be an object, got ${String(message)}`)
   for (const name in message) {
-    // Every send comes by here, and a look into the table takes three times as long.
+    // Fast path for common fields; a set lookup is three times slower.
     switch (name) {
       case 'topic':
       case 'body':
@@ -35,45 +37,46 @@ export function checkMessage(message: OutgoingMessage): void {
       case 'shardingKey':
         break
       default:
-        if (Array.isArray(message)) throw illegal('a message is an object, and no list: sendBatch sends several')
-        if (!keys.has(name)) throw illegal(unknownKeyFault(name, 'a message', keys))
+        if (Array.isArray(message))
+          throw illegal('message must be an object, got an array; use sendBatch() to send several messages')
+        if (!keys.has(name)) throw illegal(unknownName('message field', name, keys))
     }
   }
   const { topic, body } = message
-  if (typeof topic !== 'string') throw illegal(`topic: ${String(topic)} is no text`)
+  if (typeof topic !== 'string') throw illegal(`topic must be a string, got ${String(topic)}`)
   if (typeof body !== 'string' && !ArrayBuffer.isView(body)) throw illegalBody(body)
-  checkRare(message)
+  checkOptionalFields(message)
 }
 
-/** What most messages do not have. */
-function checkRare({ keys, properties, deliverAt, queue }: OutgoingMessage): void {
-  if (keys !== undefined && typeof keys !== 'string' && !isListOfTexts(keys)) {
-    throw illegal('keys is neither text nor a list of texts')
+function checkOptionalFields({ keys, properties, deliverAt, queue }: OutgoingMessage): void {
+  if (keys !== undefined && typeof keys !== 'string' && !isStringArray(keys)) {
+    throw illegal('keys must be a string or an array of strings')
   }
   if (properties !== undefined && (typeof properties !== 'object' || properties === null)) {
-    throw illegal('properties is no object of texts')
+    throw illegal('properties must be an object with string values')
   }
-  // It would have no keys, and be sent without a word.
+  // A Map has no enumerable keys, so its entries would be dropped silently.
   if (isMap(properties)) {
-    throw illegal('properties is a Map and no object; those of a received message are sent on as its userProperties')
+    throw illegal('properties must be a plain object, got a Map; to forward a received message, use its userProperties')
   }
-  if (deliverAt !== undefined && !isDate(deliverAt)) throw illegal(`deliverAt is no Date: ${String(deliverAt)}`)
+  if (deliverAt !== undefined && !isDate(deliverAt)) throw illegal(`deliverAt must be a Date, got ${String(deliverAt)}`)
   if (queue !== undefined && (typeof queue?.brokerName !== 'string' || !Number.isInteger(queue.queueId))) {
-    throw illegal('queue is none: it has a topic, a brokerName and a queueId')
+    throw illegal('queue must be an object with topic, brokerName and queueId')
   }
 }
 
 function illegalBody(body: unknown): Error {
-  // As `fetch` gives it, and of which JSON.stringify would make `{}`.
-  if (isAnyArrayBuffer(body)) return illegal('the body is an ArrayBuffer: new Uint8Array makes bytes of it')
-  const how = typeof body === 'object' ? ': JSON.stringify makes text of an object' : ''
-  return illegal(`the body is neither text nor bytes${how}`)
+  // Commonly returned by `fetch`. The JSON.stringify hint below would be wrong for it.
+  if (isAnyArrayBuffer(body))
+    return illegal('body must be a string or a Uint8Array, got an ArrayBuffer; wrap it in new Uint8Array()')
+  const hint = typeof body === 'object' ? '; serialize objects with JSON.stringify()' : ''
+  return illegal(`body must be a string or a Uint8Array${hint}`)
 }
 
-function isListOfTexts(list: readonly string[]): boolean {
-  return Array.isArray(list) && list.every((one) => typeof one === 'string')
+function isStringArray(list: readonly string[]): boolean {
+  return Array.isArray(list) && list.every((item) => typeof item === 'string')
 }
 
-function illegal(why: string): Error {
-  return clientErrors.create('CLIENT_MESSAGE_ILLEGAL', why)
+function illegal(reason: string): Error {
+  return clientErrors.create('CLIENT_MESSAGE_ILLEGAL', reason)
 }

@@ -1,7 +1,6 @@
-/** Those who look at a producer's sends: RocketMQ's message trace, OpenTelemetry. */
+/** Instruments sends with RocketMQ message traces and OpenTelemetry spans. */
 import type { Namespace } from '../core/namespace.ts'
-import { loadTelemetry } from '../core/telemetry.ts'
-import type { OpenTelemetry, Settlement, Telemetry } from '../core/telemetry.ts'
+import { loadTelemetry, type OpenTelemetry, type Settlement, type Telemetry } from '../core/telemetry.ts'
 import type { OutgoingMessage } from './outgoing-message.ts'
 import type { SendDone, SendResult } from './send-request.ts'
 import type { TracedSend } from './traced-send.ts'
@@ -12,7 +11,7 @@ export interface ObservedSendsDeps {
   readonly telemetry: Telemetry | undefined
 }
 
-/** Undefined: nobody looks. */
+/** Returns undefined if both kinds of instrumentation are disabled. */
 export async function observedSends(
   options: {
     readonly group: string
@@ -33,37 +32,39 @@ export class ObservedSends {
     this.#deps = deps
   }
 
-  /** The message with what it carries besides, and `done` with the ends of what looks on. */
+  /**
+   * Returns the message with trace context added, and a callback that ends the instrumentation before calling `done`.
+   */
   begin(message: OutgoingMessage, done: SendDone): { readonly message: OutgoingMessage; readonly done: SendDone } {
     const { group, traced, telemetry } = this.#deps
-    const told = traced?.of(message, done) ?? done
-    if (telemetry === undefined) return { message, done: told }
+    const tracedDone = traced?.wrap(message, done) ?? done
+    if (telemetry === undefined) return { message, done: tracedDone }
     const { topic, body, properties } = message
     const span = telemetry.sending({ topic, group, bodyBytes: body.length })
     return {
       message: { ...message, properties: { ...properties, ...span.properties } },
       done: (error, result) => {
         span.end(error, result?.messageId)
-        told(error, result)
+        tracedDone(error, result)
       },
     }
   }
 
-  /** The same of a batch. */
+  /** Like `begin`, for a batch. */
   beginBatch(messages: readonly OutgoingMessage[]): {
     readonly messages: readonly OutgoingMessage[]
     readonly done: (error: Error | undefined, results: readonly SendResult[] | undefined) => void
   } {
-    const begun = messages.map((message) => this.begin(message, () => undefined))
+    const started = messages.map((message) => this.begin(message, () => undefined))
     return {
-      messages: begun.map(({ message }) => message),
-      done: (error, results) => begun.forEach(({ done }, at) => done(error, results?.[at])),
+      messages: started.map(({ message }) => message),
+      done: (error, results) => started.forEach(({ done }, at) => done(error, results?.[at])),
     }
   }
 
-  /** Tells a broker of a message that it has, in a span where there are spans. */
-  settle(what: Settlement, topic: string, tell: () => Promise<void>): Promise<void> {
+  /** Runs a settlement request, in a span if OpenTelemetry is enabled. */
+  settle(operation: Settlement, topic: string, request: () => Promise<void>): Promise<void> {
     const { group, telemetry } = this.#deps
-    return telemetry === undefined ? tell() : telemetry.settling(what, { topic, group }, tell)
+    return telemetry === undefined ? request() : telemetry.settling(operation, { topic, group }, request)
   }
 }

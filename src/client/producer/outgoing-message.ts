@@ -1,7 +1,6 @@
-/** A message on its way out: what a user gives, and what goes into the frame. */
+/** Outgoing messages and their encoding. */
 import { inspect } from 'node:util'
-import { compressBody, compressionSysFlag } from '../../message/compression.ts'
-import type { CompressionType } from '../../message/compression.ts'
+import { compressBody, compressionSysFlag, type CompressionType } from '../../message/compression.ts'
 import { KEY_SEPARATOR, PropertyName } from '../../message/properties.ts'
 import { PROPERTIES_BYTES_MAX } from '../../message/record.ts'
 import { clientErrors } from '../core/errors.ts'
@@ -9,35 +8,38 @@ import type { MessageQueue } from '../core/message-queue.ts'
 
 export interface OutgoingMessage {
   readonly topic: string
-  /** Text is sent as UTF-8. Bytes are not copied until they are written: leave them alone until the send is done. */
+  /**
+   * The body, which must not be empty. Strings are encoded as UTF-8. Byte arrays are not copied, so do not modify them
+   * until the send completes.
+   */
   readonly body: Uint8Array | string
-  /** What consumers filter by. */
+  /** Tag for consumer-side subscriptions to filter by. */
   readonly tag?: string | undefined
-  /** What the message can be found by later. */
+  /** Keys under which the broker indexes the message for lookup. */
   readonly keys?: string | readonly string[] | undefined
   /**
-   * The user's own properties; of a message that was received its `userProperties`. Names that RocketMQ uses itself go through as they
-   * are.
+   * Application-defined properties, with non-empty values. To forward a received message, pass its `userProperties`.
+   * Names reserved by RocketMQ are passed through unchanged.
    */
   readonly properties?: Readonly<Record<string, string>> | undefined
-  /** The user's own int32. */
+  /** Application-defined 32-bit integer. Default 0. */
   readonly flag?: number | undefined
-  /** RocketMQ's delay level, from 1. At most one of this and the next two. */
+  /** RocketMQ delay level, starting at 1. Mutually exclusive with `delayMs` and `deliverAt`. */
   readonly delayLevel?: number | undefined
-  /** The message is delivered so many milliseconds after it was stored. */
+  /** Delays delivery by this many milliseconds after the message is stored. */
   readonly delayMs?: number | undefined
-  /** The message is delivered at this time, at once if it is over. */
+  /** Delays delivery until this time. A time in the past delivers immediately. */
   readonly deliverAt?: Date | undefined
   /**
-   * Messages with equal keys go to the same queue, and stay in order there. Through a failover that is so for each that is sent
-   * once the one before is stored: of those on their way at the same time, one that is sent again may come behind others.
+   * Messages with the same key go to the same queue. To preserve their order across a failover, await each send before
+   * starting the next; concurrent sends can be reordered by retries.
    */
   readonly shardingKey?: string | undefined
-  /** The queue to send to, chosen by the caller. */
+  /** Explicit destination queue; see `Producer.queues`. Overrides `shardingKey`. */
   readonly queue?: MessageQueue | undefined
 }
 
-/** What stays the same for every attempt. */
+/** An encoded message, reused for every attempt. */
 export interface PreparedMessage {
   readonly messageId: string
   readonly body: Buffer
@@ -54,15 +56,18 @@ export interface PrepareOptions {
   readonly compressionLevel: number
 }
 
-/** Checks and encodes. Errors: `CLIENT_MESSAGE_ILLEGAL`. */
+/**
+ * Validates and encodes a message.
+ * @throws `CLIENT_MESSAGE_ILLEGAL`
+ */
 export function prepareMessage(message: OutgoingMessage, messageId: string, options: PrepareOptions): PreparedMessage {
   const plain = bodyBytes(message.body)
-  if (plain.length === 0) throw illegal('the body is empty')
+  if (plain.length === 0) throw illegal('body must not be empty')
   if (plain.length > options.maxBodyBytes) {
-    throw illegal(`the body has ${plain.length} bytes, over ${options.maxBodyBytes} (maxBodyBytes)`)
+    throw illegal(`body size ${plain.length} exceeds maxBodyBytes (${options.maxBodyBytes})`)
   }
   const { flag = 0 } = message
-  if ((flag | 0) !== flag) throw illegal(`flag ${flag} is no 32-bit integer`)
+  if ((flag | 0) !== flag) throw illegal(`flag must be a 32-bit integer, got ${flag}`)
   const properties = propertiesText(message, messageId)
   if (plain.length <= options.compressOverBytes) return { messageId, body: plain, properties, sysFlag: 0, flag }
   const body = compressBody(plain, options.compression, options.compressionLevel)
@@ -72,7 +77,7 @@ export function prepareMessage(message: OutgoingMessage, messageId: string, opti
 export function propertiesText(message: OutgoingMessage, messageId: string): string {
   let text = `${PropertyName.UNIQ_KEY}\u0001${messageId}\u0002`
   const { tag, keys, shardingKey, properties } = message
-  // Of a message that was received and had none it is an empty list.
+  // Accept an empty array, which is what a received message without keys has.
   if (keys !== undefined && (typeof keys === 'string' || keys.length > 0))
     text += pair(PropertyName.KEYS, keysText(keys))
   if (tag !== undefined) text += pair(PropertyName.TAGS, tag)
@@ -82,45 +87,44 @@ export function propertiesText(message: OutgoingMessage, messageId: string): str
     for (const name of Object.keys(properties)) text += pair(name, properties[name] ?? '')
   }
   if (text.length * 3 > PROPERTIES_BYTES_MAX && Buffer.byteLength(text) > PROPERTIES_BYTES_MAX) {
-    throw illegal(`the properties have over ${PROPERTIES_BYTES_MAX} bytes`)
+    throw illegal(`properties exceed ${PROPERTIES_BYTES_MAX} bytes`)
   }
   return text
 }
 
 function keysText(keys: string | readonly string[]): string {
   const list = typeof keys === 'string' ? [keys] : keys
-  for (const key of list) if (key.trim() === '') throw illegal('a key is empty')
+  for (const key of list) if (key.trim() === '') throw illegal('keys must not contain an empty key')
   return list.join(KEY_SEPARATOR)
 }
 
-/** Whether the message waits at the broker before it is delivered. */
 export function isDelayed({ delayLevel, delayMs, deliverAt }: OutgoingMessage): boolean {
   return delayLevel !== undefined || delayMs !== undefined || deliverAt !== undefined
 }
 
 function delayText({ delayLevel, delayMs, deliverAt }: OutgoingMessage): string {
-  if ([delayLevel, delayMs, deliverAt].filter((given) => given !== undefined).length > 1) {
-    throw illegal('only one of delayLevel, delayMs and deliverAt may be given')
+  if ([delayLevel, delayMs, deliverAt].filter((input) => input !== undefined).length > 1) {
+    throw illegal('delayLevel, delayMs and deliverAt are mutually exclusive')
   }
   if (delayLevel !== undefined) {
     if (!Number.isInteger(delayLevel) || delayLevel < 1) {
-      throw illegal(`delay level ${inspect(delayLevel)} is no integer from 1 on`)
+      throw illegal(`delayLevel must be a positive integer, got ${inspect(delayLevel)}`)
     }
     return pair(PropertyName.DELAY, String(delayLevel))
   }
   if (delayMs !== undefined) {
     if (!Number.isSafeInteger(delayMs) || delayMs < 0) {
-      throw illegal(`delayMs ${inspect(delayMs)} is no integer from 0 on`)
+      throw illegal(`delayMs must be a non-negative integer, got ${inspect(delayMs)}`)
     }
     return pair(PropertyName.TIMER_DELAY_MS, String(delayMs))
   }
   const deliverMs = deliverAt?.getTime() ?? Number.NaN
-  if (Number.isNaN(deliverMs)) throw illegal('deliverAt is no valid date')
+  if (Number.isNaN(deliverMs)) throw illegal('deliverAt must be a valid Date')
   return pair(PropertyName.TIMER_DELIVER_MS, String(deliverMs))
 }
 
-/** What a caller knows some properties by. */
-const toldAs: Readonly<Record<string, string>> = {
+/** Maps property names to message fields for error messages. */
+const fieldNames: Readonly<Record<string, string>> = {
   [PropertyName.TAGS]: 'tag',
   [PropertyName.KEYS]: 'keys',
   [PropertyName.SHARDING_KEY]: 'shardingKey',
@@ -128,11 +132,11 @@ const toldAs: Readonly<Record<string, string>> = {
 
 function pair(name: string, value: string): string {
   if (name === '' || name.includes('\u0001') || name.includes('\u0002')) {
-    throw illegal(`the property name ${JSON.stringify(name)} is empty or holds a separator`)
+    throw illegal(`property name ${JSON.stringify(name)} must not be empty or contain U+0001 or U+0002`)
   }
-  if (typeof value !== 'string') throw illegal(`${toldAs[name] ?? `the value of property ${name}`} is no text`)
+  if (typeof value !== 'string') throw illegal(`${fieldNames[name] ?? `property ${name}`} must be a string`)
   if (value === '' || value.includes('\u0001') || value.includes('\u0002')) {
-    throw illegal(`${toldAs[name] ?? `the value of property ${name}`} is empty or holds a separator`)
+    throw illegal(`${fieldNames[name] ?? `property ${name}`} must not be empty or contain U+0001 or U+0002`)
   }
   return `${name}\u0001${value}\u0002`
 }
@@ -142,6 +146,6 @@ function bodyBytes(body: Uint8Array | string): Buffer {
   return Buffer.isBuffer(body) ? body : Buffer.from(body.buffer, body.byteOffset, body.byteLength)
 }
 
-function illegal(why: string): Error {
-  return clientErrors.create('CLIENT_MESSAGE_ILLEGAL', why)
+function illegal(reason: string): Error {
+  return clientErrors.create('CLIENT_MESSAGE_ILLEGAL', reason)
 }

@@ -1,131 +1,134 @@
-/** The options of producers. */
-import { knownKeys } from '../../lib/known-keys.ts'
-import { compressionTypes, isCompressionSupported } from '../../message/compression.ts'
-import type { CompressionType } from '../../message/compression.ts'
+/** Options of `Producer`. */
+import * as z from 'zod/mini'
+import { compressionTypes, isCompressionSupported, type CompressionType } from '../../message/compression.ts'
 import { clientErrors } from '../core/errors.ts'
 import { checkGroupName } from '../core/names.ts'
-import { checkKeys, checkOneOf, checkRanges, given, namespacedKeys, resolveClientOptions } from '../core/options.ts'
-import type { Given, NamespacedOptions, ResolvedClientOptions } from '../core/options.ts'
+import {
+  namespacedFields,
+  resolveClientOptions,
+  type NamespacedOptions,
+  type ResolvedClientOptions,
+  type WithDefaults,
+} from '../core/options.ts'
+import {
+  boolean,
+  integer,
+  oneOf,
+  parseOptions,
+  string,
+  unchecked,
+  withDefault,
+  type Fields,
+} from '../core/validation.ts'
 
 export interface ProducerOptions extends NamespacedOptions {
-  /** Producer group. Default `DEFAULT_PRODUCER`. */
+  /** Producer group name. Default `DEFAULT_PRODUCER`. */
   readonly group?: string | undefined
-  /** Time one send may take, retries and waiting for a new leader included. Default 10,000. */
+  /** Total timeout of a send, including retries and leader elections, in milliseconds. Default 10,000. */
   readonly sendTimeoutMs?: number | undefined
-  /** Time one attempt may take before it counts as undecided. Default 3,000. */
+  /** Timeout of one attempt, in milliseconds, after which its outcome is unknown. Default 3,000. */
   readonly attemptTimeoutMs?: number | undefined
-  /** Attempts after the first one that failed at a broker. Waiting for a leader does not count. Default 2. */
+  /** Maximum retries after a failed attempt. Waiting for a leader or for a busy broker does not count. Default 2. */
   readonly retries?: number | undefined
   /**
-   * Whether a message whose answer was lost is sent again. Default true, as in RocketMQ: nothing is lost, and the message
-   * may be stored twice. False: such a send ends with `CLIENT_UNDECIDED`.
+   * Whether to resend a message whose response was lost, which may store a duplicate. If false, the send fails with
+   * `CLIENT_OUTCOME_UNKNOWN`. Default true, as in RocketMQ.
    */
-  readonly retryUndecided?: boolean | undefined
-  /** Bodies over this size are compressed. Default 4,096; `Infinity`: never. */
+  readonly retryUnknownOutcome?: boolean | undefined
+  /** Bodies larger than this many bytes are compressed. `Infinity` disables compression. Default 4,096. */
   readonly compressOverBytes?: number | undefined
-  /** Default `zlib`, which every consumer understands. */
+  /** Compression algorithm. Default `zlib`, which all RocketMQ consumers support. */
   readonly compression?: CompressionType | undefined
-  /** 0–9, default 5. */
+  /** Compression level, 0 to 9. Default 5. */
   readonly compressionLevel?: number | undefined
-  /** Largest body, before compression. Default 4 MiB, which is the broker's own limit. */
+  /** Maximum body size before compression, in bytes. Default 4 MiB, the broker's default limit. */
   readonly maxBodyBytes?: number | undefined
-  /** Sends that may be in flight; one more is refused with `CLIENT_OVERLOADED`: see `whenRoom`. Default 100,000. */
+  /**
+   * Maximum number of messages in flight. Further sends fail with `CLIENT_OVERLOADED`; see `Producer.waitForCapacity`.
+   * Default 100,000.
+   */
   readonly maxInFlight?: number | undefined
-  /** Bytes of bodies that may be in flight, likewise; a larger one goes while nothing else does. Default 256 MiB. */
+  /**
+   * Maximum total size of the bodies in flight, in bytes. A larger message is accepted if nothing else is in flight.
+   * Default 256 MiB.
+   */
   readonly maxInFlightBytes?: number | undefined
-  /** Whether sending to a topic that does not exist creates it, if the broker allows. Default true. */
+  /** Whether sending to a missing topic creates it, if the broker allows that. Default true. */
   readonly autoCreateTopic?: boolean | undefined
-  /** Queues of a topic made so. Default 4. */
+  /** Number of queues of an auto-created topic. Default 4. */
   readonly autoCreateQueues?: number | undefined
   /**
-   * What is sent to one destination in one turn of the event loop leaves as one request, which costs far less; a message
-   * that is alone leaves by itself, and none waits for others. Messages with a delay, compressed ones, those of retry topics,
-   * and those with properties that ask the broker for more than storing leave by themselves. Messages go to one queue
-   * together, or, where they are many and may go to any, to up to four; whether those of a queue were stored is known of all or
-   * of none. False: every message is a request.
+   * Automatic batching: messages sent to one destination in the same event loop turn share a request. Messages without
+   * a queue or sharding key are spread over up to four batches. Each batch succeeds or fails as a whole. Delayed,
+   * compressed, transactional, request and retry messages are never batched. False sends one request per message.
+   * Default: enabled.
    */
   readonly batch?: BatchOptions | false | undefined
-  /** Whether sends are told to RocketMQ's message trace, the topic RMQ_SYS_TRACE_TOPIC. Default false. */
+  /** Whether to publish message traces to RMQ_SYS_TRACE_TOPIC. Default false. */
   readonly trace?: boolean | undefined
 }
 
 export interface BatchOptions {
-  /** Default 256. */
+  /** Maximum messages per batch, 1 to 4,096. Default 256. */
   readonly maxMessages?: number | undefined
-  /** Default 128 KiB. */
+  /** Maximum batch size in bytes, up to 4 MiB. Default 128 KiB. */
   readonly maxBytes?: number | undefined
-  /** How long a message waits for company. Default 0: until the end of this turn of the event loop. */
+  /** How long to wait for more messages, in milliseconds. Default 0: until the end of the current event loop turn. */
   readonly lingerMs?: number | undefined
 }
 
-/** A part of the table of every producer. */
-export const producerKeys = {
-  ...namespacedKeys,
-  group: true,
-  sendTimeoutMs: true,
-  attemptTimeoutMs: true,
-  retries: true,
-  retryUndecided: true,
-  compressOverBytes: true,
-  compression: true,
-  compressionLevel: true,
-  maxBodyBytes: true,
-  maxInFlight: true,
-  maxInFlightBytes: true,
-  autoCreateTopic: true,
-  autoCreateQueues: true,
-  batch: true,
-  trace: true,
-} as const satisfies Record<keyof ProducerOptions, true>
+const MIB = 1024 * 1024
 
-const keys = knownKeys<ProducerOptions>(producerKeys)
-const batchKeys = knownKeys<BatchOptions>({ maxMessages: true, maxBytes: true, lingerMs: true })
+/** @internal */
+export const producerFields = {
+  ...namespacedFields,
+  group: withDefault(string, 'DEFAULT_PRODUCER'),
+  sendTimeoutMs: withDefault(integer(1, 3_600_000), 10_000),
+  attemptTimeoutMs: withDefault(integer(1, 600_000), 3_000),
+  retries: withDefault(integer(0, 1_000), 2),
+  retryUnknownOutcome: withDefault(boolean, true),
+  compressOverBytes: withDefault(
+    z.custom<number>((bytes) => typeof bytes === 'number' && bytes >= 0, 'a non-negative number or Infinity'),
+    4_096,
+  ),
+  compression: withDefault(oneOf(compressionTypes), 'zlib'),
+  compressionLevel: withDefault(integer(0, 9), 5),
+  maxBodyBytes: withDefault(integer(1, 16 * MIB), 4 * MIB),
+  maxInFlight: withDefault(integer(1, 10_000_000), 100_000),
+  maxInFlightBytes: withDefault(integer(1, 2 ** 40), 256 * MIB),
+  autoCreateTopic: withDefault(boolean, true),
+  autoCreateQueues: withDefault(integer(1, 1_024), 4),
+  batch: unchecked,
+  trace: withDefault(boolean, false),
+} satisfies Fields<ProducerOptions>
+
+const schema = z.strictObject(producerFields)
+
+const batchSchema = z.strictObject({
+  maxMessages: withDefault(integer(1, 4_096), 256),
+  maxBytes: withDefault(integer(1, 4 * MIB), 128 * 1024),
+  lingerMs: withDefault(integer(0, 60_000), 0),
+} satisfies Fields<BatchOptions>)
 
 export type ResolvedProducerOptions = ResolvedClientOptions &
-  Given<Omit<ProducerOptions, keyof NamespacedOptions | 'batch'>> & {
-    readonly batch: Given<BatchOptions> | undefined
+  WithDefaults<Omit<ProducerOptions, keyof NamespacedOptions | 'batch'>> & {
+    readonly batch: WithDefaults<BatchOptions> | undefined
   }
 
-const defaultCompression: CompressionType = 'zlib'
-
-const producerDefaults = {
-  group: 'DEFAULT_PRODUCER',
-  sendTimeoutMs: 10_000,
-  attemptTimeoutMs: 3_000,
-  retries: 2,
-  retryUndecided: true,
-  compressOverBytes: 4_096,
-  compression: defaultCompression,
-  compressionLevel: 5,
-  maxBodyBytes: 4 * 1024 * 1024,
-  maxInFlight: 100_000,
-  maxInFlightBytes: 256 * 1024 * 1024,
-  autoCreateTopic: true,
-  autoCreateQueues: 4,
-  trace: false,
-} as const
-
-const batchDefaults = { maxMessages: 256, maxBytes: 128 * 1024, lingerMs: 0 } as const
-
-/** Errors: `CLIENT_OPTION`. */
+/** @throws `CLIENT_OPTION` */
 export function resolveProducerOptions(options: ProducerOptions): ResolvedProducerOptions {
-  checkKeys(options, 'a producer', keys)
-  const { batch, ...rest } = options
-  if (batch !== undefined && batch !== false) checkKeys(batch, 'batch', batchKeys)
+  const parsed = parseOptions(schema, options, 'Producer')
+  const { batch = {} } = options
   const resolved = {
-    ...producerDefaults,
-    ...given(rest),
+    ...parsed,
     ...resolveClientOptions(options),
-    batch: batch === false ? undefined : { ...batchDefaults, ...given(batch ?? {}) },
+    batch: batch === false ? undefined : parseOptions(batchSchema, batch, 'batch', 'batch.'),
   }
-  checkRanges(resolved)
-  if (resolved.batch !== undefined) checkRanges(resolved.batch)
   const group = resolved.namespace.wrap(resolved.group)
   checkGroupName(group)
-  checkOneOf('compression', resolved.compression, compressionTypes)
   if (!isCompressionSupported(resolved.compression)) {
-    const lacks = `the package ${resolved.compression === 'lz4' ? 'lz4-napi' : '@bokuweb/zstd-wasm'} cannot be loaded`
-    throw clientErrors.create('CLIENT_OPTION', `compression: ${resolved.compression}: ${lacks}`)
+    const reason = `cannot load the package ${resolved.compression === 'lz4' ? 'lz4-napi' : '@bokuweb/zstd-wasm'}`
+    throw clientErrors.create('CLIENT_OPTION', `compression ${resolved.compression} is unavailable: ${reason}`)
   }
   return { ...resolved, group }
 }

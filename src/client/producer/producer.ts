@@ -1,36 +1,42 @@
-/** Sends messages. */
+/** Producer (RocketMQ DefaultMQProducer). */
+import { toError } from '../../lib/errors.ts'
 import { uniqueIds } from '../../message/message-id.ts'
-import { checkBatch, sendMembers } from './batch-send.ts'
-import { Batcher, weight, type BatchDone } from './batcher.ts'
+import { PROPERTIES_BYTES_MAX } from '../../message/record.ts'
+import type { Route } from '../../remoting/route.ts'
 import { signalOf, type SendOptions } from '../core/call-options.ts'
 import { ClientCore } from '../core/client-core.ts'
-import { PROPERTIES_BYTES_MAX } from '../../message/record.ts'
 import { abortedError, clientErrors, noRoute } from '../core/errors.ts'
 import type { MessageQueue } from '../core/message-queue.ts'
-import { resolveProducerOptions, type ProducerOptions, type ResolvedProducerOptions } from './producer-options.ts'
 import { checkTopicName } from '../core/names.ts'
-import { checkFunction } from '../core/options.ts'
-import { InFlight } from './in-flight.ts'
-import { checkMessage } from './message-check.ts'
-import { prepareMessage, type OutgoingMessage, type PreparedMessage } from './outgoing-message.ts'
-import type { ProducerExtras } from './producer-extras.ts'
-import { toError } from '../../lib/errors.ts'
-import { aborted, nothing, refused, refusedLater, settle, unlessAborted } from './settling.ts'
-import { checkedRecall, recallMessage, type RecallRequest } from './recall.ts'
-import { observedSends, type ObservedSends } from './observed-sends.ts'
-import { sendReply } from './reply.ts'
-import { PendingRequests, replyEnvelope, replyTermsOf, requestProperties } from './requests.ts'
-import type { ReplyMessage, RequestOptions } from './requests.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
-import type { SendHandle } from './send.ts'
-import { SendCapacity } from './send-capacity.ts'
-import { Sender } from './sender.ts'
-import { TracedSend } from './traced-send.ts'
+import { checkFunction } from '../core/validation.ts'
+import { checkBatch, sendMembers } from './batch-send.ts'
+import { batchedSize, Batcher, type BatchDone } from './batcher.ts'
+import { aborted, failImmediately, failLater, noop, settle, unlessAborted } from './callbacks.ts'
+import { checkMessage } from './message-check.ts'
+import { observedSends, type ObservedSends } from './observed-sends.ts'
+import { prepareMessage, type OutgoingMessage, type PreparedMessage } from './outgoing-message.ts'
+import { resolveProducerOptions, type ProducerOptions, type ResolvedProducerOptions } from './producer-options.ts'
+import { checkedRecall, recallMessage, type RecallRequest } from './recall.ts'
+import {
+  PendingRequests,
+  replyEnvelope,
+  replyLimitsOf,
+  requestProperties,
+  sendReply,
+  type ReplyMessage,
+  type RequestOptions,
+} from './requests.ts'
 import { messageRequest, type SendDone, type SendRequest, type SendResult } from './send-request.ts'
+import type { SendHandle } from './send.ts'
+import { InFlight, Sender } from './sender.ts'
+import { TracedSend } from './traced-send.ts'
 
 export type SendCallback = SendDone
 
 /**
+ * Sends messages to topics.
+ *
  * ```ts
  * const producer = new Producer({ namesrv: '127.0.0.1:9876', group: 'orders' })
  * await producer.start()
@@ -38,8 +44,8 @@ export type SendCallback = SendDone
  * await producer.close()
  * ```
  *
- * Delivery is at least once. With `retryUndecided` (the default) a message whose answer was lost is sent again and may be
- * stored twice; consumers tell by `messageId`.
+ * Delivery is at least once. With `retryUnknownOutcome` (the default), a message whose response was lost is resent and
+ * may be stored twice; consumers can deduplicate by `messageId`.
  */
 export class Producer {
   readonly #options: ResolvedProducerOptions
@@ -50,16 +56,19 @@ export class Producer {
   readonly #requests: PendingRequests
   readonly #traced: TracedSend | undefined
   readonly #inFlight: InFlight
-  readonly #room: SendCapacity
+  readonly #capacity: SendCapacity
   #observed: ObservedSends | undefined
-  /** Of the last message. To look one up among thousands costs more than to check it again. */
-  #legalTopic: string | undefined
+  /** The last validated topic name. A larger cache would cost more than validating again. */
+  #validTopic: string | undefined
   #state: 'new' | 'started' | 'closing' | 'closed' = 'new'
   #closed: Promise<void> | undefined
-  /** Fires when a close has no more time. */
-  readonly #hurry = new AbortController()
+  /** Aborted to cut a graceful close short. */
+  readonly #forceClose = new AbortController()
 
-  /** Errors: `CLIENT_OPTION`. */
+  /**
+   * `extras` is for internal use.
+   * @throws `CLIENT_OPTION` if an option is invalid.
+   */
   constructor(options: ProducerOptions, extras?: ProducerExtras) {
     this.#options = resolveProducerOptions(options)
     const { clock, random, group, batch, trace } = this.#options
@@ -69,50 +78,53 @@ export class Producer {
       routes: [...this.#requests.routes(), ...(extras?.routes ?? [])],
       heartbeatData: (clientID) => ({ clientID, producerDataSet: [{ groupName: group }], consumerDataSet: [] }),
     })
-    const none = { messages: 0, bytes: 0 }
-    const turn = { gathered: () => this.#batcher ?? none, freed: () => this.#room.look() }
-    this.#inFlight = new InFlight({ limits: this.#options, ...turn })
-    this.#room = new SendCapacity(
+    const empty = { messages: 0, bytes: 0 }
+    const hooks = { gathered: () => this.#batcher ?? empty, freed: () => this.#capacity.wake() }
+    this.#inFlight = new InFlight({ limits: this.#options, ...hooks })
+    this.#capacity = new SendCapacity(
       (bytes) => this.#state !== 'closed' && this.#inFlight.overload(1, bytes) !== undefined,
     )
     this.#sender = new Sender(this.#core, this.#options, this.#inFlight)
     this.#newMessageId = uniqueIds({ clock, random, ...this.#core.identity })
     const leader = (brokerName: string): string | undefined => this.#core.routes.leader(brokerName)
-    if (trace) this.#traced = new TracedSend({ ...this.#options, leader, send: (rows) => this.#sendRows(rows) })
+    if (trace) this.#traced = new TracedSend({ ...this.#options, leader, send: (rows) => this.#sendTrace(rows) })
     extras?.attach(this.#core, this.#traced)
     if (batch !== undefined) {
       this.#batcher = new Batcher({
         clock,
         limits: batch,
         sendBatch: (first, members, done) => void this.#sendMembers(first, members, done),
-        sendAlone: (first, prepared, done) => this.#sender.send(this.#request(first, prepared, true), done),
-        giveUp: (alone, error) => this.#sender.giveUp(alone, error),
+        sendSingle: (first, prepared, done) => this.#sender.send(this.#request(first, prepared, true), done),
+        cancel: (handle, error) => this.#sender.cancel(handle, error),
         flushed: () => this.#sender.flush(),
         inFlight: () => this.#inFlight.messages,
       })
     }
   }
 
-  /** This client's name as brokers see it. */
+  /** The ID that identifies this client to brokers. */
   get clientId(): string {
     return this.#core.clientId
   }
 
-  /** Messages sent and not settled; one that was given up while its batch is on its way counts until that is settled. */
+  /** Number of messages in flight. An aborted message counts until its batch completes. */
   get inFlight(): number {
     return this.#inFlight.messages + (this.#batcher?.messages ?? 0)
   }
 
   /**
-   * Resolves when one more message may be in flight (`maxInFlight`, `maxInFlightBytes`), or the producer is closed: for who
-   * sends the next message, at once then, without waiting for the last one. `bytes`: of its body and its properties; default:
-   * the most that it may have.
+   * Backpressure for pipelined sends: resolves when another message fits within `maxInFlight` and `maxInFlightBytes`,
+   * or when the producer closes. Send immediately afterwards. `bytes` is the size of the next message's body and
+   * properties; it defaults to the maximum.
    */
-  whenRoom(bytes = this.#options.maxBodyBytes + PROPERTIES_BYTES_MAX): Promise<void> {
-    return this.#room.whenFree(Math.min(bytes, this.#options.maxInFlightBytes))
+  waitForCapacity(bytes = this.#options.maxBodyBytes + PROPERTIES_BYTES_MAX): Promise<void> {
+    return this.#capacity.whenFree(Math.min(bytes, this.#options.maxInFlightBytes))
   }
 
-  /** Makes the producer ready. Connections are made when they are needed. */
+  /**
+   * Starts the producer. Connections are opened on first use.
+   * @throws `CLIENT_STATE` if it was already started.
+   */
   async start(): Promise<void> {
     if (this.#state !== 'new') throw clientErrors.create('CLIENT_STATE', `the producer is ${this.#state}`)
     this.#state = 'started'
@@ -121,8 +133,9 @@ export class Producer {
   }
 
   /**
-   * Sends one message and waits until it is stored. Errors: `CLIENT_UNDECIDED` when it may or may not be stored, the
-   * others of the table when it certainly is not.
+   * Sends a message and resolves once it is stored.
+   * @throws A {@link ClientError}. After `CLIENT_OUTCOME_UNKNOWN`, `CLIENT_ABORTED` or `CLIENT_CLOSED` the message may
+   * have been stored (see {@link mayBeStored}); after any other error it was not.
    */
   send(message: OutgoingMessage, options?: SendOptions): Promise<SendResult> {
     return new Promise((resolve, reject) => {
@@ -134,36 +147,40 @@ export class Producer {
   }
 
   /**
-   * Sends a request and waits for the reply that a consumer gives with `reply`. Errors: those of `send`;
-   * `CLIENT_NO_REPLY` when none came in time, `CLIENT_ABORTED`: the request may have been handled.
+   * Sends a request and resolves with the reply that a consumer sends using {@link reply}.
+   * @throws The errors of {@link send}; `CLIENT_NO_REPLY` on timeout. After a timeout or an abort, the request may
+   * still have been processed.
    */
   async request(message: OutgoingMessage, options: RequestOptions = {}): Promise<ReplyMessage> {
-    const terms = replyTermsOf(options)
+    const limits = replyLimitsOf(options)
     this.#checkStarted()
     checkMessage(message)
     const correlationId = this.#newMessageId()
-    const properties = requestProperties({ correlationId, clientId: this.clientId, ...terms })
-    const reply = this.#requests.wait(correlationId, terms)
+    const properties = requestProperties({ correlationId, clientId: this.clientId, ...limits })
+    const reply = this.#requests.wait(correlationId, limits)
     const fail = (error: unknown): void => this.#requests.fail(correlationId, toError(error))
-    // A broker knows where replies go from this client's heartbeat: that comes first.
-    await Promise.race([reply, this.introduce(message.topic).catch(fail)])
-    const giveUp = this.#start({ ...message, properties: { ...message.properties, ...properties } }, (error) => {
+    // Register first: brokers route replies using the client's heartbeat registration.
+    await Promise.race([reply, this.register(message.topic).catch(fail)])
+    const cancel = this.#start({ ...message, properties: { ...message.properties, ...properties } }, (error) => {
       if (error !== undefined) fail(error)
     })
-    // What has not left by then is handled for nobody, and maybe beside the next request for the same.
-    void reply.catch(giveUp)
+    // Cancel an unsent request once its caller stops waiting, so that it cannot race with the caller's retry.
+    void reply.catch(cancel)
     return reply
   }
 
-  /** Has the topic's brokers know this client, for what they send it by themselves: see `ClientCore.introduce`. */
-  async introduce(topic: string): Promise<void> {
+  /**
+   * Registers with the topic's brokers, so that they can push replies and transaction checks to this client. Called
+   * implicitly when needed.
+   */
+  async register(topic: string): Promise<void> {
     this.#checkStarted()
-    await this.#core.introduce(await this.#sender.findRoute(topic))
+    await this.#core.register(await this.#sender.findRoute(topic))
   }
 
   /**
-   * Takes back a message that was sent with `delayMs` or `deliverAt` and is not due yet: it is not delivered. Taken back
-   * twice it is as once. Errors: `CLIENT_REFUSED` when its time is over, or the handle is none.
+   * Cancels a message that was scheduled with `delayMs` or `deliverAt` and is not yet due. Idempotent.
+   * @throws `CLIENT_MESSAGE_ILLEGAL` for a malformed handle; `CLIENT_REJECTED` if the message is already due.
    */
   async recall(request: RecallRequest): Promise<void> {
     const { topic, recallHandle } = checkedRecall(request)
@@ -176,9 +193,9 @@ export class Producer {
   }
 
   /**
-   * Replies to a request that a consumer took. Resolves when the one that asked has the reply. Errors:
-   * `CLIENT_MESSAGE_ILLEGAL` for a message that is no request, `CLIENT_REFUSED` when nobody waits for it any more: from a handler
-   * that fails for it the request would come again, for nobody.
+   * Replies to a request received by a consumer. Resolves once the reply has reached the requester.
+   * @throws `CLIENT_MESSAGE_ILLEGAL` if `request` is not a request; `CLIENT_REJECTED` if the requester is gone. Catch
+   * the latter in handlers to avoid a pointless redelivery.
    */
   async reply(request: ReceivedMessage, reply: Pick<OutgoingMessage, 'body' | 'properties' | 'flag'>): Promise<void> {
     this.#checkStarted()
@@ -190,16 +207,19 @@ export class Producer {
   }
 
   /**
-   * As `send`, without a promise: for programs that keep thousands of messages in flight. `done` is called exactly once,
-   * and may be called before this returns. It does not see the caller's `AsyncLocalStorage`, unless it goes through `AsyncResource.bind`.
-   * Errors: `CLIENT_OPTION` for what cannot be called.
+   * Callback variant of {@link send}, with less overhead per message. `done` is called exactly once, possibly
+   * synchronously. Use `AsyncResource.bind` to preserve `AsyncLocalStorage` context.
+   * @throws `CLIENT_OPTION` if `done` is not a function.
    */
   sendCallback(message: OutgoingMessage, done: SendCallback): void {
     checkFunction('done', done)
     this.#start(message, done)
   }
 
-  /** Sends and waits for nothing. True: it left this process; nobody tells whether it arrived. */
+  /**
+   * Sends a message without waiting for an acknowledgement. Returns whether it was written to a connection, which does
+   * not guarantee that it is stored.
+   */
   async sendOneway(message: OutgoingMessage): Promise<boolean> {
     this.#checkStarted()
     checkMessage(message)
@@ -210,9 +230,9 @@ export class Producer {
   }
 
   /**
-   * Sends messages of one topic as one batch: stored next to each other in one queue, acknowledged or refused together.
-   * Results are in the order of the messages. Errors: as `send`; `CLIENT_MESSAGE_ILLEGAL` for mixed topics, delays, or a
-   * batch over `maxBodyBytes`.
+   * Stores messages contiguously in one queue; they succeed or fail together. Results are in input order.
+   * @throws The errors of {@link send}; `CLIENT_MESSAGE_ILLEGAL` for mixed topics or queues, delayed messages or a
+   * batch larger than `maxBodyBytes`.
    */
   async sendBatch(messages: readonly OutgoingMessage[], options?: SendOptions): Promise<SendResult[]> {
     const signal = signalOf('sendBatch', options)
@@ -234,7 +254,10 @@ export class Producer {
     })
   }
 
-  /** The queues of a topic that may be written, always in one order: for callers that choose one themselves. */
+  /**
+   * Lists the writable queues of a topic in a stable order, for use as a message's `queue`.
+   * @throws `CLIENT_NO_ROUTE` if the topic does not exist and cannot be auto-created.
+   */
   async queues(topic: string): Promise<readonly MessageQueue[]> {
     this.#checkStarted()
     checkTopicName(topic)
@@ -244,13 +267,13 @@ export class Producer {
   }
 
   /**
-   * Takes no more messages, waits for those in flight (each ends within `sendTimeoutMs`), says goodbye to the brokers and
-   * closes. With `signal`, what is still in flight when it fires fails. Called again, it waits for the same end.
+   * Stops accepting messages, waits for those in flight (at most `sendTimeoutMs`), unregisters and disconnects.
+   * Aborting `signal` fails the remaining sends immediately. Idempotent.
    */
   async close(options?: SendOptions): Promise<void> {
     const signal = signalOf('close', options)
-    if (signal?.aborted === true) this.#hurry.abort()
-    signal?.addEventListener('abort', () => this.#hurry.abort(), { once: true, signal: this.#core.closing })
+    if (signal?.aborted === true) this.#forceClose.abort()
+    signal?.addEventListener('abort', () => this.#forceClose.abort(), { once: true, signal: this.#core.closing })
     this.#closed ??= this.#close()
     await this.#closed
   }
@@ -262,68 +285,70 @@ export class Producer {
   async #close(): Promise<void> {
     const wasStarted = this.#state === 'started'
     this.#state = 'closing'
-    const { signal } = this.#hurry
+    const { signal } = this.#forceClose
     if (wasStarted) {
       this.#batcher?.flush()
       await Promise.race([this.#sender.whenIdle(), aborted(signal)])
       await Promise.race([this.#traced?.flush(), aborted(signal)])
-      const goodbye = signal.aborted ? undefined : this.#core.unregisterAll({ producerGroup: this.#options.group })
-      await Promise.race([goodbye, aborted(signal)])
+      const unregistering = signal.aborted
+        ? undefined
+        : this.#core.unregisterAll({ producerGroup: this.#options.group })
+      await Promise.race([unregistering, aborted(signal)])
     }
     this.#state = 'closed'
     this.#requests.close()
     this.#core.close()
     this.#sender.close()
-    this.#room.look()
+    this.#capacity.wake()
   }
 
   #start(message: OutgoingMessage, done: SendCallback): (error: Error) => void {
     try {
       checkMessage(message)
     } catch (error) {
-      return refused(error, done)
+      return failImmediately(error, done)
     }
     const observed = this.#observed?.begin(message, done)
     return observed === undefined ? this.#startNow(message, done) : this.#startNow(observed.message, observed.done)
   }
 
   #startNow(message: OutgoingMessage, done: SendCallback): (error: Error) => void {
-    const refusal = this.#refusal()
-    if (refusal !== undefined) return refused(refusal, done)
+    const refusal = this.#stateError()
+    if (refusal !== undefined) return failImmediately(refusal, done)
     let prepared: PreparedMessage
     try {
-      if (message.topic !== this.#legalTopic) checkTopicName(message.topic)
-      this.#legalTopic = message.topic
+      if (message.topic !== this.#validTopic) checkTopicName(message.topic)
+      this.#validTopic = message.topic
       prepared = prepareMessage(message, this.#newMessageId(), this.#options)
     } catch (error) {
-      return refused(error, done)
+      return failImmediately(error, done)
     }
     const batcher = this.#batcher
-    if (batcher?.takes(message, prepared) === true) {
-      const overload = this.#inFlight.overload(1, weight(prepared))
+    if (batcher?.accepts(message, prepared) === true) {
+      const overload = this.#inFlight.overload(1, batchedSize(prepared))
       if (overload === undefined) return batcher.add(message, prepared, done)
-      refusedLater(this.#options.clock, overload, done)
-      return nothing
+      failLater(this.#options.clock, overload, done)
+      return noop
     }
     batcher?.flushBefore(message)
     const handle = this.#sender.send(this.#request(message, prepared), done)
-    return (error) => this.#sender.giveUp(handle, error)
+    return (error) => this.#sender.cancel(handle, error)
   }
 
-  /** Rows of the trace leave by themselves, also while the producer closes. */
-  #sendRows(message: OutgoingMessage): Promise<SendResult> {
+  /** Trace messages bypass batching and can be sent while the producer is closing. */
+  #sendTrace(message: OutgoingMessage): Promise<SendResult> {
     const prepared = prepareMessage(message, this.#newMessageId(), this.#options)
     return new Promise((resolve, reject) => {
       this.#sender.send(this.#request(message, prepared), (error, result) => settle(resolve, reject, error, result))
     })
   }
 
-  #request(message: OutgoingMessage, prepared: PreparedMessage, isGathered = false): SendRequest {
+  #request(message: OutgoingMessage, prepared: PreparedMessage, isCombinable = false): SendRequest {
     const { clock, namespace } = this.#options
-    return messageRequest(message, prepared, { bornMs: clock.nowMs(), isGathered, namespace })
+    return messageRequest(message, prepared, { bornMs: clock.nowMs(), isGathered: isCombinable, namespace })
   }
 
-  /** Members of a batch are not compressed: its format has no place for their sysFlag. */
+  /** Batched messages are not compressed, because the batch format has no per-message sysFlag. */
   #prepareMember(message: OutgoingMessage): PreparedMessage {
     const options = { ...this.#options, compressOverBytes: Number.POSITIVE_INFINITY }
     return prepareMessage(message, this.#newMessageId(), options)
@@ -338,13 +363,56 @@ export class Producer {
   }
 
   #checkStarted(): void {
-    const refusal = this.#refusal()
-    if (refusal !== undefined) throw refusal
+    const error = this.#stateError()
+    if (error !== undefined) throw error
   }
 
-  #refusal(): Error | undefined {
+  #stateError(): Error | undefined {
     if (this.#state === 'started') return undefined
-    if (this.#state === 'new') return clientErrors.create('CLIENT_STATE', 'the producer is not started: await start()')
+    if (this.#state === 'new')
+      return clientErrors.create('CLIENT_STATE', 'the producer is not started; call start() first')
     return clientErrors.create('CLIENT_CLOSED', 'the producer is closed')
+  }
+}
+
+/** Internal hooks used by `TransactionProducer`. */
+interface ProducerExtras {
+  /** Additional handlers for broker requests. */
+  readonly routes: readonly Route<unknown>[]
+  /** Called during construction, before anything is sent. */
+  readonly attach: (core: ClientCore, trace: TracedSend | undefined) => void
+}
+
+// Admits waiters for in-flight capacity one at a time. Waking all of them would overload the producer again.
+
+class SendCapacity {
+  readonly #isFull: (bytes: number) => boolean
+  /** The last waiter. Each waiter checks capacity only after its predecessor has sent. */
+  #last: Promise<void> = Promise.resolve()
+  #wake: (() => void) | undefined
+
+  /** `isFull` returns whether a message of the given size would be rejected. */
+  constructor(isFull: (bytes: number) => boolean) {
+    this.#isFull = isFull
+  }
+
+  /** Resolves when a message of the given size fits. The caller must send immediately. */
+  whenFree(bytes: number): Promise<void> {
+    this.#last = this.#last.then(() => this.#free(bytes))
+    return this.#last
+  }
+
+  /** Signals that capacity may be available. */
+  wake(): void {
+    this.#wake?.()
+  }
+
+  async #free(bytes: number): Promise<void> {
+    while (this.#isFull(bytes)) {
+      await new Promise<void>((resolve) => {
+        this.#wake = resolve
+      })
+    }
+    this.#wake = undefined
   }
 }

@@ -1,45 +1,45 @@
-/** Which queue a message goes to. Pure: the caller hands in the queues, sorted, and what it knows of the brokers. */
+/** Queue selection. Pure: the caller supplies the sorted queues and the broker health. */
 import type { Random } from '../../lib/prng.ts'
 import { javaHashCode } from '../../message/tags-code.ts'
 import type { MessageQueue } from '../core/message-queue.ts'
 
-/** With less in flight each broker group's queues are gone through once, and then the next group's. */
-const LAPS_FROM_IN_FLIGHT = 1_024
-const LAPS_MAX = 4
+/** Below this in-flight count, selection makes one pass over each broker group's queues. */
+const MULTI_PASS_IN_FLIGHT = 1_024
+const PASSES_MAX = 4
 
 /**
- * How often a broker group's queues are gone through before the next group has its turn: so often that what is in flight is one
- * run for each group. A group stores what comes together as one entry, and an entry costs its nodes as much as hundreds of
- * messages do. `messages`: of one request.
+ * Number of passes over one broker group's queues before moving to the next, chosen so that each group receives one
+ * contiguous run of the in-flight messages. A run is stored as one Raft entry, whose overhead equals that of hundreds
+ * of messages. `messages` is the count per request.
  */
-export function lapsOf(inFlight: number, queues: number, messages: number): number {
-  if (inFlight < LAPS_FROM_IN_FLIGHT) return 1
-  return Math.max(1, Math.min(LAPS_MAX, Math.round(inFlight / (queues * messages))))
+export function passesOf(inFlight: number, queues: number, messages: number): number {
+  if (inFlight < MULTI_PASS_IN_FLIGHT) return 1
+  return Math.max(1, Math.min(PASSES_MAX, Math.round(inFlight / (queues * messages))))
 }
 
 export class RoundRobin {
-  #turn: number
-  /** Of the broker group whose turn it is: how often its queues were begun again. */
-  #laps = 0
+  #position: number
+  /** Completed passes over the current broker group. */
+  #passes = 0
 
-  /** Starts at a random place, so that many short-lived producers do not all begin with queue 0. */
+  /** Starts at a random position, so that short-lived producers do not all start with queue 0. */
   constructor(random: Random) {
-    this.#turn = random.integer(0, 0x3fffffff)
+    this.#position = random.integer(0, 0x3fffffff)
   }
 
   /**
-   * The next queue in turn, passing over queues whose broker `isUsable` rejects while another broker is left
-   * (RocketMQ `TopicPublishInfo.selectOneMessageQueue(lastBrokerName)`). Undefined only for an empty list. `laps`: see `lapsOf`.
+   * Returns the next queue, skipping unusable brokers unless all are unusable (RocketMQ
+   * `TopicPublishInfo.selectOneMessageQueue(lastBrokerName)`). Returns undefined only for an empty list.
    */
   next(
     queues: readonly MessageQueue[],
     isUsable?: (brokerName: string) => boolean,
-    laps = 1,
+    passes = 1,
   ): MessageQueue | undefined {
     const count = queues.length
     if (count === 0) return undefined
-    if (laps > 1) this.#lap(queues, laps)
-    else this.#laps = 0
+    if (passes > 1) this.#wrapAround(queues, passes)
+    else this.#passes = 0
     for (let tries = 0; tries < count; tries++) {
       const queue = queues[this.#advance() % count]
       if (queue !== undefined && (isUsable === undefined || isUsable(queue.brokerName))) return queue
@@ -47,26 +47,26 @@ export class RoundRobin {
     return queues[this.#advance() % count]
   }
 
-  /** After the last queue of a broker group comes its first again, until it has had `laps`. */
-  #lap(queues: readonly MessageQueue[], laps: number): void {
-    const last = this.#turn % queues.length
+  /** Wraps around within the current broker group until it has had the given number of passes. */
+  #wrapAround(queues: readonly MessageQueue[], passes: number): void {
+    const last = this.#position % queues.length
     const brokerName = queues[last]?.brokerName
     if (queues[last + 1]?.brokerName === brokerName) return
-    this.#laps = this.#laps + 1 < laps ? this.#laps + 1 : 0
-    if (this.#laps === 0) return
+    this.#passes = this.#passes + 1 < passes ? this.#passes + 1 : 0
+    if (this.#passes === 0) return
     const first = queues.findIndex((queue) => queue.brokerName === brokerName)
-    this.#turn -= last - first + 1
+    this.#position -= last - first + 1
   }
 
   #advance(): number {
-    this.#turn = (this.#turn + 1) & 0x3fffffff
-    return this.#turn
+    this.#position = (this.#position + 1) & 0x3fffffff
+    return this.#position
   }
 }
 
 /**
- * The queue of a sharding key: equal keys, equal queues, as long as the topic keeps its queues
- * (RocketMQ `SelectMessageQueueByHash`, Java's `String.hashCode`).
+ * Maps a sharding key to a queue; stable while the queue list is unchanged (RocketMQ `SelectMessageQueueByHash`, Java's
+ * `String.hashCode`).
  */
 export function queueOfKey(queues: readonly MessageQueue[], shardingKey: string): MessageQueue | undefined {
   if (queues.length === 0) return undefined

@@ -1,48 +1,51 @@
 /**
- * Requests and replies over messages (RocketMQ DefaultMQProducerImpl.request, MessageUtil, RequestFutureHolder). A request
- * is a message that names its sender; the reply comes back over the connection that the sender keeps to the brokers.
+ * Request-reply messaging (RocketMQ DefaultMQProducerImpl.request, MessageUtil, RequestFutureHolder). A request carries
+ * its sender's client ID, and the broker pushes the reply over the sender's connection.
  */
+import * as z from 'zod/mini'
 import type { Clock } from '../../lib/clock.ts'
-import { knownKeys } from '../../lib/known-keys.ts'
 import { restoreBody } from '../../message/compression.ts'
 import { parseProperties, PropertyName } from '../../message/properties.ts'
 import { replyTopic } from '../../message/topic-name.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import { ReplyMessageRequestHeader } from '../../remoting/headers/send.ts'
-import { type Call, type Route, route } from '../../remoting/route.ts'
-import { checkedSignal, checkWithin, type SendOptions } from '../core/call-options.ts'
+import { route, type Call, type Route } from '../../remoting/route.ts'
+import { succeeded } from '../core/broker-client.ts'
+import type { SendOptions } from '../core/call-options.ts'
+import type { ClientCore } from '../core/client-core.ts'
 import { abortedError, clientErrors } from '../core/errors.ts'
-import { checkKeys } from '../core/options.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
+import { withoutListenerLimit } from '../core/signals.ts'
+import { abortSignal, integer, parseOptions, withDefault, type Fields } from '../core/validation.ts'
+import { sendCommand, type SendRequest } from './send-request.ts'
 
 export interface RequestOptions extends SendOptions {
-  /** How long to wait for the reply, the sending included. Default 3,000. */
+  /** Timeout for sending the request and receiving the reply, in milliseconds. Default 3,000. */
   readonly timeoutMs?: number | undefined
 }
 
-/** How long a request is waited for: until one of them is over. */
-export interface ReplyTerms {
+/** Limits on the wait for a reply. */
+export interface ReplyLimits {
   readonly timeoutMs: number
   readonly signal: AbortSignal | undefined
 }
 
-const keys = knownKeys<RequestOptions>({ timeoutMs: true, signal: true })
-const REPLY_TIMEOUT_MS = 3_000
-const REPLY_TIMEOUT = { low: 1, high: 3_600_000 }
+const schema = z.strictObject({
+  timeoutMs: withDefault(integer(1, 3_600_000), 3_000),
+  signal: z.optional(abortSignal),
+} satisfies Fields<RequestOptions>)
 
-/** Errors: `CLIENT_OPTION`. */
-export function replyTermsOf(options: RequestOptions): ReplyTerms {
-  checkKeys(options, 'request', keys)
-  const { timeoutMs = REPLY_TIMEOUT_MS } = options
-  checkWithin('timeoutMs', timeoutMs, REPLY_TIMEOUT)
-  return { timeoutMs, signal: checkedSignal(options.signal) }
+/** @throws `CLIENT_OPTION` */
+export function replyLimitsOf(options: RequestOptions): ReplyLimits {
+  const { timeoutMs, signal } = parseOptions(schema, options, 'request')
+  return { timeoutMs, signal: signal && withoutListenerLimit(signal) }
 }
 
-/** What came back. */
+/** The reply to `Producer.request`. */
 export interface ReplyMessage {
   readonly body: Buffer
   readonly properties: ReadonlyMap<string, string>
-  /** The replier's own int32. */
+  /** The application-defined 32-bit integer flag. */
   readonly flag: number
   readonly bornTimestampMs: number
 }
@@ -50,8 +53,8 @@ export interface ReplyMessage {
 interface Pending {
   readonly resolve: (reply: ReplyMessage) => void
   readonly reject: (error: Error) => void
-  /** Nobody waits for it any more. */
-  readonly forget: () => void
+  /** Cancels the timer and removes the abort listener. */
+  readonly cleanUp: () => void
 }
 
 const RESTORED_BYTES_MAX = 64 * 1024 * 1024
@@ -61,36 +64,36 @@ export class PendingRequests {
   readonly #max: number
   readonly #pending = new Map<string, Pending>()
 
-  /** At most `max` requests wait for their reply at once. */
+  /** `max` limits the number of requests awaiting a reply. */
   constructor({ clock, max }: { readonly clock: Clock; readonly max: number }) {
     this.#clock = clock
     this.#max = max
   }
 
   /**
-   * Resolves with the reply to `correlationId`. Errors: `CLIENT_NO_REPLY`, `CLIENT_ABORTED`. Throws the latter, and
-   * `CLIENT_OVERLOADED`, where nothing is to be sent.
+   * Resolves with the reply to `correlationId`; rejects with `CLIENT_NO_REPLY` or `CLIENT_ABORTED`. Throws
+   * `CLIENT_ABORTED` or `CLIENT_OVERLOADED` synchronously if the request must not be sent.
    */
-  wait(correlationId: string, { timeoutMs, signal }: ReplyTerms): Promise<ReplyMessage> {
+  wait(correlationId: string, { timeoutMs, signal }: ReplyLimits): Promise<ReplyMessage> {
     if (signal?.aborted === true) throw abortedError(signal)
     if (this.#pending.size >= this.#max) {
-      throw clientErrors.create('CLIENT_OVERLOADED', `${this.#pending.size} requests wait for a reply`)
+      throw clientErrors.create('CLIENT_OVERLOADED', `too many requests are awaiting a reply (${this.#pending.size})`)
     }
     return new Promise((resolve, reject) => {
-      const giveUp = (): void => {
+      const timeOut = (): void => {
         this.fail(correlationId, clientErrors.create('CLIENT_NO_REPLY', `no reply within ${timeoutMs} ms`))
       }
-      // A reply that came while the process stood still is read first.
-      const timer = this.#clock.after(timeoutMs, () => this.#clock.endOfTurn(giveUp))
+      // Defer the timeout, so that a reply received during a process pause is read first.
+      const timer = this.#clock.after(timeoutMs, () => this.#clock.endOfTurn(timeOut))
       const onAbort = (): void => {
         if (signal !== undefined) this.fail(correlationId, abortedError(signal))
       }
       signal?.addEventListener('abort', onAbort, { once: true })
-      const forget = (): void => {
+      const cleanUp = (): void => {
         timer.cancel()
         signal?.removeEventListener('abort', onAbort)
       }
-      this.#pending.set(correlationId, { resolve, reject, forget })
+      this.#pending.set(correlationId, { resolve, reject, cleanUp })
     })
   }
 
@@ -100,11 +103,11 @@ export class PendingRequests {
 
   close(): void {
     for (const id of Array.from(this.#pending.keys())) {
-      this.fail(id, clientErrors.create('CLIENT_CLOSED', 'the producer was closed before the reply came'))
+      this.fail(id, clientErrors.create('CLIENT_CLOSED', 'the producer was closed before the reply arrived'))
     }
   }
 
-  /** 326: what the broker pushes. A reply that nobody waits for any more is passed over. */
+  /** Handles PUSH_REPLY_MESSAGE_TO_CLIENT. Late replies are ignored. */
   routes(): Route<unknown>[] {
     return [
       route({
@@ -126,38 +129,41 @@ export class PendingRequests {
       const body = restoreBody(Buffer.from(call.body), header.sysFlag, RESTORED_BYTES_MAX)
       pending.resolve({ body, properties, flag: header.flag, bornTimestampMs: header.bornTimestamp })
     } catch (error) {
-      pending.reject(clientErrors.create('CLIENT_PROTOCOL', 'the reply cannot be decompressed', error))
+      pending.reject(clientErrors.create('CLIENT_PROTOCOL', 'failed to decompress the reply', error))
     }
   }
 
   #take(correlationId: string): Pending | undefined {
     const pending = this.#pending.get(correlationId)
     this.#pending.delete(correlationId)
-    pending?.forget()
+    pending?.cleanUp()
     return pending
   }
 }
 
-/** The properties that make a message a request. */
-export function requestProperties(given: {
+/** The properties that mark a message as a request. */
+export function requestProperties(input: {
   readonly correlationId: string
   readonly clientId: string
   readonly timeoutMs: number
 }): Readonly<Record<string, string>> {
   return {
-    [PropertyName.CORRELATION_ID]: given.correlationId,
-    [PropertyName.REPLY_TO_CLIENT]: given.clientId,
-    [PropertyName.TTL]: String(given.timeoutMs),
+    [PropertyName.CORRELATION_ID]: input.correlationId,
+    [PropertyName.REPLY_TO_CLIENT]: input.clientId,
+    [PropertyName.TTL]: String(input.timeoutMs),
   }
 }
 
-/** Where the reply to `request` goes, and what makes it one. Errors: `CLIENT_MESSAGE_ILLEGAL` for what is no request. */
+/**
+ * Returns the topic and properties of the reply to `request`.
+ * @throws `CLIENT_MESSAGE_ILLEGAL` if it is not a request.
+ */
 export function replyEnvelope(request: ReceivedMessage): {
   readonly topic: string
   readonly properties: Readonly<Record<string, string>>
 } {
   if (typeof request?.property !== 'function') {
-    throw clientErrors.create('CLIENT_MESSAGE_ILLEGAL', 'what is replied to is no message that a consumer took')
+    throw clientErrors.create('CLIENT_MESSAGE_ILLEGAL', 'reply() requires a message received by a consumer')
   }
   const names = [
     PropertyName.CLUSTER,
@@ -167,7 +173,10 @@ export function replyEnvelope(request: ReceivedMessage): {
   ] as const
   const [cluster, correlationId, clientId, ttl] = names.map((name) => request.property(name))
   if (cluster === undefined || correlationId === undefined || clientId === undefined) {
-    throw clientErrors.create('CLIENT_MESSAGE_ILLEGAL', `${request.messageId} is no request: nobody waits for a reply`)
+    throw clientErrors.create(
+      'CLIENT_MESSAGE_ILLEGAL',
+      `cannot reply to message ${request.messageId}: it was not sent with request()`,
+    )
   }
   const properties = {
     [PropertyName.MSG_TYPE]: 'reply',
@@ -176,4 +185,31 @@ export function replyEnvelope(request: ReceivedMessage): {
     ...(ttl === undefined ? {} : { [PropertyName.TTL]: ttl }),
   }
   return { topic: replyTopic(cluster), properties }
+}
+
+interface ReplyOptions {
+  readonly group: string
+  readonly autoCreateQueues: number
+  readonly sendTimeoutMs: number
+}
+
+/**
+ * Sends SEND_REPLY_MESSAGE_V2 and resolves once the requester has the reply.
+ * @throws `CLIENT_REJECTED` if the requester is gone.
+ */
+export async function sendReply(
+  core: ClientCore,
+  request: ReceivedMessage,
+  reply: SendRequest,
+  options: ReplyOptions,
+): Promise<void> {
+  // The requester is connected to the broker that stored the request.
+  const queue = { topic: request.storedTopic, brokerName: request.brokerName, queueId: 0 }
+  const command = {
+    ...sendCommand(reply, { ...queue, topic: reply.topic }, options),
+    code: RequestCode.SEND_REPLY_MESSAGE_V2,
+  }
+  await core.callLeader(queue, async (address, limits) => succeeded(await core.invoke(address, command, limits)), {
+    timeoutMs: options.sendTimeoutMs,
+  })
 }

@@ -1,7 +1,6 @@
 /**
- * Sends that wait for a leader, or for a busy one to take more, *parked* by topic: they go on together when the route was
- * asked again or their pause is over, in the order in which they were sent. One alarm ends the pauses of all topics: sends
- * whose time comes about together go on in one turn, and share what it writes.
+ * Parks sends by topic while they wait for a route refresh or a backoff, and resumes them in their original order. One
+ * timer serves all topics, so that sends due at similar times resume in one turn and share socket writes.
  */
 import { Alarm } from '../../lib/alarm.ts'
 import type { Clock } from '../../lib/clock.ts'
@@ -10,18 +9,18 @@ import type { Send } from './send.ts'
 
 export interface RetryQueueDeps {
   readonly clock: Clock
-  /** Fires when the producer closes: nobody goes on any more. */
+  /** Aborted when the producer closes. */
   readonly closing: AbortSignal
-  /** Asks for the topic's route; why there is none to try, if there is none. */
+  /** Refreshes the topic's route. Resolves with the reason if no route is available. */
   readonly refresh: (topic: string) => Promise<RouteFailure | undefined>
   readonly goOn: (send: Send) => void
-  /** There is no route to go on by. */
+  /** Called for each due send if no route is available. */
   readonly failed: (send: Send, failure: RouteFailure) => void
 }
 
-interface Parking {
+interface TopicQueue {
   sends: Send[]
-  /** Some of them wait for the route; otherwise a pause is enough. */
+  /** Whether any send needs a route refresh rather than just a backoff. */
   needsRoute: boolean
 }
 
@@ -30,13 +29,13 @@ interface Pause {
   readonly end: () => void
 }
 
-/** Pauses end at a multiple of this. */
+/** Backoff deadlines are rounded up to a multiple of this. */
 export const PAUSE_MS = 50
 
 export class RetryQueue {
   readonly #deps: RetryQueueDeps
-  readonly #byTopic = new Map<string, Parking>()
-  readonly #pauses = new Map<Parking, Pause>()
+  readonly #byTopic = new Map<string, TopicQueue>()
+  readonly #pauses = new Map<TopicQueue, Pause>()
   readonly #alarm: Alarm
 
   constructor(deps: RetryQueueDeps) {
@@ -44,32 +43,32 @@ export class RetryQueue {
     this.#alarm = new Alarm(deps.clock, () => this.#endPauses())
   }
 
-  /** `needsRoute`: the route may be stale; otherwise the send goes on after its pause (`backOff`). */
+  /** Parks a send until the route is refreshed (`needsRoute`) or its backoff expires. */
   add(send: Send, needsRoute: boolean): void {
     const { topic } = send.request
-    const parking = this.#byTopic.get(topic)
-    if (parking === undefined) {
-      const fresh: Parking = { sends: [send], needsRoute }
-      this.#byTopic.set(topic, fresh)
-      void this.#recover(topic, fresh)
+    const parked = this.#byTopic.get(topic)
+    if (parked === undefined) {
+      const created: TopicQueue = { sends: [send], needsRoute }
+      this.#byTopic.set(topic, created)
+      void this.#recover(topic, created)
       return
     }
-    parking.sends.push(send)
-    parking.needsRoute ||= needsRoute
-    const pause = this.#pauses.get(parking)
+    parked.sends.push(send)
+    parked.needsRoute ||= needsRoute
+    const pause = this.#pauses.get(parked)
     if (pause !== undefined) this.#shorten(pause, [send])
   }
 
-  /** Takes out those that `isWanted`. */
-  take(isWanted: (send: Send) => boolean): Send[] {
-    return [...this.#byTopic.values()].flatMap((parking) => {
-      const taken = parking.sends.filter(isWanted)
-      if (taken.length > 0) parking.sends = parking.sends.filter((send) => !isWanted(send))
+  /** Removes and returns the sends that match the predicate. */
+  take(matches: (send: Send) => boolean): Send[] {
+    return [...this.#byTopic.values()].flatMap((parked) => {
+      const taken = parked.sends.filter(matches)
+      if (taken.length > 0) parked.sends = parked.sends.filter((send) => !matches(send))
       return taken
     })
   }
 
-  /** When the time of the first of them is over; infinity where nobody is parked. */
+  /** The earliest send deadline, or Infinity if nothing is parked. */
   get firstDeadlineMs(): number {
     let firstMs = Number.POSITIVE_INFINITY
     for (const { sends } of this.#byTopic.values())
@@ -77,36 +76,36 @@ export class RetryQueue {
     return firstMs
   }
 
-  /** Until nobody is parked: refresh the route, or pause; then let everybody try again. */
-  async #recover(topic: string, parking: Parking): Promise<void> {
-    const { clock, closing, refresh, goOn, failed } = this.#deps
-    while (parking.sends.length > 0 && !closing.aborted) {
-      const { needsRoute } = parking
-      parking.needsRoute = false
-      const failure = needsRoute ? await refresh(topic) : await this.#pause(parking)
-      // A newcomer has ended the pause. By the old route it would use up an attempt.
-      if (!needsRoute && parking.needsRoute) continue
+  /** Repeatedly refreshes the route or backs off, then resumes the due sends, until the topic has no parked sends. */
+  async #recover(topic: string, parked: TopicQueue): Promise<void> {
+    const { clock, closing, refresh, goOn: resume, failed } = this.#deps
+    while (parked.sends.length > 0 && !closing.aborted) {
+      const { needsRoute } = parked
+      parked.needsRoute = false
+      const failure = needsRoute ? await refresh(topic) : await this.#pause(parked)
+      // A send parked during the backoff needs a refresh first; a stale route would waste one of its attempts.
+      if (!needsRoute && parked.needsRoute) continue
       const nowMs = clock.monotonicMs()
-      const sends = parking.sends.filter((send) => pausedUntilMs(send) <= nowMs).sort((a, b) => a.order - b.order)
-      parking.sends = parking.sends.filter((send) => pausedUntilMs(send) > nowMs)
+      const sends = parked.sends.filter((send) => pausedUntilMs(send) <= nowMs).sort((a, b) => a.order - b.order)
+      parked.sends = parked.sends.filter((send) => pausedUntilMs(send) > nowMs)
       for (const send of sends) {
-        if (failure === undefined) goOn(send)
+        if (failure === undefined) resume(send)
         else failed(send, failure)
       }
     }
     this.#byTopic.delete(topic)
   }
 
-  /** Until the first of them may go on; a newcomer may end it earlier. */
-  #pause(parking: Parking): Promise<undefined> {
+  /** Waits until the earliest backoff expires. A newly parked send can shorten the wait. */
+  #pause(parked: TopicQueue): Promise<undefined> {
     return new Promise((resolve) => {
       const pause = { untilMs: Number.POSITIVE_INFINITY, end: () => resolve(undefined) }
-      this.#pauses.set(parking, pause)
-      this.#shorten(pause, parking.sends)
+      this.#pauses.set(parked, pause)
+      this.#shorten(pause, parked.sends)
     })
   }
 
-  /** Has `pause` end when the first of `sends` may go on, if that is sooner. */
+  /** Shortens `pause` to the earliest backoff deadline of `sends`. */
   #shorten(pause: Pause, sends: readonly Send[]): void {
     let firstMs = Number.POSITIVE_INFINITY
     for (const send of sends) firstMs = Math.min(firstMs, pausedUntilMs(send))
@@ -117,10 +116,10 @@ export class RetryQueue {
   #endPauses(): void {
     const nowMs = this.#deps.clock.monotonicMs()
     let nextMs = Number.POSITIVE_INFINITY
-    for (const [parking, { untilMs, end }] of this.#pauses) {
+    for (const [parked, { untilMs, end }] of this.#pauses) {
       if (untilMs > nowMs) nextMs = Math.min(nextMs, untilMs)
       else {
-        this.#pauses.delete(parking)
+        this.#pauses.delete(parked)
         end()
       }
     }

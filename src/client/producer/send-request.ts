@@ -1,4 +1,5 @@
-/** What a send is asked with, and what it ends with. */
+/** Send requests and results. */
+import { LanguageCode } from '../../lib/client-versions.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
 import { RequestCode, SerializeType } from '../../remoting/codes.ts'
 import type { HeaderRecord } from '../../remoting/fields.ts'
@@ -6,23 +7,22 @@ import type { MessageQueue } from '../core/message-queue.ts'
 import type { Namespace } from '../core/namespace.ts'
 import type { OutgoingMessage, PreparedMessage } from './outgoing-message.ts'
 import type { SendStatus } from './send-retry.ts'
-import { LanguageCode } from '../../lib/client-versions.ts'
 
-/** How a send's queue is chosen. Undefined: in turn. */
+/** An explicit queue, a sharding key, or undefined for round-robin. */
 export type QueueChoice = MessageQueue | string | undefined
 
-/** A message that is stored. */
+/** The result of a successful send. */
 export interface SendResult {
   readonly status: SendStatus
-  /** The id this producer gave it; consumers see the same one. */
+  /** The producer-assigned ID, which consumers see as `messageId`. */
   readonly messageId: string
-  /** The id the broker gave it: where it lies. */
+  /** The broker-assigned ID: store host and CommitLog offset, in hex. */
   readonly offsetMessageId: string
   readonly queue: MessageQueue
   readonly queueOffset: number
-  /** An answer was lost and the message was sent again: it may be stored twice. */
-  readonly mayBeTwice: boolean
-  /** Of a message with `delayMs` or `deliverAt`: what `recall` takes it back by. */
+  /** True if the message was resent after a lost response and may be stored more than once. */
+  readonly mayBeDuplicate: boolean
+  /** Handle for `Producer.recall`. Set for messages sent with `delayMs` or `deliverAt`. */
   readonly recallHandle?: string | undefined
 }
 
@@ -30,27 +30,30 @@ export type SendDone = (error: Error | undefined, result: SendResult | undefined
 
 export interface SendRequest {
   readonly topic: string
-  /** Of a batch: its first message's. */
+  /** For a batch, the ID of its first message. */
   readonly messageId: string
-  /** How many it carries: 1, or those of a batch. */
+  /** Number of messages in the request. */
   readonly messages: number
   readonly body: Buffer
   readonly properties: string
   readonly sysFlag: number
   readonly flag: number
   readonly isBatch: boolean
-  /** It asks for nothing but storing, and may leave as a part of a request that holds others. */
+  /** Whether it may be sent as part of a multi-queue request. */
   readonly isGathered: boolean
-  /** A chosen queue, or a sharding key. */
   readonly choice: QueueChoice
   readonly bornMs: number
 }
 
-/** One message as a request. */
+/** Builds the request for a single message. */
 export function messageRequest(
   { topic, queue, shardingKey }: OutgoingMessage,
   { messageId, body, properties, sysFlag, flag }: PreparedMessage,
-  { bornMs, isGathered, namespace }: Pick<SendRequest, 'bornMs' | 'isGathered'> & { readonly namespace: Namespace },
+  {
+    bornMs,
+    isGathered: isCombinable,
+    namespace,
+  }: Pick<SendRequest, 'bornMs' | 'isGathered'> & { readonly namespace: Namespace },
 ): SendRequest {
   const choice = queue === undefined ? shardingKey : namespace.wrapQueue(queue)
   return {
@@ -62,13 +65,16 @@ export function messageRequest(
     sysFlag,
     flag,
     isBatch: false,
-    isGathered,
+    isGathered: isCombinable,
     choice,
     bornMs,
   }
 }
 
-/** A send as a frame. Named, for compilers to which `Buffer` is not generic read the types of the package. */
+/**
+ * The remoting command of a send. Declared explicitly because an inferred type would expose the generic `Buffer`, which
+ * older compilers reject.
+ */
 export interface SendCommand {
   readonly code: number
   readonly form: SerializeType
@@ -77,7 +83,6 @@ export interface SendCommand {
   readonly body: Buffer
 }
 
-/** The request that asks a broker for it. */
 export function sendCommand(
   request: SendRequest,
   queue: MessageQueue,
@@ -87,7 +92,7 @@ export function sendCommand(
     code: request.isBatch ? RequestCode.SEND_BATCH_MESSAGE : RequestCode.SEND_MESSAGE_V2,
     form: SerializeType.ROCKETMQ,
     language: LanguageCode.OTHER,
-    // SendMessageRequestHeaderV2: the letters of SEND_MESSAGE_V2 in their order.
+    // SendMessageRequestHeaderV2 uses single-letter field names.
     header: {
       a: group,
       b: request.topic,

@@ -1,4 +1,4 @@
-/** Reads the answer to a send: a few fields out of its header, without making a table of all of them. */
+/** Parses send responses without building a map of all header fields. */
 import type { RemotingCommand } from '../../remoting/command.ts'
 import { readLength } from '../../remoting/fields.ts'
 
@@ -6,22 +6,22 @@ export interface SendResponse {
   /** A ResponseCode. */
   readonly code: number
   readonly remark: string | undefined
-  /** The broker's id of the message (store host and offset in hex); a comma list for a batch. */
+  /** The broker-assigned ID (store host and offset, in hex); comma-separated for a batch. */
   readonly offsetMessageId: string
   readonly queueId: number
-  /** NaN when the answer does not say. */
+  /** NaN if absent from the response. */
   readonly queueOffset: number
-  /** Of a message that waits for a time of its own. */
+  /** Set for scheduled messages. */
   readonly recallHandle: string | undefined
 }
 
 /**
- * ROCKETMQ form: repeated `[2 key length][key][4 value length][value]`, already checked to be whole. Keys are told apart
- * by length and first letter: msgId (5), queueId (7), queueOffset (11), recallHandle (12).
+ * The ROCKETMQ header format repeats `[2 key length][key][4 value length][value]` and has already been bounds-checked.
+ * Keys are identified by length and first letter: msgId (5), queueId (7), queueOffset (11), recallHandle (12).
  */
-export function readSendAnswer(answer: RemotingCommand): SendResponse {
-  const { fields, code, remark } = answer
-  // A stock broker answers in JSON, whatever it was asked in.
+export function readSendResponse(response: RemotingCommand): SendResponse {
+  const { fields, code, remark } = response
+  // Stock brokers respond in JSON regardless of the request's format.
   if (fields.binary === undefined) {
     return {
       code,

@@ -1,31 +1,33 @@
 /**
- * What to do after an attempt to send that nobody confirmed: a table from what happened to what it means, and one
- * decision on top. The distinction everything hangs on is *certainly not stored* against *undecided*: an undecided message
- * that is sent again may be stored twice, and one that is given up may turn up all the same.
+ * Retry policy for failed send attempts. The key distinction is between "not stored" and "outcome unknown": resending
+ * the latter may create a duplicate, and failing it does not prove that the message was lost.
  */
 import type { ClientErrorCode } from '../core/errors.ts'
 
-/** What such an attempt amounted to. */
-export type Outcome = 'notStored' | 'undecided' | 'refused'
+/** The outcome of a failed attempt. */
+export type Outcome = 'notStored' | 'unknown' | 'rejected'
 
 export interface Verdict {
   readonly outcome: Outcome
-  /** Whether another attempt can help. */
+  /** Whether another attempt could succeed. */
   readonly retriable: boolean
-  /** Whether the route may be stale: ask the name server before the next attempt. */
+  /** Whether to refresh the route before the next attempt. */
   readonly refreshRoute: boolean
   /**
-   * Whether the attempt counts against `retries`. Waiting for a leader or for a busy broker does not: only
-   * `sendTimeoutMs` bounds it, so that a failover of a second does not use up three attempts in a millisecond.
+   * Whether the attempt counts against `retries`. Waiting for a leader or a busy broker is bounded only by
+   * `sendTimeoutMs`, so that a one-second failover does not exhaust the retries in a millisecond.
    */
   readonly counts: boolean
-  /** For how long the leader this attempt went to is passed over, unless the route changes. 0: not at all. */
+  /** How long to avoid this leader, unless the route changes; 0 to keep using it. */
   readonly suspectMs: number
-  /** The error when this is the last attempt. */
+  /** The error code to report if this is the last attempt. */
   readonly error: ClientErrorCode
 }
 
-/** RocketMQ's names for the ways a message can be stored (`SendStatus`). */
+/**
+ * RocketMQ's `SendStatus`. Values other than `SEND_OK` mean that the master stored the message but did not confirm its
+ * flush or replication.
+ */
 export type SendStatus = 'SEND_OK' | 'FLUSH_DISK_TIMEOUT' | 'SLAVE_NOT_AVAILABLE' | 'FLUSH_SLAVE_TIMEOUT'
 
 const statuses: ReadonlyMap<number, SendStatus> = new Map([
@@ -39,25 +41,25 @@ export function sendStatus(responseCode: number): SendStatus | undefined {
   return statuses.get(responseCode)
 }
 
-/** A node that does not lead will forward as soon as it knows who does: it is worth asking again soon. */
+/** Short, because a deposed leader starts forwarding as soon as it learns its successor. */
 const DEPOSED_MS = 60
 const UNREACHABLE_MS = 300
 
-const refused: Verdict = {
-  outcome: 'refused',
+const rejected: Verdict = {
+  outcome: 'rejected',
   retriable: false,
   refreshRoute: false,
   counts: true,
   suspectMs: 0,
-  error: 'CLIENT_REFUSED',
+  error: 'CLIENT_REJECTED',
 }
-const undecided: Verdict = {
-  outcome: 'undecided',
+const unknownOutcome: Verdict = {
+  outcome: 'unknown',
   retriable: true,
   refreshRoute: true,
   counts: true,
   suspectMs: 0,
-  error: 'CLIENT_UNDECIDED',
+  error: 'CLIENT_OUTCOME_UNKNOWN',
 }
 const busy: Verdict = {
   outcome: 'notStored',
@@ -67,7 +69,7 @@ const busy: Verdict = {
   suspectMs: 0,
   error: 'CLIENT_BUSY',
 }
-const elsewhere: Verdict = {
+const notLeader: Verdict = {
   outcome: 'notStored',
   retriable: true,
   refreshRoute: true,
@@ -75,45 +77,44 @@ const elsewhere: Verdict = {
   suspectMs: DEPOSED_MS,
   error: 'CLIENT_NO_LEADER',
 }
-const refusedHere: Verdict = {
+const rejectedByBroker: Verdict = {
   outcome: 'notStored',
   retriable: true,
   refreshRoute: true,
   counts: true,
   suspectMs: 0,
-  error: 'CLIENT_REFUSED',
+  error: 'CLIENT_REJECTED',
 }
 
 /**
- * Response code → verdict. The retriable ones are those of `DefaultMQProducer.retryResponseCodes`, plus flow control,
- * "not leader for queue", and 29: the topic has fewer queues than the route says. Code 1 is undecided whatever its remark:
- * our brokers say `UNKNOWN…` with it, and stock ones answer it when a replica did not acknowledge in time, after the message
- * was written.
+ * Response code → verdict. Retriable codes are those of `DefaultMQProducer.retryResponseCodes`, plus FLOW_CONTROL,
+ * NOT_LEADER_FOR_QUEUE and INVALID_PARAMETER (the route lists more queues than the topic has). SYSTEM_ERROR always
+ * means an unknown outcome: RaftMQ uses it for that purpose, and stock brokers return it after a replication timeout.
  */
 const byResponseCode: ReadonlyMap<number, Verdict> = new Map([
-  [1, undecided],
+  [1, unknownOutcome],
   [2, busy],
-  [13, { ...refused, error: 'CLIENT_MESSAGE_ILLEGAL' }],
-  [14, elsewhere],
-  [16, refusedHere],
-  [17, refusedHere],
-  [29, refusedHere],
-  [204, refusedHere],
-  [205, refusedHere],
+  [13, { ...rejected, error: 'CLIENT_MESSAGE_ILLEGAL' }],
+  [14, notLeader],
+  [16, rejectedByBroker],
+  [17, rejectedByBroker],
+  [29, rejectedByBroker],
+  [204, rejectedByBroker],
+  [205, rejectedByBroker],
   [215, busy],
-  [501, elsewhere],
-  [1500, elsewhere],
+  [501, notLeader],
+  [1500, notLeader],
 ])
 
-/** Of a code without a `sendStatus`. */
+/** Classifies a response code that has no `SendStatus`. */
 export function verdictOfResponse(responseCode: number): Verdict {
-  return byResponseCode.get(responseCode) ?? refused
+  return byResponseCode.get(responseCode) ?? rejected
 }
 
-/** What befell an attempt that got no response. */
-export type Trouble = 'noRoute' | 'noLeader' | 'connectFailed' | 'connectionLost' | 'timedOut' | 'overloaded'
+/** Failures of attempts that received no response. */
+export type TransportFailure = 'noRoute' | 'noLeader' | 'connectFailed' | 'connectionLost' | 'timedOut' | 'overloaded'
 
-const byTrouble: Readonly<Record<Trouble, Verdict>> = {
+const byTransportFailure: Readonly<Record<TransportFailure, Verdict>> = {
   noRoute: {
     outcome: 'notStored',
     retriable: true,
@@ -122,7 +123,7 @@ const byTrouble: Readonly<Record<Trouble, Verdict>> = {
     suspectMs: 0,
     error: 'CLIENT_NO_ROUTE',
   },
-  noLeader: elsewhere,
+  noLeader: notLeader,
   connectFailed: {
     outcome: 'notStored',
     retriable: true,
@@ -131,8 +132,8 @@ const byTrouble: Readonly<Record<Trouble, Verdict>> = {
     suspectMs: UNREACHABLE_MS,
     error: 'CLIENT_CONNECT',
   },
-  connectionLost: undecided,
-  timedOut: { ...undecided, suspectMs: UNREACHABLE_MS },
+  connectionLost: unknownOutcome,
+  timedOut: { ...unknownOutcome, suspectMs: UNREACHABLE_MS },
   overloaded: {
     outcome: 'notStored',
     retriable: true,
@@ -143,45 +144,44 @@ const byTrouble: Readonly<Record<Trouble, Verdict>> = {
   },
 }
 
-export function verdictOfTrouble(trouble: Trouble): Verdict {
-  return byTrouble[trouble]
+export function verdictOfFailure(failure: TransportFailure): Verdict {
+  return byTransportFailure[failure]
 }
 
 /**
- * The first pause of a send that met a busy broker; each next one is twice as long, up to the last. What the log of a busy
- * node holds takes it 350 ms (docs/internals/decisions/0008): who comes back much sooner is mostly refused again.
+ * Initial backoff after a busy response; it doubles up to the maximum. A busy node needs about 350 ms to drain its
+ * backlog (docs/internals/decisions/0008), so earlier retries are usually rejected again.
  */
 const FIRST_PAUSE_MS = 400
 const LAST_PAUSE_MS = 2_000
 /**
- * What a busy broker may take for what it does take. An attempt with less time left would turn "certainly not stored" into
- * "nobody knows".
+ * Time that a busy broker may need to store an accepted message. Retrying with less time left would turn "not stored"
+ * into "outcome unknown".
  */
-const BUSY_DECIDES_MS = 700
+const BUSY_ATTEMPT_MIN_MS = 700
 
 /**
- * How long a send waits that found its broker busy `times` in a row. Half of it is chance: requests that were refused
- * together do not come back together. `draw`: a number from 0 to below 1.
+ * Backoff after `times` consecutive busy responses. Half of it is jitter, to spread out retries. `jitter` is in [0, 1).
  */
-export function busyPauseMs(times: number, draw: number): number {
+export function busyPauseMs(times: number, jitter: number): number {
   const longest = Math.min(LAST_PAUSE_MS, FIRST_PAUSE_MS * 2 ** (times - 1))
-  return longest * (0.5 + draw / 2)
+  return longest * (0.5 + jitter / 2)
 }
 
 export interface SendState {
-  /** Attempts that counted so far, this one included if it did. */
+  /** Attempts counted against `retries` so far, including this one. */
   readonly counted: number
-  /** Whether any earlier attempt ended undecided. */
-  readonly sawUndecided: boolean
-  /** Time left of `sendTimeoutMs`. */
+  /** Whether any earlier attempt had an unknown outcome. */
+  readonly hadUnknownOutcome: boolean
+  /** Time remaining of `sendTimeoutMs`. */
   readonly remainingMs: number
 }
 
 export interface RetryPolicy {
-  /** Attempts that may follow the first one that counted. */
+  /** Maximum number of counted attempts after the first. */
   readonly retries: number
-  readonly retryUndecided: boolean
-  /** Shortest time left for which another attempt is worth it. */
+  readonly retryUnknownOutcome: boolean
+  /** Minimum remaining time needed for another attempt. */
   readonly minAttemptMs: number
 }
 
@@ -189,33 +189,33 @@ export type Decision =
   | { readonly action: 'retry'; readonly refreshRoute: boolean }
   | { readonly action: 'fail'; readonly error: ClientErrorCode }
 
-const retryHere: Decision = { action: 'retry', refreshRoute: false }
-const retryElsewhere: Decision = { action: 'retry', refreshRoute: true }
+const retrySameRoute: Decision = { action: 'retry', refreshRoute: false }
+const retryNewRoute: Decision = { action: 'retry', refreshRoute: true }
 
 /**
- * The next step after an attempt. A message that was undecided once stays so in its final error: a later
- * "not stored" speaks of the later attempt only.
+ * Decides whether to retry. Once an attempt has an unknown outcome, so does the final error: a later "not stored"
+ * applies only to the later attempt.
  */
 export function decideSend(verdict: Verdict, state: SendState, policy: RetryPolicy): Decision {
-  const isUndecided = verdict.outcome === 'undecided' || state.sawUndecided
-  const error: ClientErrorCode = isUndecided ? 'CLIENT_UNDECIDED' : verdict.error
+  const isUnknown = verdict.outcome === 'unknown' || state.hadUnknownOutcome
+  const error: ClientErrorCode = isUnknown ? 'CLIENT_OUTCOME_UNKNOWN' : verdict.error
   if (!verdict.retriable) return { action: 'fail', error }
-  if (verdict.outcome === 'undecided' && !policy.retryUndecided) return { action: 'fail', error }
+  if (verdict.outcome === 'unknown' && !policy.retryUnknownOutcome) return { action: 'fail', error }
   if (state.counted > policy.retries) return { action: 'fail', error }
-  const neededMs = verdict.refreshRoute ? policy.minAttemptMs : Math.max(policy.minAttemptMs, BUSY_DECIDES_MS)
+  const neededMs = verdict.refreshRoute ? policy.minAttemptMs : Math.max(policy.minAttemptMs, BUSY_ATTEMPT_MIN_MS)
   if (state.remainingMs < neededMs) return { action: 'fail', error }
-  return verdict.refreshRoute ? retryElsewhere : retryHere
+  return verdict.refreshRoute ? retryNewRoute : retrySameRoute
 }
 
-/** The pauses of one send whose broker is busy: the same one is to be asked again, and not at once. */
+/** Backoff state of one send whose broker is busy. */
 export class BackOff {
   #times = 0
   untilMs = 0
 
-  /** An attempt ended so; the send's time is over at `deadlineMs`. `draw`: see `busyPauseMs`. */
-  judged(decision: Decision, at: { readonly nowMs: number; readonly deadlineMs: number }, draw: number): void {
+  /** Updates the backoff after an attempt. See `busyPauseMs` for `jitter`. */
+  update(decision: Decision, at: { readonly nowMs: number; readonly deadlineMs: number }, jitter: number): void {
     this.#times = decision.action === 'retry' && !decision.refreshRoute ? this.#times + 1 : 0
-    const pausedMs = at.nowMs + busyPauseMs(this.#times, draw)
-    this.untilMs = this.#times === 0 ? 0 : Math.min(pausedMs, at.deadlineMs - BUSY_DECIDES_MS)
+    const pausedMs = at.nowMs + busyPauseMs(this.#times, jitter)
+    this.untilMs = this.#times === 0 ? 0 : Math.min(pausedMs, at.deadlineMs - BUSY_ATTEMPT_MIN_MS)
   }
 }

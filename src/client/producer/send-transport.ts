@@ -1,168 +1,171 @@
 /**
- * Carries attempts to their brokers: each as a request of its own, or what one turn has for one address as one request of
- * many parts, where its broker knows that one (700_021; stock brokers do not). A producer of many topics would pay for a
- * request with every message otherwise.
+ * Writes send attempts to brokers. Attempts for one address in the same turn are combined into a SEND_TO_MANY_QUEUES
+ * request if the broker supports it (stock brokers do not), which saves a request per message when sending to many
+ * topics.
  *
- * What goes to an address keeps its order: before an attempt leaves by itself, those gathered for its address do.
+ * Order is preserved per address: pending attempts are flushed before one is sent individually.
  */
 import { Loan } from '../../lib/buffer-pool.ts'
+import { LanguageCode } from '../../lib/client-versions.ts'
 import { oncePerTurn } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
-import { encodeSendParts, sendPartLength } from '../../message/send-parts.ts'
+import { decodeOffsetMessageId, offsetMessageIds } from '../../message/message-id.ts'
+import { decodePartAnswers, encodeSendParts, sendPartLength, type PartAnswer } from '../../message/send-parts.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
+import type { RemotingClient } from '../../remoting/client.ts'
 import { RaftmqCode, ResponseCode } from '../../remoting/codes.ts'
-import type { Request } from '../../remoting/connection.ts'
+import type { RemotingCommand } from '../../remoting/command.ts'
+import type { Connection, Request } from '../../remoting/connection.ts'
 import type { OnResponse } from '../../remoting/invocations.ts'
 import type { ClientCore } from '../core/client-core.ts'
 import type { MessageQueue } from '../core/message-queue.ts'
-import { CapabilityProbe } from './capability-probe.ts'
-import { partAnswers } from './part-responses.ts'
+import type { FailureDetector } from './failure-detector.ts'
 import type { ResolvedProducerOptions } from './producer-options.ts'
 import { requestMemory } from './request-buffers.ts'
-import { readSendAnswer, type SendResponse } from './send-response.ts'
 import { sendCommand, type SendRequest } from './send-request.ts'
+import { readSendResponse, type SendResponse } from './send-response.ts'
 import { sendStatus } from './send-retry.ts'
 import type { Send } from './send.ts'
-import type { FailureDetector } from './failure-detector.ts'
-import { LanguageCode } from '../../lib/client-versions.ts'
 
 export interface SendTransportDeps {
-  readonly core: Pick<ClientCore, 'remoting' | 'askSilent'>
-  /** Told of every request and its end. */
-  readonly silence: Pick<FailureDetector, 'asked' | 'ended'>
+  readonly core: Pick<ClientCore, 'remoting' | 'probeIfSilent'>
+  /** Notified when each request starts and ends. */
+  readonly silence: Pick<FailureDetector, 'requestStarted' | 'requestEnded'>
   readonly options: ResolvedProducerOptions
-  readonly answered: (send: Send, answer: SendResponse) => void
+  readonly answered: (send: Send, response: SendResponse) => void
   readonly unanswered: (send: Send, error: Error | undefined) => void
-  /** The broker does not know requests of many parts, and has done nothing. */
+  /** Called if the broker does not support multi-queue requests; nothing was stored. */
   readonly sendAgain: (send: Send) => void
-  /** The node at `address` does not lead, and had its leader answer. */
+  /** Called if the node at `address` forwarded the request to its leader. */
   readonly forwardedBy: (address: string) => void
 }
 
-type Chosen = Send & { readonly queue: MessageQueue }
+type RoutedSend = Send & { readonly queue: MessageQueue }
 
-interface Gathering {
-  readonly sends: Chosen[]
+interface PendingParts {
+  readonly sends: RoutedSend[]
   bytes: number
 }
 
-/** A larger batch leaves by itself: its share of a request is small already, and it would be copied once more. */
+/**
+ * Larger bodies are sent individually: their request overhead is already small, and combining would copy them again.
+ */
 const PART_BYTES_MAX = 16_384
 
 export class SendTransport {
   readonly #deps: SendTransportDeps
-  readonly #takers: CapabilityProbe
+  readonly #probe: CapabilityProbe
   /** By address. */
-  readonly #gatherings = new Map<string, Gathering>()
+  readonly #pending = new Map<string, PendingParts>()
   readonly #flushAtEndOfTurn: () => void
 
   constructor(deps: SendTransportDeps) {
     this.#deps = deps
-    this.#takers = new CapabilityProbe(deps.core.remoting, (address, timeoutMs, done) =>
+    this.#probe = new CapabilityProbe(deps.core.remoting, (address, timeoutMs, done) =>
       this.#invokeMany(address, {}, timeoutMs, done),
     )
     this.#flushAtEndOfTurn = oncePerTurn(deps.options.clock, () => this.flush())
   }
 
-  /** Takes an attempt over, whose `queue` and `address` are set. */
-  carry(send: Send): void {
-    if (isChosen(send) && this.#mayRide(send)) return this.#gather(send)
-    this.#leave(send.address)
-    this.#carryAlone(send)
+  /** Sends an attempt whose `queue` and `address` are set. */
+  send(send: Send): void {
+    if (isRouted(send) && this.#canCombine(send)) return this.#enqueue(send)
+    this.#flushAddress(send.address)
+    this.#sendSingle(send)
   }
 
-  /** Sends a request that is not answered. False: the connection takes no more. */
-  async tell(address: string, request: SendRequest, queue: MessageQueue): Promise<boolean> {
+  /** Sends a one-way request. Returns false if it could not be written. */
+  async sendOneway(address: string, request: SendRequest, queue: MessageQueue): Promise<boolean> {
     const { core, options } = this.#deps
-    this.#leave(address)
+    this.#flushAddress(address)
     try {
       await core.remoting.invokeOneway(address, sendCommand(request, queue, options))
       return true
     } catch (error) {
-      options.log.debug({ address, error: errorMessage(error) }, 'a one-way send could not leave')
+      options.log.debug({ address, error: errorMessage(error) }, 'failed to write a one-way send')
       return false
     }
   }
 
-  /** What was gathered leaves now. */
+  /** Sends all pending attempts. */
   flush(): void {
-    for (const address of this.#gatherings.keys()) this.#leave(address)
+    for (const address of this.#pending.keys()) this.#flushAddress(address)
   }
 
-  /** Gives back what has not left. */
+  /** Removes and returns all pending attempts. */
   takeAll(): Send[] {
-    const sends = [...this.#gatherings.values()].flatMap((gathering) => gathering.sends)
-    this.#gatherings.clear()
+    const sends = [...this.#pending.values()].flatMap((parts) => parts.sends)
+    this.#pending.clear()
     return sends
   }
 
-  #mayRide({ request, attempts, deadlineMs }: Send): boolean {
+  #canCombine({ request, attempts, deadlineMs }: Send): boolean {
     const { options } = this.#deps
     if (!request.isGathered || options.batch === undefined || request.body.length > PART_BYTES_MAX) return false
-    // One that was tried before and has little time left would shorten the time of all.
+    // A retry that is close to its deadline would shorten the timeout of the whole request.
     return attempts <= 1 || deadlineMs - options.clock.monotonicMs() >= options.attemptTimeoutMs
   }
 
-  #gather(send: Chosen): void {
+  #enqueue(send: RoutedSend): void {
     const { address } = send
     const maxBytes = this.#deps.options.batch?.maxBytes ?? 0
     const bytes = sendPartLength(send)
-    let gathering = this.#gatherings.get(address)
-    if (gathering !== undefined && gathering.bytes + bytes > maxBytes) {
-      this.#leave(address)
-      gathering = undefined
+    let parts = this.#pending.get(address)
+    if (parts !== undefined && parts.bytes + bytes > maxBytes) {
+      this.#flushAddress(address)
+      parts = undefined
     }
-    if (gathering === undefined) {
-      gathering = { sends: [], bytes: 0 }
-      this.#gatherings.set(address, gathering)
+    if (parts === undefined) {
+      parts = { sends: [], bytes: 0 }
+      this.#pending.set(address, parts)
       this.#flushAtEndOfTurn()
     }
-    gathering.sends.push(send)
-    gathering.bytes += bytes
+    parts.sends.push(send)
+    parts.bytes += bytes
   }
 
-  #leave(address: string): void {
-    const gathering = this.#gatherings.get(address)
-    if (gathering === undefined) return
-    this.#gatherings.delete(address)
-    const { sends } = gathering
-    if (sends.length > 1 && this.#takers.takes(address, this.#deps.options.attemptTimeoutMs)) {
-      return this.#carryTogether(address, gathering)
+  #flushAddress(address: string): void {
+    const parts = this.#pending.get(address)
+    if (parts === undefined) return
+    this.#pending.delete(address)
+    const { sends } = parts
+    if (sends.length > 1 && this.#probe.isSupported(address, this.#deps.options.attemptTimeoutMs)) {
+      return this.#sendCombined(address, parts)
     }
-    for (const send of sends) this.#carryAlone(send)
+    for (const send of sends) this.#sendSingle(send)
   }
 
-  #carryAlone(send: Send): void {
-    const { options, answered, unanswered } = this.#deps
+  #sendSingle(send: Send): void {
+    const { options, answered: onResponse, unanswered: onFailure } = this.#deps
     const { queue, address, request } = send
     if (send.done === undefined || queue === undefined) return
-    this.#invoke(address, sendCommand(request, queue, options), this.#timeoutMs([send]), (error, answer) => {
-      if (answer === undefined) unanswered(send, error)
-      else answered(send, readSendAnswer(answer))
+    this.#invoke(address, sendCommand(request, queue, options), this.#timeoutMs([send]), (error, response) => {
+      if (response === undefined) onFailure(send, error)
+      else onResponse(send, readSendResponse(response))
     })
   }
 
-  #carryTogether(address: string, { sends, bytes }: Gathering): void {
-    const { answered, unanswered, sendAgain } = this.#deps
-    const loan = new Loan()
-    const body = encodeSendParts(sends, bytes, requestMemory(loan))
-    this.#invokeMany(address, { body, loan }, this.#timeoutMs(sends), (error, answer) => {
-      if (answer === undefined) {
-        for (const send of sends) unanswered(send, error)
-      } else if (answer.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED) {
-        this.#takers.refused(address)
+  #sendCombined(address: string, { sends, bytes }: PendingParts): void {
+    const { answered: onResponse, unanswered: onFailure, sendAgain } = this.#deps
+    const lease = new Loan()
+    const body = encodeSendParts(sends, bytes, requestMemory(lease))
+    this.#invokeMany(address, { body, loan: lease }, this.#timeoutMs(sends), (error, response) => {
+      if (response === undefined) {
+        for (const send of sends) onFailure(send, error)
+      } else if (response.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED) {
+        this.#probe.refused(address)
         for (const send of sends) sendAgain(send)
       } else {
         let at = 0
-        const answers = partAnswers(answer, sends.length)
-        for (const send of sends) answered(send, answers(at++))
+        const responses = partResponses(response, sends.length)
+        for (const send of sends) onResponse(send, responses(at++))
       }
     })
   }
 
   #invokeMany(
     address: string,
-    { body, loan }: Pick<Request, 'body' | 'loan'>,
+    { body, loan: lease }: Pick<Request, 'body' | 'loan'>,
     timeoutMs: number,
     done: OnResponse,
   ): void {
@@ -172,22 +175,22 @@ export class SendTransport {
       defaultTopic: SystemTopic.autoCreate,
       defaultTopicQueueNums: options.autoCreateQueues,
     }
-    const request = { code: RaftmqCode.SEND_TO_MANY_QUEUES, language: LanguageCode.OTHER, header, body, loan }
+    const request = { code: RaftmqCode.SEND_TO_MANY_QUEUES, language: LanguageCode.OTHER, header, body, loan: lease }
     this.#invoke(address, request, timeoutMs, done)
   }
 
   #invoke(address: string, request: Request, timeoutMs: number, done: OnResponse): void {
-    const { core, silence, forwardedBy } = this.#deps
-    silence.asked(address)
-    core.remoting.invokeCallback(address, request, timeoutMs, (error, answer) => {
-      silence.ended(address, answer !== undefined && sendStatus(answer.code) !== undefined)
-      if (answer?.fields.get('forwarded') !== undefined) forwardedBy(address)
-      done(error, answer)
-      if (error !== undefined && errorCode(error) === 'REMOTING_TIMEOUT') core.askSilent(address)
+    const { core, silence: detector, forwardedBy } = this.#deps
+    detector.requestStarted(address)
+    core.remoting.invokeCallback(address, request, timeoutMs, (error, response) => {
+      detector.requestEnded(address, response !== undefined && sendStatus(response.code) !== undefined)
+      if (response?.fields.get('forwarded') !== undefined) forwardedBy(address)
+      done(error, response)
+      if (error !== undefined && errorCode(error) === 'REMOTING_TIMEOUT') core.probeIfSilent(address)
     })
   }
 
-  /** Of an attempt that has all of `sends`: as long as each of them may take. */
+  /** The attempt timeout, capped by the earliest deadline of `sends`. */
   #timeoutMs(sends: readonly Send[]): number {
     const { clock, attemptTimeoutMs } = this.#deps.options
     let untilMs = Number.POSITIVE_INFINITY
@@ -196,6 +199,94 @@ export class SendTransport {
   }
 }
 
-function isChosen(send: Send): send is Chosen {
+function isRouted(send: Send): send is RoutedSend {
   return send.queue !== undefined
+}
+
+// Detects support for multi-queue requests by sending an empty one per connection. Until the response arrives, sends go
+// out individually, so that nothing has to be resent.
+
+type Probe = (
+  address: string,
+  timeoutMs: number,
+  done: (error: Error | undefined, response: RemotingCommand | undefined) => void,
+) => void
+
+class CapabilityProbe {
+  readonly #remoting: Pick<RemotingClient, 'existing'>
+  readonly #probe: Probe
+  /** Keyed by connection, because a different broker may serve the same address after a reconnect. */
+  readonly #byConnection = new WeakMap<Connection, 'probing' | 'supported' | 'unsupported'>()
+
+  constructor(remoting: Pick<RemotingClient, 'existing'>, probe: Probe) {
+    this.#remoting = remoting
+    this.#probe = probe
+  }
+
+  /** Whether the broker is known to support multi-queue requests. Starts a probe if necessary. */
+  isSupported(address: string, timeoutMs: number): boolean {
+    const connection = this.#remoting.existing(address)
+    if (connection === undefined) return false
+    const state = this.#byConnection.get(connection)
+    if (state !== undefined) return state === 'supported'
+    this.#byConnection.set(connection, 'probing')
+    this.#probe(address, timeoutMs, (_error, response) => this.#record(connection, response))
+    return false
+  }
+
+  /** Records that support has ended, which can happen when a follower forwards to a new leader. */
+  refused(address: string): void {
+    const connection = this.#remoting.existing(address)
+    if (connection !== undefined) this.#byConnection.set(connection, 'unsupported')
+  }
+
+  #record(connection: Connection, response: RemotingCommand | undefined): void {
+    if (response?.code === ResponseCode.SUCCESS) this.#byConnection.set(connection, 'supported')
+    else if (response?.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED)
+      this.#byConnection.set(connection, 'unsupported')
+    // Any other result is inconclusive; probe again.
+    else this.#byConnection.delete(connection)
+  }
+}
+
+const NO_OFFSET = '0'.repeat(16)
+
+/** Splits a multi-queue response into per-part responses. If it is malformed, every part has an unknown outcome. */
+function partResponses(response: RemotingCommand, count: number): (part: number) => SendResponse {
+  if (response.code !== ResponseCode.SUCCESS) {
+    const all = refused(response.code, response.remark ?? '')
+    return () => all
+  }
+  let responses: readonly PartAnswer[]
+  let idOf: (offset: number) => string
+  try {
+    responses = decodePartAnswers(response.body, count)
+    idOf = offsetMessageIds(decodeOffsetMessageId(`${response.fields.get('storeHost') ?? ''}${NO_OFFSET}`).storeHost)
+  } catch (error) {
+    const all = refused(ResponseCode.SYSTEM_ERROR, errorMessage(error))
+    return () => all
+  }
+  return (part) => {
+    const result = responses[part] ?? { code: ResponseCode.SYSTEM_ERROR, remark: 'missing response part' }
+    if ('remark' in result) return refused(result.code, result.remark)
+    return {
+      code: result.code,
+      remark: undefined,
+      offsetMessageId: result.offsets.length === 1 ? idOf(result.offsets[0] ?? 0) : result.offsets.map(idOf).join(','),
+      queueId: result.queueId,
+      queueOffset: result.queueOffset,
+      recallHandle: undefined,
+    }
+  }
+}
+
+function refused(code: number, remark: string): SendResponse {
+  return {
+    code,
+    remark,
+    offsetMessageId: '',
+    queueId: Number.NaN,
+    queueOffset: Number.NaN,
+    recallHandle: undefined,
+  }
 }

@@ -1,8 +1,8 @@
 import type { MessageQueue } from '../core/message-queue.ts'
-import type { BackOff, Verdict } from './send-retry.ts'
 import type { SendDone, SendRequest } from './send-request.ts'
+import type { BackOff, Verdict } from './send-retry.ts'
 
-/** One send under way; for whoever holds it, a handle to give it up. */
+/** The state of one in-flight send. */
 export class Send {
   readonly request: SendRequest
   readonly startMs: number
@@ -14,9 +14,9 @@ export class Send {
   attempts = 0
   counted = 0
   sawUndecided = false
-  /** Made when a broker was busy. */
+  /** Created on the first retry. */
   backOff: BackOff | undefined = undefined
-  /** What ended the last attempt, for the final error. */
+  /** The last attempt's error, reported if the send fails. */
   lastError: Error | undefined = undefined
   lastVerdict: Verdict | undefined = undefined
 
@@ -29,5 +29,5 @@ export class Send {
   }
 }
 
-/** A send under way, seen from outside. */
+/** An opaque handle for cancelling a send. */
 export type SendHandle = Pick<Send, 'startMs'>

@@ -1,45 +1,49 @@
 /**
- * Carries sends to their end: chooses the queue, writes to its leader, judges the answer, tries again, gives up. A send
- * is one request: one message, or one batch.
+ * Drives each send (one message or one batch) to completion: selects a queue, writes to its leader, evaluates the
+ * response and retries or fails.
  *
- * No send waits by a timer of its own. Attempts end by their connection; sends that wait for a leader are *parked*; sends
- * whose connection has enough to write wait for room in it. One alarm rings for whoever's time is over first: a producer
- * that nobody keeps waiting holds no timer.
+ * Sends have no individual timers. Attempts time out through their connection, and one timer covers the sends waiting
+ * in the retry and backpressure queues, so an idle producer holds no timer.
  */
 import { Alarm } from '../../lib/alarm.ts'
 import { present } from '../../lib/assert.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode, withoutStack } from '../../lib/errors.ts'
-import { refusal } from '../core/broker-api.ts'
+import { rejection } from '../core/broker-client.ts'
 import type { ClientCore } from '../core/client-core.ts'
 import { channels } from '../core/diagnostics.ts'
 import { clientErrors } from '../core/errors.ts'
 import { Idle } from '../core/idle.ts'
-import { SendTransport } from './send-transport.ts'
-import { Destinations } from './destinations.ts'
-import type { InFlight } from './in-flight.ts'
-import { RetryQueue } from './retry-queue.ts'
-import type { ResolvedProducerOptions } from './producer-options.ts'
-import type { SendResponse } from './send-response.ts'
-import type { SendDone, SendRequest, SendResult } from './send-request.ts'
-import { BackOff, decideSend, sendStatus, verdictOfResponse, verdictOfTrouble } from './send-retry.ts'
-import type { Trouble, Verdict } from './send-retry.ts'
-import { Send } from './send.ts'
-import type { SendHandle } from './send.ts'
-import { refusedLater, tell } from './settling.ts'
-import { FailureDetector } from './failure-detector.ts'
 import { noWriteQueueError, type TopicRoute } from '../core/topic-route.ts'
 import { BackpressureQueue } from './backpressure-queue.ts'
+import { callSafely, failLater } from './callbacks.ts'
+import { Destinations } from './destinations.ts'
+import { FailureDetector } from './failure-detector.ts'
+import type { ResolvedProducerOptions } from './producer-options.ts'
+import { RetryQueue } from './retry-queue.ts'
+import type { SendDone, SendRequest, SendResult } from './send-request.ts'
+import type { SendResponse } from './send-response.ts'
+import {
+  BackOff,
+  decideSend,
+  sendStatus,
+  verdictOfFailure,
+  verdictOfResponse,
+  type TransportFailure,
+  type Verdict,
+} from './send-retry.ts'
+import { SendTransport } from './send-transport.ts'
+import { Send, type SendHandle } from './send.ts'
 
-/** Between two looks at whose time is over. */
-const LOOK_MS = 50
-/** An attempt shorter than this is not worth making. */
+/** Minimum interval between deadline checks. */
+const DEADLINE_CHECK_MS = 50
+/** Minimum remaining time needed for another attempt. */
 const MIN_ATTEMPT_MS = 5
-/** A leader that owes answers and stores nothing for so long is looked up again: by then a group has elected another. */
+/** Refresh the route of a leader that makes no progress for this long, which is enough time for an election. */
 const SILENT_MS = 500
 
-/** What a pause is counted from, and its share of chance: see `busyPauseMs`. */
-interface Moment {
+/** The start time and jitter of a backoff; see `busyPauseMs`. */
+interface BackOffStart {
   readonly nowMs: number
   readonly draw: number
 }
@@ -52,62 +56,65 @@ export class Sender {
   readonly #inFlight: InFlight
   readonly #idle = new Idle(() => this.#inFlight.messages === 0)
   readonly #alarm: Alarm
-  readonly #silence: FailureDetector
-  readonly #parkings: RetryQueue
-  readonly #room: BackpressureQueue<Send>
-  readonly #courier: SendTransport
+  readonly #detector: FailureDetector
+  readonly #retries: RetryQueue
+  readonly #backpressure: BackpressureQueue<Send>
+  readonly #transport: SendTransport
   #order = 0
-  /** Parts of a request that is refused as a whole have one answer. With one pause they come back as one request, too. */
-  #lastRefusal: { readonly answer: SendResponse; readonly error: Error; readonly moment: Moment } | undefined
+  /**
+   * Parts of a request that was rejected as a whole share one error and one backoff, so that they are retried together.
+   */
+  #lastRejection: { readonly response: SendResponse; readonly error: Error; readonly moment: BackOffStart } | undefined
 
   constructor(core: ClientCore, options: ResolvedProducerOptions, inFlight: InFlight) {
     this.#core = core
     this.#inFlight = inFlight
     this.#options = options
     this.#clock = options.clock
-    this.#destinations = new Destinations(core, options, (address) => this.#silence.isSilent(address))
-    this.#silence = new FailureDetector({
+    this.#destinations = new Destinations(core, options, (address) => this.#detector.isSilent(address))
+    this.#detector = new FailureDetector({
       clock: options.clock,
       silentMs: SILENT_MS,
       refreshRoutes: () => this.#destinations.refreshLeaders(),
       isLeader: (address) => core.routes.isLeader(address),
-      giveUp: (address) => core.remoting.disconnect(address, 'it kept silent, and leads no more'),
+      giveUp: (address) => core.remoting.disconnect(address, 'it is unresponsive and no longer the leader'),
     })
-    this.#room = new BackpressureQueue({
+    this.#backpressure = new BackpressureQueue({
       clock: options.clock,
       hasRoom: (address) => core.remoting.existing(address)?.hasRoom !== false,
       goOn: (send) => this.#attempt(send, true),
     })
-    this.#courier = new SendTransport({
+    this.#transport = new SendTransport({
       core,
-      silence: this.#silence,
+      silence: this.#detector,
       options,
-      answered: (send, answer) => this.#answered(send, answer),
-      unanswered: (send, error) => this.#unanswered(send, error),
+      answered: (send, response) => this.#onResponse(send, response),
+      unanswered: (send, error) => this.#onFailure(send, error),
       sendAgain: (send) => this.#attempt(send),
       forwardedBy: (address) => this.#destinations.forwardedBy(address),
     })
-    this.#parkings = new RetryQueue({
+    this.#retries = new RetryQueue({
       clock: options.clock,
       closing: core.closing,
       refresh: (topic) => this.#destinations.refresh(topic),
       goOn: (send) => this.#attempt(send),
       failed: (send, { counts, code, error }) =>
-        this.#judge(send, { ...verdictOfTrouble('noRoute'), counts, error: code }, error),
+        this.#retryOrFail(send, { ...verdictOfFailure('noRoute'), counts, error: code }, error),
     })
     this.#alarm = new Alarm(options.clock, () => this.#expireWaiting())
-    // A silent leader that leads no more is given up as soon as that is known, and all is read that came with the news.
-    core.routes.onChange(() => options.clock.endOfTurn(() => this.#silence.look()))
+    // After a route change, disconnect an unresponsive former leader, but only after reading the responses already
+    // received.
+    core.routes.onChange(() => options.clock.endOfTurn(() => this.#detector.check()))
   }
 
   /**
-   * Sends. `done` is called exactly once, in a later turn or in this one. For a batch, the result is that of its first
-   * message, with all offset ids in a comma list.
+   * Starts a send. `done` is called exactly once, possibly synchronously. For a batch, the result describes the first
+   * message, with all offset message IDs comma-separated.
    */
   send(request: SendRequest, done: SendDone): SendHandle | undefined {
     const nowMs = this.#clock.monotonicMs()
     const overload = this.#inFlight.overload(request.messages, request.body.length)
-    if (overload !== undefined) return refusedLater(this.#clock, overload, done)
+    if (overload !== undefined) return failLater(this.#clock, overload, done)
     this.#inFlight.begin(request)
     this.#order += 1
     const deadlineMs = nowMs + this.#options.sendTimeoutMs
@@ -116,174 +123,178 @@ export class Sender {
     return send
   }
 
-  /** What was gathered to leave together leaves now: nothing follows in this turn. */
+  /** Writes the pending multi-queue requests. */
   flush(): void {
-    this.#courier.flush()
+    this.#transport.flush()
     this.#inFlight.freed()
   }
 
-  /** Ends the send with `error` for its caller; what comes of the attempt under way is not known. */
-  giveUp(handle: SendHandle | undefined, error: Error): void {
+  /** Fails a send with `error`. The outcome of an attempt in flight is unknown. */
+  cancel(handle: SendHandle | undefined, error: Error): void {
     if (handle instanceof Send) this.#end(handle, error, undefined)
   }
 
-  /** Sends a request that is not answered. False: there is no leader, or the connection takes no more. */
+  /** Sends a one-way request. Returns false if no leader is known or the request could not be written. */
   async sendOneway(request: SendRequest): Promise<boolean> {
     if ((await this.findRoute(request.topic)) === undefined) return false
     const queue = this.#destinations.choose(request, this.#inFlight.messages)
     if (queue === undefined || queue === 'noRoute') return false
     const address = this.#core.routes.leader(queue.brokerName)
-    return address !== undefined && this.#courier.tell(address, request, queue)
+    return address !== undefined && this.#transport.sendOneway(address, request, queue)
   }
 
-  /** The route to send by: the topic's own, or the borrowed one of a topic that will be created by sending. */
+  /** Returns the topic's route, or the provisional route of a topic that will be auto-created. */
   findRoute(topic: string): Promise<TopicRoute | undefined> {
     return this.#destinations.find(this.#options.namespace.wrap(topic))
   }
 
   /** Resolves when nothing is in flight. */
   whenIdle(): Promise<void> {
-    return this.#idle.when()
+    return this.#idle.wait()
   }
 
-  /** Fails what is parked. What is on a connection fails when that closes. */
+  /** Fails all waiting sends. Attempts in flight fail when their connections close. */
   close(): void {
     this.#alarm.cancel()
-    this.#silence.close()
-    const waiting = [...this.#parkings.take(everybody), ...this.#room.take(everybody)]
-    for (const send of [...waiting, ...this.#courier.takeAll()]) {
-      const why = 'the producer was closed before the message was sent'
-      this.#end(send, clientErrors.create('CLIENT_CLOSED', why), undefined)
+    this.#detector.close()
+    const waiting = [...this.#retries.take(matchAll), ...this.#backpressure.take(matchAll)]
+    for (const send of [...waiting, ...this.#transport.takeAll()]) {
+      const reason = 'the producer was closed before the message was sent'
+      this.#end(send, clientErrors.create('CLIENT_CLOSED', reason), undefined)
     }
   }
 
-  /** `isNext`: of those that wait for room at the same connection. */
+  /** `isNext` is true for a send just released from the backpressure queue. */
   #attempt(send: Send, isNext = false): void {
     if (send.done === undefined) return
     const queue = this.#destinations.choose(send.request, this.#inFlight.messages)
     if (queue === 'noRoute') return this.#park(send, true)
-    if (queue === undefined) return this.#trouble(send, 'noRoute', noWriteQueueError(send.request.topic))
+    if (queue === undefined) return this.#attemptFailed(send, 'noRoute', noWriteQueueError(send.request.topic))
     const address = this.#core.routes.leader(queue.brokerName)
     if (address === undefined || !this.#core.routes.isUsable(queue.brokerName)) return this.#park(send, true)
     send.queue = queue
     send.address = address
-    if (!isNext && this.#room.mustWait(address)) return this.#waitForRoom(send)
+    if (!isNext && this.#backpressure.mustWait(address)) return this.#waitForCapacity(send)
     send.attempts += 1
     if (channels.send.hasSubscribers) channels.send.publish(this.#event(send))
-    this.#courier.carry(send)
+    this.#transport.send(send)
   }
 
-  #answered(send: Send, answer: SendResponse): void {
-    const status = sendStatus(answer.code)
-    if (status === undefined) return this.#refused(send, answer)
-    const queue = present(send.queue, 'what was answered went to a queue')
-    const { offsetMessageId, queueId, queueOffset, recallHandle } = answer
+  #onResponse(send: Send, response: SendResponse): void {
+    const status = sendStatus(response.code)
+    if (status === undefined) return this.#onRejection(send, response)
+    const queue = present(send.queue, 'an acknowledged send has a queue')
+    const { offsetMessageId, queueId, queueOffset, recallHandle } = response
     this.#end(send, undefined, {
       status,
       messageId: send.request.messageId,
       offsetMessageId,
       queue: this.#options.namespace.unwrapQueue(queueId === queue.queueId ? queue : { ...queue, queueId }),
       queueOffset,
-      mayBeTwice: send.sawUndecided,
+      mayBeDuplicate: send.sawUndecided,
       recallHandle,
     })
   }
 
-  #refused(send: Send, answer: SendResponse): void {
-    if (this.#lastRefusal?.answer !== answer) {
-      this.#lastRefusal = { answer, error: withoutStack(() => refusal(answer)), moment: this.#moment() }
+  #onRejection(send: Send, response: SendResponse): void {
+    if (this.#lastRejection?.response !== response) {
+      this.#lastRejection = { response, error: withoutStack(() => rejection(response)), moment: this.#moment() }
     }
-    this.#judge(send, verdictOfResponse(answer.code), this.#lastRefusal.error, this.#lastRefusal.moment)
+    this.#retryOrFail(send, verdictOfResponse(response.code), this.#lastRejection.error, this.#lastRejection.moment)
   }
 
-  #moment(): Moment {
+  #moment(): BackOffStart {
     return { nowMs: this.#clock.monotonicMs(), draw: this.#options.random.next() }
   }
 
-  #unanswered(send: Send, error: Error | undefined): void {
+  #onFailure(send: Send, error: Error | undefined): void {
     const code = errorCode(error)
-    if (code === 'REMOTING_CONNECT_FAILED') this.#trouble(send, 'connectFailed', error)
-    else if (code === 'REMOTING_TIMEOUT') this.#trouble(send, 'timedOut', error)
-    else if (code === 'REMOTING_TOO_MANY_REQUESTS') this.#waitForRoom(send)
-    else this.#trouble(send, 'connectionLost', error)
+    if (code === 'REMOTING_CONNECT_FAILED') this.#attemptFailed(send, 'connectFailed', error)
+    else if (code === 'REMOTING_TIMEOUT') this.#attemptFailed(send, 'timedOut', error)
+    else if (code === 'REMOTING_TOO_MANY_REQUESTS') this.#waitForCapacity(send)
+    else this.#attemptFailed(send, 'connectionLost', error)
   }
 
-  #trouble(send: Send, trouble: Trouble, error: Error | undefined): void {
-    this.#judge(send, verdictOfTrouble(trouble), error)
+  #attemptFailed(send: Send, failure: TransportFailure, error: Error | undefined): void {
+    this.#retryOrFail(send, verdictOfFailure(failure), error)
   }
 
-  #judge(send: Send, verdict: Verdict, error: Error | undefined, { nowMs, draw } = this.#moment()): void {
+  #retryOrFail(send: Send, verdict: Verdict, error: Error | undefined, { nowMs, draw: jitter } = this.#moment()): void {
     if (send.done === undefined) return
     send.lastError = error
     send.lastVerdict = verdict
     if (verdict.counts) send.counted += 1
     if (this.#core.closing.aborted) return this.#end(send, this.#closedError(send, verdict), undefined)
-    const { retries, retryUndecided } = this.#options
+    const { retries, retryUnknownOutcome } = this.#options
     const at = { nowMs, deadlineMs: send.deadlineMs }
-    const state = { counted: send.counted, sawUndecided: send.sawUndecided, remainingMs: at.deadlineMs - at.nowMs }
-    const decision = decideSend(verdict, state, { retries, retryUndecided, minAttemptMs: MIN_ATTEMPT_MS })
-    if (verdict.outcome === 'undecided') send.sawUndecided = true
+    const state = { counted: send.counted, hadUnknownOutcome: send.sawUndecided, remainingMs: at.deadlineMs - at.nowMs }
+    const decision = decideSend(verdict, state, { retries, retryUnknownOutcome, minAttemptMs: MIN_ATTEMPT_MS })
+    if (verdict.outcome === 'unknown') send.sawUndecided = true
     if (decision.action === 'fail') return this.#end(send, this.#failure(send, decision.error), undefined)
     send.backOff ??= new BackOff()
-    send.backOff.judged(decision, at, draw)
+    send.backOff.update(decision, at, jitter)
     if (verdict.suspectMs > 0 && send.address !== '') this.#core.routes.suspect(send.address, verdict.suspectMs)
     this.#park(send, verdict.refreshRoute)
   }
 
   #park(send: Send, needsRoute: boolean): void {
-    this.#parkings.add(send, needsRoute)
-    this.#lookBefore(send.deadlineMs)
+    this.#retries.add(send, needsRoute)
+    this.#checkDeadlinesBy(send.deadlineMs)
   }
 
-  #waitForRoom(send: Send): void {
-    this.#room.add(send.address, send)
-    this.#lookBefore(send.deadlineMs)
+  #waitForCapacity(send: Send): void {
+    this.#backpressure.add(send.address, send)
+    this.#checkDeadlinesBy(send.deadlineMs)
   }
 
   #expireWaiting(): void {
     const nowMs = this.#clock.monotonicMs()
     const isDue = (send: Send): boolean => send.deadlineMs <= nowMs
-    for (const send of this.#parkings.take(isDue)) this.#expire(send, send.lastVerdict ?? verdictOfTrouble('noLeader'))
-    for (const send of this.#room.take(isDue)) {
-      send.lastError ??= clientErrors.create('CLIENT_OVERLOADED', 'the broker took less than was sent to it')
-      this.#expire(send, verdictOfTrouble('overloaded'))
+    for (const send of this.#retries.take(isDue)) this.#expire(send, send.lastVerdict ?? verdictOfFailure('noLeader'))
+    for (const send of this.#backpressure.take(isDue)) {
+      send.lastError ??= clientErrors.create(
+        'CLIENT_OVERLOADED',
+        'the send timed out waiting for a congested connection',
+      )
+      this.#expire(send, verdictOfFailure('overloaded'))
     }
-    this.#lookBefore(
+    this.#checkDeadlinesBy(
       Math.min(
-        this.#parkings.firstDeadlineMs,
-        this.#room.first(({ deadlineMs }) => deadlineMs),
+        this.#retries.firstDeadlineMs,
+        this.#backpressure.minimum(({ deadlineMs }) => deadlineMs),
       ),
     )
   }
 
-  #lookBefore(dueMs: number): void {
+  #checkDeadlinesBy(dueMs: number): void {
     if (dueMs === Number.POSITIVE_INFINITY || this.#core.closing.aborted) return
-    this.#alarm.before(Math.max(dueMs, this.#clock.monotonicMs() + LOOK_MS))
+    this.#alarm.before(Math.max(dueMs, this.#clock.monotonicMs() + DEADLINE_CHECK_MS))
   }
 
   #expire(send: Send, { error }: Verdict): void {
-    this.#end(send, this.#failure(send, send.sawUndecided ? 'CLIENT_UNDECIDED' : error), undefined)
+    this.#end(send, this.#failure(send, send.sawUndecided ? 'CLIENT_OUTCOME_UNKNOWN' : error), undefined)
   }
 
   #failure(send: Send, code: Parameters<typeof clientErrors.create>[0]): Error {
     const spentMs = Math.round(this.#clock.monotonicMs() - send.startMs)
-    const where = send.queue === undefined ? send.request.topic : `${send.request.topic} at ${send.queue.brokerName}`
+    const target = send.queue === undefined ? send.request.topic : `${send.request.topic} on ${send.queue.brokerName}`
     const name = send.queue?.brokerName
-    const now = name === undefined || this.#core.routes.leader(name) !== undefined ? [] : [`${name} has no leader now`]
-    const why = [...(send.lastError === undefined ? [] : [send.lastError.message]), ...now].join('; ')
+    const leaderNote =
+      name === undefined || this.#core.routes.leader(name) !== undefined ? [] : [`${name} has no leader`]
+    const reason = [...(send.lastError === undefined ? [] : [send.lastError.message]), ...leaderNote].join('; ')
     const attempts = send.attempts === 1 ? '1 attempt' : `${send.attempts} attempts`
     const cause = send.lastError?.cause ?? send.lastError
     return clientErrors.create(
       code,
-      `sending to ${where} failed after ${attempts} and ${spentMs} ms: ${why || 'there is no leader'}`,
+      `send to ${target} ${send.attempts === 0 ? 'could not be attempted within' : `failed after ${attempts} in`} ${spentMs} ms: ${reason || 'no leader is available'}`,
       cause,
     )
   }
 
   #closedError(send: Send, verdict: Verdict): Error {
-    const isUndecided = send.sawUndecided || verdict.outcome === 'undecided'
-    const code = isUndecided ? 'CLIENT_UNDECIDED' : 'CLIENT_CLOSED'
-    return clientErrors.create(code, 'the producer was closed while the message was under way')
+    const isUnknown = send.sawUndecided || verdict.outcome === 'unknown'
+    const code = isUnknown ? 'CLIENT_OUTCOME_UNKNOWN' : 'CLIENT_CLOSED'
+    return clientErrors.create(code, 'the producer was closed while the message was in flight')
   }
 
   #end(send: Send, error: Error | undefined, result: SendResult | undefined): void {
@@ -296,9 +307,9 @@ export class Sender {
       const durationMs = this.#clock.monotonicMs() - send.startMs
       channel.publish({ ...this.#event(send), durationMs, ...(error === undefined ? {} : { error }) })
     }
-    tell(done, error, result)
+    callSafely(done, error, result)
     this.#inFlight.freed()
-    this.#idle.look()
+    this.#idle.check()
   }
 
   #event(send: Send): object {
@@ -307,4 +318,61 @@ export class Sender {
   }
 }
 
-const everybody = (): boolean => true
+const matchAll = (): boolean => true
+
+// Enforces the in-flight limits. Messages waiting in the batcher count too, so that later sends cannot take their
+// capacity.
+
+interface InFlightDeps {
+  readonly limits: { readonly maxInFlight: number; readonly maxInFlightBytes: number }
+  /** Messages waiting in the batcher. */
+  readonly gathered: () => { readonly messages: number; readonly bytes: number }
+  /** Called when capacity may have become available. */
+  readonly freed: () => void
+}
+
+export class InFlight {
+  readonly #deps: InFlightDeps
+  #messages = 0
+  #bytes = 0
+
+  constructor(deps: InFlightDeps) {
+    this.#deps = deps
+  }
+
+  get messages(): number {
+    return this.#messages
+  }
+
+  /**
+   * Returns `CLIENT_OVERLOADED` if the additional messages would exceed a limit. Always admits them if nothing is in
+   * flight, so that an oversized message does not wait forever.
+   */
+  overload(messages: number, bytes: number): Error | undefined {
+    const { limits, gathered: batched } = this.#deps
+    const waiting = batched()
+    const before = this.#messages + waiting.messages
+    if (before === 0) return undefined
+    const bytesBefore = this.#bytes + waiting.bytes
+    if (before + messages <= limits.maxInFlight && bytesBefore + bytes <= limits.maxInFlightBytes) return undefined
+    const usage = `${before} messages (${bytesBefore} bytes) are already in flight`
+    return clientErrors.create(
+      'CLIENT_OVERLOADED',
+      `${usage}; await waitForCapacity() or increase maxInFlight or maxInFlightBytes`,
+    )
+  }
+
+  begin({ messages, body }: SendRequest): void {
+    this.#messages += messages
+    this.#bytes += body.length
+  }
+
+  end({ messages, body }: SendRequest): void {
+    this.#messages -= messages
+    this.#bytes -= body.length
+  }
+
+  freed(): void {
+    this.#deps.freed()
+  }
+}

@@ -1,16 +1,14 @@
 /**
- * Has in RocketMQ's message trace what a producer does: sends that were stored, ends of transactions, recalls
- * (SendMessageTraceHookImpl, EndTransactionTraceHookImpl, DefaultRecallMessageTraceHook).
+ * Writes trace records for stored messages, transaction outcomes and recalls (RocketMQ SendMessageTraceHookImpl,
+ * EndTransactionTraceHookImpl, DefaultRecallMessageTraceHook).
  */
-import { KEY_SEPARATOR } from '../../message/properties.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
+import { KEY_SEPARATOR } from '../../message/properties.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
-import { MessageTrace } from '../core/message-trace.ts'
+import { MessageTrace, type Published, type TraceMessage } from '../core/message-trace.ts'
 import type { Namespace } from '../core/namespace.ts'
-import type { Published, TraceMessage } from '../core/message-trace.ts'
-import { isDelayed } from './outgoing-message.ts'
-import type { OutgoingMessage } from './outgoing-message.ts'
+import { isDelayed, type OutgoingMessage } from './outgoing-message.ts'
 import type { SendDone } from './send-request.ts'
 
 export interface TracedSendDeps {
@@ -18,13 +16,13 @@ export interface TracedSendDeps {
   readonly log: Log
   readonly group: string
   readonly namespace: Namespace
-  /** Sends one message of trace rows, also while the producer closes. */
+  /** Sends one trace message. Must work while the producer is closing. */
   send(message: TraceMessage): Promise<unknown>
-  /** `host:port` of the node that leads the group now. */
+  /** Returns the address of a broker group's current leader. */
   readonly leader: (brokerName: string) => string | undefined
 }
 
-/** The message of a transaction, where it was stored. */
+/** A stored half message. */
 export interface EndedMessage {
   readonly topic: string
   readonly brokerName: string
@@ -42,12 +40,12 @@ export class TracedSend {
     this.#trace = new MessageTrace(deps)
   }
 
-  /** `done`, with the row of the trace written before it. */
-  of(message: OutgoingMessage, done: SendDone): SendDone {
+  /** Wraps `done` to record a successful send first. */
+  wrap(message: OutgoingMessage, done: SendDone): SendDone {
     if (message.topic === SystemTopic.trace) return done
     const { clock, group, leader } = this.#deps
     const startMs = Math.round(clock.nowMs())
-    const beganMs = clock.monotonicMs()
+    const startedMs = clock.monotonicMs()
     return (error, result) => {
       if (result !== undefined) {
         const { topic, tag, body } = message
@@ -60,7 +58,7 @@ export class TracedSend {
           storeHost: leader(result.queue.brokerName) ?? '',
           bodyBytes: typeof body === 'string' ? Buffer.byteLength(body) : body.length,
           startMs,
-          costMs: clock.monotonicMs() - beganMs,
+          costMs: clock.monotonicMs() - startedMs,
           kind: kindOf(message),
           offsetMessageId: result.offsetMessageId,
           isSuccess: result.status === 'SEND_OK',
@@ -70,7 +68,7 @@ export class TracedSend {
     }
   }
 
-  /** The broker is told what became of a transaction. */
+  /** Records the outcome of a transaction. */
   ended(message: EndedMessage, state: 'commit' | 'rollback', isFromCheck: boolean): void {
     const { clock, group, leader } = this.#deps
     const { topic, brokerName, messageId, tag, keys } = message
@@ -79,13 +77,13 @@ export class TracedSend {
     this.#trace.ended({ group, topic, messageId, tag, keys, storeHost, atMs, state, isFromCheck })
   }
 
-  /** A broker answered whether it takes a message back. */
+  /** Records the result of a recall. */
   recalled({ topic, messageId }: { readonly topic: string; readonly messageId: string }, isSuccess: boolean): void {
     const { clock, group } = this.#deps
     this.#trace.recalled({ group, topic, messageId, keys: [], atMs: Math.round(clock.nowMs()), isSuccess })
   }
 
-  /** Resolves when all rows are sent, or could not be. */
+  /** Resolves when all trace sends have finished. */
   flush(): Promise<void> {
     return this.#trace.flush()
   }

@@ -1,76 +1,76 @@
-/**
- * Messages that are delivered if, and only if, something else succeeded (RocketMQ TransactionMQProducer): the message is
- * stored out of consumers' sight, the caller does its part, and what came of it is told to the broker. A broker that was
- * told nothing asks.
- */
+/** Transactional messages (RocketMQ TransactionMQProducer). */
+import * as z from 'zod/mini'
 import { sleep } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
-import { knownKeys } from '../../lib/known-keys.ts'
 import { decodeOffsetMessageId } from '../../message/message-id.ts'
 import { PropertyName } from '../../message/properties.ts'
 import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
 import { CheckTransactionStateRequestHeader } from '../../remoting/headers/transaction.ts'
-import { type Call, type Route, route } from '../../remoting/route.ts'
-import { loadTelemetry } from '../core/telemetry.ts'
-import type { Telemetry } from '../core/telemetry.ts'
-import { succeeded } from '../core/broker-api.ts'
+import { route, type Call, type Route } from '../../remoting/route.ts'
+import { succeeded } from '../core/broker-client.ts'
+import { signalOf, type SendOptions } from '../core/call-options.ts'
 import type { ClientCore } from '../core/client-core.ts'
 import { clientErrors } from '../core/errors.ts'
-import { signalOf, type SendOptions } from '../core/call-options.ts'
 import { checkGroupName } from '../core/names.ts'
 import { Namespace } from '../core/namespace.ts'
-import { checkFunction, checkKeys, checkOneOf } from '../core/options.ts'
-import { producerKeys } from './producer-options.ts'
-import type { ProducerOptions } from './producer-options.ts'
+import { receivedMessages, type ReceivedMessage } from '../core/received-message.ts'
+import { loadTelemetry, type Telemetry } from '../core/telemetry.ts'
+import { callable, checkArgument, checkFunction, oneOf, parseOptions, string, type Fields } from '../core/validation.ts'
 import { checkMessage } from './message-check.ts'
 import type { OutgoingMessage } from './outgoing-message.ts'
+import { producerFields, type ProducerOptions } from './producer-options.ts'
 import { Producer } from './producer.ts'
-import { receivedMessages } from '../core/received-message.ts'
-import type { ReceivedMessage } from '../core/received-message.ts'
 import type { SendResult } from './send-request.ts'
-import { type EndedMessage, keysOf, type TracedSend } from './traced-send.ts'
+import { keysOf, type EndedMessage, type TracedSend } from './traced-send.ts'
 
-/** What became of the caller's part: `unknown` leaves it to a check. */
+/** The outcome of a local transaction. `unknown` defers the decision to a later `check`. */
 export type TransactionState = 'commit' | 'rollback' | 'unknown'
 
 type Local = (stored: SendResult) => TransactionState | Promise<TransactionState>
 
 /**
- * By this, compilers take what `async () => 'commit'` and `() => 'commit'` return for a state. Beside `Local` alone, those before
- * TypeScript 7 take the first for a promise of any text: they look for the text of a promise where all that may be returned has a `then`.
+ * Lets TypeScript before version 7 infer `async () => 'commit'` as returning a `TransactionState` rather than a
+ * `string`. Those versions preserve the literal only if every member of the return type has a `then`.
  */
 type StateAsWritten = Promise<TransactionState> | (TransactionState & Pick<Promise<TransactionState>, 'then'>)
 
 export interface TransactionProducerOptions extends ProducerOptions {
-  /** All producers of a group can answer for each other's transactions: one of them is asked. */
+  /** Producer group name. The broker may send a transaction check to any producer in the group. */
   readonly group: string
   /**
-   * Asked by a broker what became of a transaction: at least once for each that it was told nothing about, possibly in
-   * another process than the one that sent it. What it throws counts as `unknown`.
+   * Returns the outcome of the local transaction for a half message. Called at least once for each undecided
+   * transaction, possibly in a different process from the sender. A thrown error counts as `unknown`.
    */
   readonly check: (message: ReceivedMessage) => TransactionState | Promise<TransactionState>
 }
 
-const keys = knownKeys<TransactionProducerOptions>({ ...producerKeys, check: true })
+const schema = z.strictObject({
+  ...producerFields,
+  group: string,
+  check: callable,
+} satisfies Fields<TransactionProducerOptions>)
 
 export interface TransactionResult extends SendResult {
   readonly state: TransactionState
 }
 
-interface Half extends EndedMessage {
+interface HalfMessage extends EndedMessage {
   readonly queueOffset: number
   readonly offset: number
 }
 
-const states: readonly TransactionState[] = ['commit', 'rollback', 'unknown']
+const stateSchema = oneOf<TransactionState>(['commit', 'rollback', 'unknown'])
 
 const END_TIMEOUT_MS = 10_000
-/** How long a close waits for the program to say what became of transactions. */
-const UNDER_WAY_MS = 10_000
+/** How long `close()` waits for running transactions and checks. */
+const CLOSE_TIMEOUT_MS = 10_000
 /** MessageSysFlag's transaction types. */
 const flags = { commit: 8, rollback: 12 } as const
 
 /**
+ * Sends messages that are delivered only if a local transaction commits. The broker first stores a half message, which
+ * consumers cannot see. If it receives no outcome, it queries the producer group through `check`.
+ *
  * ```ts
  * const producer = new TransactionProducer({
  *   namesrv: '127.0.0.1:9876',
@@ -88,20 +88,19 @@ export class TransactionProducer {
   readonly #producer: Producer
   readonly #options: TransactionProducerOptions
   readonly #namespace: Namespace
-  /** As brokers know it. */
+  /** Includes the namespace prefix. */
   readonly #group: string
-  /** Transactions and checks whose end the program has yet to say, or a broker to hear. */
-  readonly #underWay = new Set<Promise<unknown>>()
+  /** Running transactions and checks. */
+  readonly #inFlight = new Set<Promise<unknown>>()
   #isClosing = false
   #core: ClientCore | undefined
   #trace: TracedSend | undefined
   #telemetry: Telemetry | undefined
 
-  /** Errors: `CLIENT_OPTION`. */
+  /** @throws `CLIENT_OPTION` if an option is invalid. */
   constructor(options: TransactionProducerOptions) {
-    checkKeys(options, 'a transaction producer', keys)
-    const { check, ...rest } = options
-    checkFunction('check', check)
+    parseOptions(schema, options, 'TransactionProducer')
+    const { check: _check, ...rest } = options
     checkGroupName(options.group)
     this.#options = options
     this.#namespace = new Namespace(options.namespace)
@@ -111,15 +110,15 @@ export class TransactionProducer {
         code: RequestCode.CHECK_TRANSACTION_STATE,
         request: CheckTransactionStateRequestHeader,
         handle: (header, call) => {
-          this.#asked(header, call)
+          this.#onCheck(header, call)
           return { code: ResponseCode.SUCCESS }
         },
       }),
     ]
-    this.#producer = new Producer(rest, { routes, attach: (...world) => ([this.#core, this.#trace] = world) })
+    this.#producer = new Producer(rest, { routes, attach: (...deps) => ([this.#core, this.#trace] = deps) })
   }
 
-  /** This client's name as brokers see it. */
+  /** The ID that identifies this client to brokers. */
   get clientId(): string {
     return this.#producer.clientId
   }
@@ -130,10 +129,10 @@ export class TransactionProducer {
   }
 
   /**
-   * Stores the message, runs `local`, and tells the broker what it returned. Resolves when the broker knows; with
-   * `unknown`, or when it could not be told, it asks later. What `local` throws is thrown on, and the broker asks;
-   * so it does where `local` returned no state (`CLIENT_OPTION`).
-   * Errors: those of `Producer.send`, before `local` ran.
+   * Stores a half message, runs the local transaction and reports its outcome to the broker. If `local` returns
+   * `unknown` or throws, or if reporting fails, the broker calls `check` later.
+   * @throws The errors of `Producer.send`, before `local` runs; any error from `local`; `CLIENT_OPTION` if it returns
+   * an invalid state.
    */
   send(message: OutgoingMessage, local: (stored: SendResult) => StateAsWritten): Promise<TransactionResult>
   send(message: OutgoingMessage, local: Local): Promise<TransactionResult>
@@ -141,21 +140,21 @@ export class TransactionProducer {
     checkMessage(message)
     checkFunction('local', local)
     if (this.#isClosing) throw clientErrors.create('CLIENT_CLOSED', 'the producer is closed')
-    return this.#awaited(this.#send(message, local))
+    return this.#track(this.#send(message, local))
   }
 
   /**
-   * Takes no more messages, and waits for transactions and checks under way, ten seconds at most, as brokers ask again: with
-   * `signal` until that fires. Then closes as `Producer.close` does.
+   * Stops accepting messages and waits up to 10 seconds, or until `signal` aborts, for running transactions and checks.
+   * Then closes like `Producer.close`. The broker checks unfinished transactions later.
    */
   async close(options?: SendOptions): Promise<void> {
     const signal = signalOf('close', options)
     this.#isClosing = true
     if (this.#core !== undefined) {
-      const { options: world, closing } = this.#core
-      const hurry = signal === undefined ? closing : AbortSignal.any([closing, signal])
-      const overdue = sleep(world.clock, UNDER_WAY_MS, hurry).catch(() => undefined)
-      await Promise.race([Promise.all(this.#underWay), overdue])
+      const { options: deps, closing } = this.#core
+      const aborted = signal === undefined ? closing : AbortSignal.any([closing, signal])
+      const timeout = sleep(deps.clock, CLOSE_TIMEOUT_MS, aborted).catch(() => undefined)
+      await Promise.race([Promise.all(this.#inFlight), timeout])
     }
     await this.#producer.close(options)
   }
@@ -164,11 +163,11 @@ export class TransactionProducer {
     await this.close()
   }
 
-  /** `work`, for which a close waits. */
-  async #awaited<Result>(work: Promise<Result>): Promise<Result> {
-    const over = (): boolean => this.#underWay.delete(ended)
-    const ended = work.then(over, over)
-    this.#underWay.add(ended)
+  /** Tracks `work` so that `close()` waits for it. */
+  async #track<Result>(work: Promise<Result>): Promise<Result> {
+    const untrack = (): boolean => this.#inFlight.delete(ended)
+    const ended = work.then(untrack, untrack)
+    this.#inFlight.add(ended)
     return await work
   }
 
@@ -178,12 +177,12 @@ export class TransactionProducer {
       [PropertyName.TRAN_MSG]: 'true',
       [PropertyName.PGROUP]: this.#group,
     }
-    // A broker asks those that it knows by their heartbeats. While no name server answers, the send waits for one, and a
-    // heartbeat goes before it.
-    await this.#producer.introduce(message.topic).catch(() => undefined)
+    // Brokers send checks only to registered producers. A failure is harmless: the send then waits for a route, and
+    // discovering it triggers a heartbeat.
+    await this.#producer.register(message.topic).catch(() => undefined)
     const stored = await this.#producer.send({ ...message, properties })
     const state = await local(stored)
-    checkOneOf('what local returned', state, states)
+    checkArgument('the result of the local transaction', stateSchema, state)
     const { offset } = decodeOffsetMessageId(stored.offsetMessageId)
     const half = {
       topic: message.topic,
@@ -194,15 +193,16 @@ export class TransactionProducer {
       tag: message.tag,
       keys: keysOf(message),
     }
-    if (state !== 'unknown') await this.#end(half, state, false).catch((error: unknown) => this.#untold(half, error))
+    if (state !== 'unknown')
+      await this.#end(half, state, false).catch((error: unknown) => this.#logUnresolved(half, error))
     return { ...stored, state }
   }
 
-  #asked(header: CheckTransactionStateRequestHeader, call: Call): void {
+  #onCheck(header: CheckTransactionStateRequestHeader, call: Call): void {
     const brokerName = header.bname ?? ''
     const [message] = receivedMessages(Buffer.from(call.body), { brokerName, namespace: this.#namespace }, true)
     if (message === undefined || message.property(PropertyName.PGROUP) !== this.#group) return
-    const half: Half = {
+    const half: HalfMessage = {
       topic: message.topic,
       brokerName,
       queueOffset: header.tranStateTableOffset,
@@ -211,28 +211,31 @@ export class TransactionProducer {
       tag: message.tag,
       keys: message.keys,
     }
-    void this.#awaited(this.#answer(message, half))
+    void this.#track(this.#runCheck(message, half))
   }
 
-  async #answer(message: ReceivedMessage, half: Half): Promise<void> {
+  async #runCheck(message: ReceivedMessage, half: HalfMessage): Promise<void> {
     try {
       const state = await this.#options.check(message)
-      checkOneOf('what check returned', state, states)
+      checkArgument('the result of check', stateSchema, state)
       if (state !== 'unknown') await this.#end(half, state, true)
     } catch (error) {
-      this.#untold(half, error)
+      this.#logUnresolved(half, error)
     }
   }
 
-  /** The broker asks (again) by itself. */
-  #untold(half: Half, error: unknown): void {
+  /** Only logs, because the broker will send another check. */
+  #logUnresolved(half: HalfMessage, error: unknown): void {
     if (errorCode(error) === 'RMQ_ASSERTION') throw error
-    const said = { messageId: half.messageId, error: errorMessage(error) }
-    this.#core?.options.log.warn(said, 'what became of a transaction is not known to its broker yet')
+    const fields = { messageId: half.messageId, error: errorMessage(error) }
+    this.#core?.options.log.warn(fields, 'failed to resolve a transaction; the broker will check it later')
   }
 
-  /** Answered, and so repeated at the next leader where it has to be: a transaction ends once. */
-  async #end(half: Half, state: 'commit' | 'rollback', fromTransactionCheck: boolean): Promise<void> {
+  /**
+   * Sends END_TRANSACTION and waits for the response. Retrying on a new leader is safe because the request is
+   * idempotent.
+   */
+  async #end(half: HalfMessage, state: 'commit' | 'rollback', fromTransactionCheck: boolean): Promise<void> {
     const core = this.#core
     if (core === undefined) throw clientErrors.create('CLIENT_STATE', 'the producer is not started')
     const topic = this.#namespace.wrap(half.topic)
@@ -247,7 +250,7 @@ export class TransactionProducer {
       transactionId: half.messageId,
     }
     this.#trace?.ended(half, state, fromTransactionCheck)
-    const tell = async (): Promise<void> => {
+    const request = async (): Promise<void> => {
       await core.callLeader(
         { topic, brokerName: half.brokerName },
         async (address, options) =>
@@ -256,6 +259,6 @@ export class TransactionProducer {
       )
     }
     const { group } = this.#options
-    await (this.#telemetry?.settling(state, { topic: half.topic, group }, tell) ?? tell())
+    await (this.#telemetry?.settling(state, { topic: half.topic, group }, request) ?? request())
   }
 }

@@ -1,5 +1,5 @@
 /** A low-level POP client for tests. It exposes the outcome of each request and can target any node. */
-import type { Invoke } from '../../client/core/broker-api.ts'
+import type { Invoke } from '../../client/core/broker-client.ts'
 import { subscriptionOf } from '../../client/core/subscription.ts'
 import { acknowledge, changeInvisible, pop, type Popped } from '../../client/pop/pop-requests.ts'
 

@@ -4,7 +4,7 @@ export interface SentMessage {
   /** The message was acknowledged and must not be lost. */
   readonly isLasting: boolean
   /** A response was lost, so the message may be stored more than once. */
-  readonly mayBeTwice: boolean
+  readonly mayBeDuplicate: boolean
 }
 
 export interface StoredOnceDeps {
@@ -30,7 +30,7 @@ export function storedFault({ times, sent, isWanted, isOptional }: StoredOnceDep
   }
   for (const [id, count] of times) {
     if (!isWanted(id)) return { rule: 'unwanted', text: id }
-    if (count > 1 && sent.get(id)?.mayBeTwice === false) return { rule: 'twice', text: `${id} ${count} times` }
+    if (count > 1 && sent.get(id)?.mayBeDuplicate === false) return { rule: 'twice', text: `${id} ${count} times` }
   }
   return undefined
 }

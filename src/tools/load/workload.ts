@@ -55,8 +55,14 @@ export class Workload {
       history.append({ type: mayBeStored(error) ? 'undecided' : 'failed', code, ...named })
       return
     }
-    const { queueOffset, mayBeTwice } = result
-    history.append({ type: 'acknowledged', queue: queueKey(result.queue), queueOffset, mayBeTwice, ...named })
+    const { queueOffset, mayBeDuplicate } = result
+    history.append({
+      type: 'acknowledged',
+      queue: queueKey(result.queue),
+      queueOffset,
+      mayBeTwice: mayBeDuplicate,
+      ...named,
+    })
   }
 
   /** Records a delivery to `reader`. Returns false for a message from another run. */

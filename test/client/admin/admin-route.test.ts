@@ -7,23 +7,23 @@ import { AwakeClock } from '../../support/awake-clock.ts'
 import { opened } from '../../support/open.ts'
 import { clusterWithTopic } from '../../support/sending.ts'
 
-test('a topic is there when one name server knows it: another may have been started a moment ago', async () => {
-  const young = opened(await FakeCluster.start())
+test('finds a topic that only one of the name servers has', async () => {
+  const emptyCluster = opened(await FakeCluster.start())
   const fake = await clusterWithTopic()
-  const admin = opened(new Admin({ namesrv: [young.namesrv, fake.namesrv] }))
+  const admin = opened(new Admin({ namesrv: [emptyCluster.namesrv, fake.namesrv] }))
   expect((await admin.route('T'))?.writeQueues).toHaveLength(4)
   expect(await admin.route('Nowhere')).toBeUndefined()
 })
 
-test('a topic is not there when the name servers that answer say so', async () => {
+test('reports a topic as missing if no reachable name server has it', async () => {
   const fake = await clusterWithTopic()
   const admin = opened(new Admin({ namesrv: [fake.namesrv, '127.0.0.1:1'] }))
   expect(await admin.route('Nowhere')).toBeUndefined()
-  const cutOff = opened(new Admin({ namesrv: '127.0.0.1:1' }))
-  await expect(cutOff.route('T')).rejects.toMatchObject({ code: 'CLIENT_NO_NAMESRV' })
+  const unreachable = opened(new Admin({ namesrv: '127.0.0.1:1' }))
+  await expect(unreachable.route('T')).rejects.toMatchObject({ code: 'CLIENT_NO_NAMESRV' })
 })
 
-test('a question that is asked again and again keeps its program awake meanwhile, and no longer', async () => {
+test('keeps the process alive only while retrying a request', async () => {
   const awake = new AwakeClock()
   let nowMs = 0
   const clock: Clock = { ...awake.clock, monotonicMs: () => (nowMs += 100) }

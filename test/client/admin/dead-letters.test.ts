@@ -8,25 +8,25 @@ import { opened } from '../../support/open.ts'
 
 const from = (id: string): string => `UNIQ_KEY\u0001${id}\u0002DLQ_ORIGIN_TOPIC\u0001T`
 
-test('a dead letter whose body cannot be read is named, and keeps back none behind it', async () => {
+test('resend reports a corrupt dead letter and continues with the rest', async () => {
   const fake = opened(await FakeCluster.start())
   fake.createTopic('%DLQ%G', 1)
-  // The group under which it is remembered how far they were sent again.
+  // Accept creation of the group that records resend progress.
   fake.fault = ({ code }) => (code === RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP ? { code: 0 } : undefined)
-  fake.put('%DLQ%G', 0, 'no zlib', from('A'), { sysFlag: SysFlag.compressed })
+  fake.put('%DLQ%G', 0, 'not zlib', from('A'), { sysFlag: SysFlag.compressed })
   fake.put('%DLQ%G', 0, 'good', from('B'))
   const letters = new DeadLetters(opened(new AdminConnection({ namesrv: fake.namesrv })), 'G')
   const sent: string[] = []
   const send = ({ body }: { body: Buffer }): Promise<void> => Promise.resolve(void sent.push(body.toString()))
   await expect(letters.resend(send)).rejects.toMatchObject({
     code: 'CLIENT_PAYLOAD',
-    message: '1 were sent again; 1 have a body that cannot be read, A first',
+    message: '1 resent; 1 skipped because of a corrupt body (first: A)',
   })
   expect(sent).toEqual(['good'])
   expect(await letters.resend(send)).toBe(0)
 })
 
-test('a dead letter that a stock broker had given to a pop came from its topic, not from where it lay then', async () => {
+test('reports the original topic of a message dead-lettered from a stock POP retry topic', async () => {
   const fake = opened(await FakeCluster.start())
   fake.createTopic('%DLQ%G', 1)
   for (const topic of ['%RETRY%G_T', '%RETRY%G+T', 'T']) fake.put('%DLQ%G', 0, 'x', `RETRY_TOPIC\u0001${topic}`)

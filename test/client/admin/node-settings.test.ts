@@ -4,7 +4,7 @@ import { RequestCode } from '../../../src/remoting/codes.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
 import { opened } from '../../support/open.ts'
 
-test('who changes settings hears which nodes did not take them, and that the others did', async () => {
+test('updateConfig reports the nodes that failed and updates the others', async () => {
   const fake = opened(await FakeCluster.start({ nodes: 4 }))
   const [, second, third] = fake.nodes
   const changed: string[] = []
@@ -16,11 +16,9 @@ test('who changes settings hears which nodes did not take them, and that the oth
   }
   const admin = opened(new Admin({ namesrv: fake.namesrv }))
   const error: unknown = await admin.updateConfig('broker-a', { maxMessageSize: '1024' }).catch((thrown) => thrown)
-  expect(error).toMatchObject({ code: 'CLIENT_REFUSED', cause: { responseCode: 1, remark: 'no' } })
-  expect(String(error)).toContain(`not changed at ${second?.address} (`)
+  expect(error).toMatchObject({ code: 'CLIENT_REJECTED', cause: { responseCode: 1, remark: 'no' } })
+  expect(String(error)).toContain(`could not update ${second?.address} (`)
   expect(String(error)).toContain(`, ${third?.address} (`)
-  expect(String(error)).toContain(
-    'The leader has the change, and so have the other nodes that it reached: say it again',
-  )
+  expect(String(error)).toContain('The leader and all other registered nodes were updated; retry the command')
   expect(changed).toEqual([fake.nodes[0]?.address, fake.nodes[3]?.address])
 })

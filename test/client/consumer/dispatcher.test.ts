@@ -9,7 +9,7 @@ import { RecordedLog } from '../../support/recorded-log.ts'
 import { clusterWithTopic } from '../../support/sending.ts'
 import { until } from '../../support/until.ts'
 
-test.each([true, false])('a queue with much to handle does not keep others waiting (in order: %s)', async (ordered) => {
+test.each([true, false])('a backlogged queue does not starve others (ordered: %s)', async (ordered) => {
   const fake = await clusterWithTopic()
   for (let n = 0; n < 2_000; n++) fake.put('T', 0, `${n}`)
   fake.put('T', 1, 'other')
@@ -20,11 +20,11 @@ test.each([true, false])('a queue with much to handle does not keep others waiti
     bodies.push(body.toString())
     await turn()
   })
-  await until('the message of the other queue', () => bodies.includes('other'))
+  await until('the other queue’s message', () => bodies.includes('other'))
   expect(bodies.indexOf('other')).toBeLessThan(1_000)
 })
 
-test('what an async handler enters into an AsyncLocalStorage is not there when the next message is handled', async () => {
+test('AsyncLocalStorage state does not leak between async handlers', async () => {
   const fake = await clusterWithTopic()
   for (let n = 0; n < 5; n++) fake.put('T', 0, `${n}`)
   const tenant = new AsyncLocalStorage<string>()
@@ -40,30 +40,30 @@ test('what an async handler enters into an AsyncLocalStorage is not there when t
   expect(found).toEqual(Array.from({ length: 5 }, () => undefined))
 })
 
-test('a consumer that closes says how many handlers it could not wait for', async () => {
+test('close logs the number of unfinished handlers', async () => {
   const fake = await clusterWithTopic()
   for (const queueId of [0, 1]) fake.put('T', queueId, 'x')
   const log = new RecordedLog()
   const consumer = new PushConsumer({ namesrv: fake.namesrv, group: 'G', from: 'first', closeTimeoutMs: 30, log })
-  let begun = 0
-  await consumer.subscribe('T').run(() => new Promise(() => (begun += 1)))
-  await until('both messages', () => begun === 2)
+  let started = 0
+  await consumer.subscribe('T').run(() => new Promise(() => (started += 1)))
+  await until('both messages', () => started === 2)
   await consumer.close()
-  const message = 'handlers did not end within closeTimeoutMs: their messages come again'
+  const message = 'handlers did not finish within closeTimeoutMs; their messages will be redelivered'
   expect(log.warnings).toEqual([{ message, fields: { group: 'G', handlers: 2 } }])
 })
 
-test('of handlers that end at once, one after the other, each is timed by itself', async () => {
+test('times consecutive synchronous handlers individually', async () => {
   const fake = await clusterWithTopic()
   for (let n = 0; n < 3; n++) fake.put('T', 0, `${n}`)
   let aheadMs = 0
   const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + aheadMs }
   const seconds: number[] = []
-  const note = (event: unknown): void => {
+  const record = (event: unknown): void => {
     seconds.push(Math.floor(Number(Reflect.get(Object(event), 'durationMs')) / 1_000))
   }
-  channels.consumed.subscribe(note)
-  onTestFinished(() => channels.consumed.unsubscribe(note))
+  channels.consumed.subscribe(record)
+  onTestFinished(() => channels.consumed.unsubscribe(record))
   const consumer = opened(new PushConsumer({ namesrv: fake.namesrv, group: 'G', from: 'first', clock }))
   await consumer.subscribe('T').run(({ queueOffset }) => {
     if (queueOffset === 0) aheadMs += 2_000

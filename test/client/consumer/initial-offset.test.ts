@@ -9,10 +9,10 @@ import { opened } from '../../support/open.ts'
 import { clusterWithTopic } from '../../support/sending.ts'
 import { until } from '../../support/until.ts'
 
-/** When the fake broker stored the first message of each queue; the others came a millisecond one after the other. */
+/** Store time of each queue's first message in the fake broker; later messages follow at 1 ms intervals. */
 const FIRST_STORED_MS = 1_700_000_000_000
 
-test('a consumer that wants the last messages gets the first one of a topic that is made after it started', async () => {
+test('from: last receives the first message of a topic created after startup', async () => {
   const fake = opened(await FakeCluster.start())
   const consumer = opened(
     new PushConsumer({
@@ -32,7 +32,7 @@ test('a consumer that wants the last messages gets the first one of a topic that
   expect(await first.promise).toBe('the very first')
 })
 
-test('a new group gets a message sent after its consumer started and before the queue was assigned', async () => {
+test('from: last receives a message sent between startup and queue assignment', async () => {
   const fake = await clusterWithTopic()
   fake.put('T', 0, 'old')
   const consumer = opened(new PushConsumer({ namesrv: fake.namesrv, group: 'G', closeTimeoutMs: 100 }))
@@ -42,17 +42,17 @@ test('a new group gets a message sent after its consumer started and before the 
   expect(await first.promise).toBe('new')
 })
 
-test('a group that begins at the end keeps that place though its first member dies at once', async () => {
+test('from: last commits the initial offset immediately', async () => {
   const fake = await clusterWithTopic()
   fake.put('T', 0, 'old')
   const options = { namesrv: fake.namesrv, group: 'G', commitIntervalMs: 3_600_000, closeTimeoutMs: 100 }
   const consumer = opened(new PushConsumer(options))
   await consumer.subscribe('T').run(() => new Promise(() => undefined))
-  await until('its queues', () => consumer.assigned.length === 5)
+  await until('queues are assigned', () => consumer.assigned.length === 5)
   expect([0, 1].map((queueId) => fake.committed('G', 'T', queueId))).toEqual([1, 0])
 })
 
-test('so it does where the program alone commits, and ends before it did', async () => {
+test('from: last commits the initial offset even without autoCommit', async () => {
   const fake = await clusterWithTopic()
   const poll = async (): Promise<string[]> => {
     const consumer = opened(new PullConsumer({ namesrv: fake.namesrv, group: 'G', autoCommit: false }).subscribe('T'))
@@ -66,7 +66,7 @@ test('so it does where the program alone commits, and ends before it did', async
   expect([await poll(), await poll()]).toEqual([['new'], ['new']])
 })
 
-test('a group whose place cannot be read for a moment goes on from there, and not from the end', async () => {
+test('retries an unreadable offset instead of starting at the end', async () => {
   const fake = await clusterWithTopic()
   for (const body of ['old', 'new']) fake.put('T', 0, body)
   fake.offsets.set('G T 0', 1)
@@ -79,11 +79,11 @@ test('a group whose place cannot be read for a moment goes on from there, and no
   const consumer = opened(new PushConsumer({ namesrv: fake.namesrv, group: 'G', closeTimeoutMs: 100 }))
   const bodies: string[] = []
   await consumer.subscribe('T').run((message) => void bodies.push(message.body.toString()))
-  await until('a message comes', () => bodies.length > 0)
+  await until('a message arrives', () => bodies.length > 0)
   expect(bodies).toEqual(['new'])
 })
 
-test('of a queue whose broker was away when it began, a group that wants the last messages gets those alone', async () => {
+test('from: last skips old messages of a queue that was offline at startup', async () => {
   const fake = await clusterWithTopic()
   const clock = { ...systemClock, nowMs: () => FIRST_STORED_MS + 600_002 }
   const options = { namesrv: fake.namesrv, group: 'G', routeRefreshMs: 50, closeTimeoutMs: 100 }

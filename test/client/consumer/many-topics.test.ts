@@ -6,7 +6,7 @@ import { until } from '../../support/until.ts'
 
 const TOPICS = Array.from({ length: 40 }, (_, at) => `T${at}`)
 
-test('a consumer of many topics ends each of its pulls once when their leader changes, not once for each topic', async () => {
+test('a leader change restarts each pull once, not once per topic', async () => {
   const fake = await clusterWithTopic({ nodes: 2 })
   const [first, second] = fake.nodes
   if (first === undefined || second === undefined) expect.unreachable()
@@ -17,12 +17,12 @@ test('a consumer of many topics ends each of its pulls once when their leader ch
   }
   let handled = 0
   await consumer.run(() => void (handled += 1))
-  await until('its queues', () => consumer.assigned.length === TOPICS.length + 1)
+  await until('queues are assigned', () => consumer.assigned.length === TOPICS.length + 1)
   const ends = vi.spyOn(AbortController.prototype, 'abort')
   await fake.kill(first)
   fake.leader = second
   for (const topic of TOPICS) fake.put(topic, 0, 'x')
-  await until('a message of each topic', () => handled === TOPICS.length)
+  await until('a message from each topic', () => handled === TOPICS.length)
   expect(ends.mock.calls.length).toBeLessThan(4 * TOPICS.length)
   ends.mockRestore()
 })

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { Context } from '../../../src/client/consumer/message-context.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 
-test('a handler hears at once of a delay or a pause that is none, and the message goes on as if it had said nothing', () => {
+test('rejects an invalid delayLevel or retryPauseMs and keeps the previous value', () => {
   const context = new Context({ clock: new ManualClock(), group: 'g', retryPauseMs: 100 }, 0, undefined)
   for (const key of ['delayLevel', 'retryPauseMs']) {
     for (const value of ['1s', Number.NaN, undefined]) {

@@ -7,7 +7,7 @@ import { opened } from '../../support/open.ts'
 import { clusterWithTopic } from '../../support/sending.ts'
 import { until } from '../../support/until.ts'
 
-test('a pull of what is there, answered with another place, is a reset: what waits is forgotten', async () => {
+test('PULL_OFFSET_MOVED for a valid offset resets the queue and discards buffered messages', async () => {
   const fake = await clusterWithTopic()
   for (let n = 0; n < 5; n++) fake.put('T', 0, `${n}`)
   const moved = { nextBeginOffset: 4, minOffset: 0, maxOffset: 5, suggestWhichBrokerId: 0 }
@@ -23,24 +23,24 @@ test('a pull of what is there, answered with another place, is a reset: what wai
     bodies.push(message.body.toString())
     return gate.promise
   })
-  await until('the new place is committed', () => fake.committed('G', 'T', 0) === 4)
+  await until('the new offset is committed', () => fake.committed('G', 'T', 0) === 4)
   gate.resolve()
-  await until('the last message comes', () => bodies.includes('4'))
+  await until('the last message arrives', () => bodies.includes('4'))
   expect(bodies).toEqual(['0', '4'])
 })
 
-test('a stock slave that answers at once with nothing, as its master is away, is asked once a second', async () => {
+test('backs off for a second when a stock slave does not long-poll', async () => {
   const fake = await clusterWithTopic()
-  const askedMs: number[] = []
+  const requestedAtMs: number[] = []
   fake.fault = ({ code, fields }) => {
     if (code !== RequestCode.PULL_MESSAGE || fields.get('topic') !== 'T' || fields.get('queueId') !== '0')
       return undefined
-    askedMs.push(systemClock.monotonicMs())
+    requestedAtMs.push(systemClock.monotonicMs())
     const header = { nextBeginOffset: fields.get('queueOffset'), minOffset: 0, maxOffset: 0, suggestWhichBrokerId: 0 }
     return { code: 20, remark: 'OFFSET_OVERFLOW_ONE', header }
   }
   const consumer = opened(new PushConsumer({ namesrv: fake.namesrv, group: 'G', closeTimeoutMs: 100 }))
   await consumer.subscribe('T').run(() => undefined)
-  const [first = 0, second = 0] = await until('two pulls', () => askedMs.length >= 2 && askedMs)
+  const [first = 0, second = 0] = await until('two pulls', () => requestedAtMs.length >= 2 && requestedAtMs)
   expect(second - first).toBeGreaterThan(900)
 })

@@ -10,7 +10,7 @@ import { FakeCluster } from '../../support/fake-broker.ts'
 import { until } from '../../support/until.ts'
 import { opened } from '../../support/open.ts'
 
-/** One queue with `bodies`. */
+/** A cluster with one queue that contains `bodies`. */
 async function clusterWith(...bodies: string[]): Promise<FakeCluster> {
   const fake = opened(await FakeCluster.start())
   fake.createTopic('T', 1)
@@ -19,7 +19,7 @@ async function clusterWith(...bodies: string[]): Promise<FakeCluster> {
 }
 
 /** Renews locks every 30 ms. */
-const hastyClock: Clock = {
+const fastRenewalClock: Clock = {
   ...systemClock,
   every: (periodMs, run) => systemClock.every(periodMs === LOCK_RENEWAL_MS ? 30 : periodMs, run),
 }
@@ -33,15 +33,15 @@ function orderedConsumer(fake: FakeCluster, options: Partial<PushConsumerOptions
     retryPauseMs: 10,
     rebalanceIntervalMs: 60_000,
     closeTimeoutMs: 100,
-    clock: hastyClock,
+    clock: fastRenewalClock,
     ...options,
   })
   opened(consumer)
   return consumer.subscribe('T')
 }
 
-describe('a consumer in order', () => {
-  test('handles a queue strictly one after the other, holding its lock', async () => {
+describe('ordered consumption', () => {
+  test('handles a queue sequentially while holding its lock', async () => {
     const fake = await clusterWith('a', 'b', 'c', 'd')
     const handled: string[] = []
     let running = 0
@@ -58,14 +58,14 @@ describe('a consumer in order', () => {
     expect(handled).toEqual(['a', 'b', 'c', 'd'])
   })
 
-  test('handles a message that failed again, and nothing of its queue before', async () => {
+  test('retries a failed message before any later one', async () => {
     const fake = await clusterWith('a', 'b', 'c')
     const tries: [string, number][] = []
     await orderedConsumer(fake).run((message, { deliveries }) => {
       tries.push([message.body.toString(), deliveries])
       if (message.body.toString() === 'b' && deliveries < 2) throw new Error('not yet')
     })
-    await until('the last is handled', () => tries.length === 5)
+    await until('the last message is handled', () => tries.length === 5)
     expect(tries).toEqual([
       ['a', 0],
       ['b', 0],
@@ -76,7 +76,7 @@ describe('a consumer in order', () => {
     expect(fake.sentBack).toEqual([])
   })
 
-  test('gives a message up to the dead letters after so many failures, and goes on behind it', async () => {
+  test('dead-letters a message after maxReconsumeTimes and continues', async () => {
     const fake = await clusterWith('bad', 'good')
     const handled: string[] = []
     const consumer = orderedConsumer(fake, { maxReconsumeTimes: 2 })
@@ -84,34 +84,31 @@ describe('a consumer in order', () => {
       handled.push(message.body.toString())
       if (message.body.toString() === 'bad') throw new Error('never')
     })
-    await until('the good one', () => handled.includes('good'))
+    await until('the valid message', () => handled.includes('good'))
     expect(handled).toEqual(['bad', 'bad', 'bad', 'good'])
     expect(fake.bodies('%DLQ%G')).toEqual(['bad'])
     await consumer.close()
     expect(fake.committed('G', 'T', 0)).toBe(2)
   })
 
-  test.each(['handler', 'loop'])(
-    'a body that cannot be decompressed goes to the dead letters from a %s',
-    async (way) => {
-      const fake = await clusterWith()
-      fake.put('T', 0, 'not zstd', '', { sysFlag: 0x201 })
-      fake.put('T', 0, 'good')
-      const handled: string[] = []
-      const consumer = orderedConsumer(fake)
-      const readOne = async (): Promise<void> => {
-        for await (const message of consumer) if (handled.push(message.body.toString()) > 0) return
-      }
-      if (way === 'loop') {
-        await expect(readOne()).rejects.toMatchObject({ code: 'MESSAGE_BAD_COMPRESSION' })
-        await readOne()
-      } else await consumer.run((message) => void handled.push(message.body.toString()))
-      await until('the good one', () => handled.includes('good'))
-      expect(fake.bodies('%DLQ%G')).toEqual(['not zstd'])
-    },
-  )
+  test.each(['handler', 'loop'])('dead-letters a corrupt body in a %s', async (mode) => {
+    const fake = await clusterWith()
+    fake.put('T', 0, 'not zstd', '', { sysFlag: 0x201 })
+    fake.put('T', 0, 'good')
+    const handled: string[] = []
+    const consumer = orderedConsumer(fake)
+    const readOne = async (): Promise<void> => {
+      for await (const message of consumer) if (handled.push(message.body.toString()) > 0) return
+    }
+    if (mode === 'loop') {
+      await expect(readOne()).rejects.toMatchObject({ code: 'MESSAGE_BAD_COMPRESSION' })
+      await readOne()
+    } else await consumer.run((message) => void handled.push(message.body.toString()))
+    await until('the valid message', () => handled.includes('good'))
+    expect(fake.bodies('%DLQ%G')).toEqual(['not zstd'])
+  })
 
-  test('gives it up at once when the handler says so', async () => {
+  test('dead-letters immediately on a negative delayLevel', async () => {
     const fake = await clusterWith('bad', 'good')
     const handled: string[] = []
     await orderedConsumer(fake).run((message, context) => {
@@ -119,11 +116,11 @@ describe('a consumer in order', () => {
       context.delayLevel = -1
       if (message.body.toString() === 'bad') throw new Error('hopeless')
     })
-    await until('the good one', () => handled.length === 2)
+    await until('the valid message', () => handled.length === 2)
     expect(fake.bodies('%DLQ%G')).toEqual(['bad'])
   })
 
-  test('handles other queues while one pauses, though it has one handler', async () => {
+  test('handles other queues during a retry delay, even with concurrency 1', async () => {
     const fake = await clusterWith('bad')
     fake.createTopic('U', 1)
     for (let n = 0; n < 5; n++) fake.put('U', 0, `${n}`)
@@ -133,11 +130,11 @@ describe('a consumer in order', () => {
       handled.push(message.body.toString())
       if (message.body.toString() === 'bad') throw new Error('not now')
     })
-    await until('the others', () => handled.length === 6)
+    await until('the remaining messages', () => handled.length === 6)
     expect(handled.filter((body) => body !== 'bad')).toEqual(['0', '1', '2', '3', '4'])
   })
 
-  test('ends the message in hand when its offset is reset, and goes on where it was reset to', async () => {
+  test('finishes the in-flight message before continuing at a reset offset', async () => {
     const fake = await clusterWith('a', 'b', 'c')
     const handled: string[] = []
     const gate = deferred<void>()
@@ -150,19 +147,19 @@ describe('a consumer in order', () => {
       if (handled.length === 2) await gate.promise
       running -= 1
     })
-    await until('the second is in hand', () => handled.length === 2)
+    await until('the second message is in flight', () => handled.length === 2)
     const body = Buffer.from('{"offsetTable":{{"brokerName":"broker-a","queueId":0,"topic":"T"}:0}}')
     const header = { topic: 'T', group: 'G', timestamp: 0, isForce: true }
-    fake.tellClients(RequestCode.RESET_CONSUMER_CLIENT_OFFSET, header, body)
-    await until('the offset is stored', () => fake.committed('G', 'T', 0) === 0)
+    fake.notifyClients(RequestCode.RESET_CONSUMER_CLIENT_OFFSET, header, body)
+    await until('the offset is committed', () => fake.committed('G', 'T', 0) === 0)
     expect(handled).toEqual(['a', 'b'])
     gate.resolve()
-    await until('all of it again', () => handled.length === 5)
+    await until('all messages are redelivered', () => handled.length === 5)
     expect(handled).toEqual(['a', 'b', 'a', 'b', 'c'])
     expect(fake.locks.clientOf.get('G T 0')).toBe(consumer.clientId)
   })
 
-  test('only tells a handler that takes too long: its queue waits', async () => {
+  test('a handler timeout aborts the signal but keeps the queue blocked', async () => {
     const fake = await clusterWith('slow', 'next')
     const done = deferred<void>()
     const handled: string[] = []
@@ -175,11 +172,11 @@ describe('a consumer in order', () => {
     await until('the signal', () => signal?.aborted === true)
     expect(handled).toEqual(['slow'])
     done.resolve()
-    await until('the next', () => handled.length === 2)
+    await until('the next message', () => handled.length === 2)
     expect(fake.sentBack).toEqual([])
   })
 
-  test('gives one message at a time to a loop, too', async () => {
+  test('supports iteration', async () => {
     const fake = await clusterWith('a', 'b', 'c')
     const bodies: string[] = []
     for await (const message of orderedConsumer(fake)) if (bodies.push(message.body.toString()) === 3) break
@@ -187,10 +184,10 @@ describe('a consumer in order', () => {
   })
 })
 
-describe('a consumer in order that commits by itself', () => {
+describe('ordered consumption with manual commit', () => {
   const manual = { autoCommit: false, commitIntervalMs: 5 }
 
-  test('has consumed what was handled up to its last commit, and no more', async () => {
+  test('commits only up to the last context.commit()', async () => {
     const fake = await clusterWith('a', 'b', 'commit', 'd')
     const handled: string[] = []
     const consumer = orderedConsumer(fake, manual)
@@ -204,11 +201,11 @@ describe('a consumer in order that commits by itself', () => {
     expect(fake.committed('G', 'T', 0)).toBe(3)
     const next: string[] = []
     await orderedConsumer(fake, manual).run((message) => next.push(message.body.toString()))
-    await until('the rest', () => next.length === 1)
+    await until('the remaining message', () => next.length === 1)
     expect(next).toEqual(['d'])
   })
 
-  test('handles all since its last commit again when it rolls back, in order, and counts no failure', async () => {
+  test('rollback redelivers uncommitted messages in order without counting a failure', async () => {
     const fake = await clusterWith('a', 'b', 'c', 'd')
     const handled: string[] = []
     let isBroken = true
@@ -222,13 +219,13 @@ describe('a consumer in order that commits by itself', () => {
       context.rollback()
       throw new Error('the transaction was rolled back')
     })
-    await until('the last', () => handled.includes('d0'))
+    await until('the last message', () => handled.includes('d0'))
     expect(handled).toEqual(['a0', 'b0', 'c0', 'b0', 'c0', 'd0'])
-    await until('all is stored', () => fake.committed('G', 'T', 0) === 4)
+    await until('all messages are committed', () => fake.committed('G', 'T', 0) === 4)
     expect(fake.sentBack).toEqual([])
   })
 
-  test('does not commit where the handler fails, and handles only that message again', async () => {
+  test('ignores commit() if the handler throws, and retries only that message', async () => {
     const fake = await clusterWith('a', 'b')
     const handled: string[] = []
     let beforeLast: number | undefined
@@ -239,28 +236,28 @@ describe('a consumer in order that commits by itself', () => {
       if (context.deliveries === 0) throw new Error('not yet')
       beforeLast = fake.committed('G', 'T', 0)
     })
-    await until('both are stored', () => fake.committed('G', 'T', 0) === 2)
+    await until('both messages are committed', () => fake.committed('G', 'T', 0) === 2)
     expect([handled, beforeLast ?? 0]).toEqual([['a', 'b', 'b'], 0])
   })
 
-  test('says so when its limits are full of what it does not commit, and goes on when it does', async () => {
+  test('warns when the buffer is full of uncommitted messages, and resumes after a commit', async () => {
     const fake = await clusterWith('a', 'b', 'c', 'd')
     const warnings: string[] = []
     const log = { ...silentLog, warn: (_about: object, text: string) => void warnings.push(text) }
     const handled: string[] = []
     const consumer = orderedConsumer(fake, { ...manual, log, maxMessagesPerQueue: 2, pullBatch: 2 })
     await consumer.run((message) => handled.push(message.body.toString()))
-    await until('it is told', () => warnings.length > 0)
+    await until('the warning', () => warnings.length > 0)
     expect([handled, warnings]).toEqual([
       ['a', 'b'],
-      ['nothing more is pulled before the program commits: its limits are full'],
+      ['buffer is full of uncommitted messages; pulling is paused until commit() is called'],
     ])
     await consumer.commit()
     expect(fake.committed('G', 'T', 0)).toBe(2)
-    await until('the others', () => handled.length === 4)
+    await until('the remaining messages', () => handled.length === 4)
   })
 
-  test('commits what a loop went past', async () => {
+  test('commits the messages that an iterator has moved past', async () => {
     const fake = await clusterWith('a', 'b', 'c')
     const consumer = orderedConsumer(fake, manual)
     for await (const message of consumer) {
@@ -273,20 +270,20 @@ describe('a consumer in order that commits by itself', () => {
   })
 })
 
-describe('the lock of a queue', () => {
-  test('that another member has is waited for', async () => {
+describe('queue locks', () => {
+  test('waits for a lock held by another member', async () => {
     const fake = await clusterWith('a')
-    fake.locks.clientOf.set('G T 0', 'somebody else')
+    fake.locks.clientOf.set('G T 0', 'other-member')
     const handled: string[] = []
     const consumer = orderedConsumer(fake)
     await consumer.run((message) => handled.push(message.body.toString()))
-    await until('the retry topic is begun', () => consumer.assigned.length === 1)
+    await until('the retry topic is assigned', () => consumer.assigned.length === 1)
     expect(handled).toEqual([])
     fake.locks.clientOf.delete('G T 0')
     await until('the message', () => handled.length === 1)
   })
 
-  test('that is lost ends the handler, stores nothing, and the queue begins where the other member got to', async () => {
+  test('losing the lock aborts the handler, skips the commit and resumes at the other member’s offset', async () => {
     const fake = await clusterWith('a', 'b', 'c')
     const handled: string[] = []
     const reasons: unknown[] = []
@@ -297,18 +294,18 @@ describe('the lock of a queue', () => {
       await new Promise((resolve) => signal.addEventListener('abort', resolve, { once: true }))
       reasons.push(signal.reason)
     })
-    await until('the second', () => handled.length === 2)
-    fake.locks.clientOf.set('G T 0', 'somebody else')
-    await until('the handler is told', () => reasons.length === 1)
+    await until('the second message', () => handled.length === 2)
+    fake.locks.clientOf.set('G T 0', 'other-member')
+    await until('the handler is aborted', () => reasons.length === 1)
     expect(reasons).toMatchObject([{ code: 'CLIENT_QUEUE_LOST' }])
     expect(fake.committed('G', 'T', 0)).toBeUndefined()
     fake.offsets.set('G T 0', 2)
     fake.locks.clientOf.delete('G T 0')
-    await until('what the other member left', () => handled.length === 3)
+    await until('the remaining message', () => handled.length === 3)
     expect(handled).toEqual(['a', 'b', 'c'])
   })
 
-  test('goes to a member that joins once the handler is done and its offset is stored', async () => {
+  test('releases the lock to a new member only after the handler finishes and commits', async () => {
     const fake = await clusterWith()
     fake.createTopic('T', 2)
     for (let n = 0; n < 8; n++) fake.put('T', n % 2, `${n}`)
@@ -325,19 +322,19 @@ describe('the lock of a queue', () => {
     }
     const first = orderedConsumer(fake)
     await first.run(handler)
-    await until('both queues are in hand', () => running.size === 2)
+    await until('both queues have a message in flight', () => running.size === 2)
     const second = orderedConsumer(fake)
     await second.run(handler)
-    await until('one is given up', () => first.assigned.filter(({ topic }) => topic === 'T').length === 1)
+    await until('one queue is revoked', () => first.assigned.filter(({ topic }) => topic === 'T').length === 1)
     expect([...fake.locks.clientOf.values()].filter((client) => client === second.clientId).length).toBeLessThan(2)
     gate.resolve()
-    await until('the other begins', () => second.assigned.some(({ topic }) => topic === 'T'))
+    await until('the second member starts', () => second.assigned.some(({ topic }) => topic === 'T'))
     await until('all are handled', () => handled.length === 8)
     expect(handled.filter((body) => Number(body) % 2 === 0)).toEqual(['0', '2', '4', '6'])
     expect(handled.filter((body) => Number(body) % 2 === 1)).toEqual(['1', '3', '5', '7'])
   })
 
-  test('is renewed while a consumer that closes waits for its handler', async () => {
+  test('keeps renewing while close waits for a handler', async () => {
     const fake = await clusterWith('slow')
     const done = deferred<void>()
     const handled: string[] = []
@@ -346,7 +343,7 @@ describe('the lock of a queue', () => {
       handled.push(message.body.toString())
       return done.promise
     })
-    await until('the message is in hand', () => handled.length === 1)
+    await until('the message is in flight', () => handled.length === 1)
     const closing = consumer.close()
     const renewals = (): number => fake.requests.filter((code) => code === RequestCode.LOCK_BATCH_MQ).length
     const before = renewals()
@@ -356,7 +353,7 @@ describe('the lock of a queue', () => {
     expect([fake.locks.clientOf.size, fake.committed('G', 'T', 0)]).toEqual([0, 1])
   })
 
-  test('is free when the consumer is closed', async () => {
+  test('releases locks on close', async () => {
     const fake = await clusterWith('a')
     const consumer = orderedConsumer(fake)
     await consumer.run(() => undefined)
@@ -365,7 +362,7 @@ describe('the lock of a queue', () => {
     expect(fake.locks.clientOf.size).toBe(0)
   })
 
-  test('is not asked for by consumers that keep no order, nor in broadcast', async () => {
+  test('does not lock without ordered', async () => {
     const fake = await clusterWith('a')
     const handled: string[] = []
     await orderedConsumer(fake, { ordered: false }).run((message) => handled.push(message.body.toString()))

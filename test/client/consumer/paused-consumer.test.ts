@@ -12,27 +12,27 @@ async function withMessages(count: number, ordered: boolean) {
   return { fake, consumer: opened(new PushConsumer(options).subscribe('T')) }
 }
 
-test.each([true, false])('a paused consumer hands out nothing until it is resumed (in order: %s)', async (ordered) => {
+test.each([true, false])('delivers nothing while paused (ordered: %s)', async (ordered) => {
   const { fake, consumer } = await withMessages(12, ordered)
   const handled: string[] = []
   await consumer.run(({ body }) => {
     if (handled.push(body.toString()) === 1) consumer.pause()
   })
-  await until('the first', () => handled.length === 1)
-  await until('its queues', () => consumer.assigned.length === 5)
+  await until('the first message', () => handled.length === 1)
+  await until('queues are assigned', () => consumer.assigned.length === 5)
   fake.put('T', 0, 'late')
   for (let turns = 0; turns < 50; turns++) await turn()
   expect(handled).toHaveLength(1)
   consumer.resume()
-  await until('the others', () => handled.length === 13)
+  await until('the remaining messages', () => handled.length === 13)
 })
 
-test('a consumer that is paused before it starts gives a loop its first message when it is resumed', async () => {
+test('a consumer paused before starting yields its first message after resume', async () => {
   const { consumer } = await withMessages(1, false)
   consumer.pause()
   const loop = consumer[Symbol.asyncIterator]()
   const next = loop.next().then(({ value }) => value?.body.toString())
-  await until('its queues', () => consumer.assigned.length === 5)
+  await until('queues are assigned', () => consumer.assigned.length === 5)
   for (let turns = 0; turns < 50; turns++) await turn()
   let isGiven = false
   void next.then(() => (isGiven = true))

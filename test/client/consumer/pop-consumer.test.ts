@@ -7,7 +7,7 @@ import { FakeCluster } from '../../support/fake-broker.ts'
 import { opened } from '../../support/open.ts'
 import { until } from '../../support/until.ts'
 
-/** A cluster that a consumer is connected to; it gives nothing to pops. */
+/** Connects a POP consumer to a fake cluster that does not implement POP. */
 async function connected(handle: (body: string, context: MessageContext) => unknown) {
   const fake = opened(await FakeCluster.start())
   fake.createTopic('T')
@@ -22,7 +22,7 @@ async function connected(handle: (body: string, context: MessageContext) => unkn
   return { ask, record: fake.topics.get('T')?.queues[0]?.[0] }
 }
 
-test('a pop consumer tells how it is when a broker asks (307)', async () => {
+test('responds to GET_CONSUMER_RUNNING_INFO', async () => {
   const { ask } = await connected(() => undefined)
   const info = await ask(RequestCode.GET_CONSUMER_RUNNING_INFO)
   expect(info?.code).toBe(0)
@@ -30,7 +30,7 @@ test('a pop consumer tells how it is when a broker asks (307)', async () => {
   expect(info?.body.toString()).toContain('"subString":"a || b"')
 })
 
-test('a pop consumer handles a message that a broker hands it, and says how that went (309)', async () => {
+test('handles CONSUME_MESSAGE_DIRECTLY and reports the result', async () => {
   const handled: string[] = []
   const { ask, record } = await connected(async (body, context) => {
     handled.push(body)
@@ -47,37 +47,37 @@ test('a pop consumer handles a message that a broker hands it, and says how that
   expect(handled).toEqual(['x', 'x'])
 })
 
-test('a pop consumer comes back ever later where so many wait that it may not, and the broker says so at once', async () => {
+test('backs off exponentially on POLLING_FULL', async () => {
   const fake = opened(await FakeCluster.start())
   fake.createTopic('T')
-  const askedMs: number[] = []
+  const requestedAtMs: number[] = []
   fake.fault = ({ code, fields }) => {
     if (code !== RequestCode.POP_MESSAGE || fields.get('topic') !== 'T') return undefined
-    askedMs.push(systemClock.monotonicMs())
+    requestedAtMs.push(systemClock.monotonicMs())
     return { code: ResponseCode.POLLING_FULL }
   }
   const consumer = opened(new PopConsumer({ namesrv: fake.namesrv, group: 'G', closeTimeoutMs: 100 }))
   await consumer.subscribe('T').run(() => undefined)
-  const [first = 0, , third = 0] = await until('three pops', () => askedMs.length >= 3 && askedMs)
+  const [first = 0, , third = 0] = await until('three pops', () => requestedAtMs.length >= 3 && requestedAtMs)
   expect(third - first).toBeGreaterThan(500)
 })
 
-test('a pop consumer whose pops are not held comes back some times a second, not as often as it can', async () => {
+test('rate-limits empty pops when pollMs is 0', async () => {
   const fake = opened(await FakeCluster.start())
   fake.createTopic('T')
-  const askedMs: number[] = []
+  const requestedAtMs: number[] = []
   fake.fault = ({ code, fields }) => {
     if (code !== RequestCode.POP_MESSAGE || fields.get('topic') !== 'T') return undefined
-    askedMs.push(systemClock.monotonicMs())
+    requestedAtMs.push(systemClock.monotonicMs())
     return { code: ResponseCode.PULL_NOT_FOUND }
   }
   const consumer = opened(new PopConsumer({ namesrv: fake.namesrv, group: 'G', pollMs: 0, closeTimeoutMs: 100 }))
   await consumer.subscribe('T').run(() => undefined)
-  const [first = 0, , , fourth = 0] = await until('four pops', () => askedMs.length >= 4 && askedMs)
+  const [first = 0, , , fourth = 0] = await until('four pops', () => requestedAtMs.length >= 4 && requestedAtMs)
   expect(fourth - first).toBeGreaterThan(200)
 })
 
-test('a message whose handler asked for more time and is done at once is acknowledged by the receipt of that time', async () => {
+test('acknowledges with the new receipt after a pending extend()', async () => {
   const fake = opened(await FakeCluster.start())
   fake.createTopic('T')
   fake.put('T', 0, 'x')

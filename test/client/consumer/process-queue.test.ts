@@ -7,9 +7,9 @@ interface Message {
   readonly bytes: number
 }
 
-/** The same thing without any cleverness: every message ever seen, with its state. */
+/** Reference model: keeps every message with its state. */
 class NaiveQueue {
-  readonly messages: { queueOffset: number; bytes: number; state: 'waiting' | 'inHand' | 'settled' }[] = []
+  readonly messages: { queueOffset: number; bytes: number; state: 'waiting' | 'inFlight' | 'settled' }[] = []
   pulledTo: number
   constructor(start: number) {
     this.pulledTo = start
@@ -29,18 +29,18 @@ class NaiveQueue {
 const step = fc.oneof(
   fc.record({ kind: fc.constant('arrive' as const), gaps: fc.array(fc.nat(3), { maxLength: 40 }), tail: fc.nat(3) }),
   fc.record({ kind: fc.constant('take' as const), times: fc.integer({ min: 1, max: 30 }) }),
-  fc.record({ kind: fc.constant('settle' as const), which: fc.nat() }),
+  fc.record({ kind: fc.constant('settle' as const), index: fc.nat() }),
   fc.record({ kind: fc.constant('settleAll' as const) }),
-  fc.record({ kind: fc.constant('release' as const), which: fc.nat() }),
+  fc.record({ kind: fc.constant('release' as const), index: fc.nat() }),
 )
 
 describe('ProcessQueue', () => {
   test.prop([fc.nat(1_000), fc.array(step, { maxLength: 60 })], { numRuns: 300 })(
-    'agrees with a naive model in what it hands out, holds and commits',
+    'matches the reference model',
     (start, steps) => {
       const queue = new ProcessQueue<Message>(start, { maxMessages: 20, maxBytes: 1_000, maxSpan: 60 })
       const model = new NaiveQueue(start)
-      const hand: { place: number; message: Message }[] = []
+      const inFlight: { slot: number; message: Message }[] = []
       let committed = start
       for (const action of steps) {
         if (action.kind === 'arrive') {
@@ -51,7 +51,7 @@ describe('ProcessQueue', () => {
             messages.push({ queueOffset: offset, bytes: 10 + gap })
             offset += 1
           }
-          queue.arrived(messages, offset + action.tail)
+          queue.append(messages, offset + action.tail)
           for (const message of messages) model.messages.push({ ...message, state: 'waiting' })
           model.pulledTo = offset + action.tail
         } else if (action.kind === 'take') {
@@ -60,20 +60,20 @@ describe('ProcessQueue', () => {
             const expected = model.messages.find((message) => message.state === 'waiting')
             expect(taken?.message.queueOffset).toBe(expected?.queueOffset)
             if (taken === undefined || expected === undefined) break
-            expected.state = 'inHand'
-            hand.push(taken)
+            expected.state = 'inFlight'
+            inFlight.push(taken)
           }
         } else {
-          const times = action.kind === 'settleAll' ? hand.length : 1
+          const times = action.kind === 'settleAll' ? inFlight.length : 1
           for (let n = 0; n < times; n++) {
-            const at = action.kind === 'settleAll' ? 0 : action.which % (hand.length || 1)
-            const [taken] = hand.splice(at, 1)
+            const at = action.kind === 'settleAll' ? 0 : action.index % (inFlight.length || 1)
+            const [taken] = inFlight.splice(at, 1)
             if (taken === undefined) break
             const row = model.messages.find((message) => message.queueOffset === taken.message.queueOffset)
             if (row === undefined) throw new Error('not in the model')
             row.state = action.kind === 'release' ? 'waiting' : 'settled'
-            if (action.kind === 'release') queue.release(taken.place)
-            else queue.settle(taken.place)
+            if (action.kind === 'release') queue.release(taken.slot)
+            else queue.settle(taken.slot)
           }
         }
         const open = model.open
@@ -82,7 +82,7 @@ describe('ProcessQueue', () => {
         expect(queue.bytes).toBe(open.reduce((sum, message) => sum + message.bytes, 0))
         expect(queue.commitOffset).toBe(model.commitOffset)
         expect(queue.commitOffset).toBeGreaterThanOrEqual(committed)
-        expect(queue.hasRoom).toBe(open.length < 20 && queue.bytes < 1_000 && model.span < 60)
+        expect(queue.hasCapacity).toBe(open.length < 20 && queue.bytes < 1_000 && model.span < 60)
         expect(queue.span?.first).toBe(open[0]?.queueOffset)
         expect(queue.span?.last).toBe(open.at(-1)?.queueOffset)
         committed = queue.commitOffset
@@ -90,53 +90,59 @@ describe('ProcessQueue', () => {
     },
   )
 
-  test('does not commit past a message that is still in hand', () => {
+  test('does not commit past an in-flight message', () => {
     const queue = new ProcessQueue<Message>(5, { maxMessages: 10, maxBytes: 100, maxSpan: 60 })
-    queue.arrived(
+    queue.append(
       [5, 6, 7].map((queueOffset) => ({ queueOffset, bytes: 1 })),
       8,
     )
     const first = queue.take()
     const second = queue.take()
     if (first === undefined || second === undefined) throw new Error('nothing to take')
-    queue.settle(second.place)
+    queue.settle(second.slot)
     expect(queue.commitOffset).toBe(5)
-    queue.settle(first.place)
+    queue.settle(first.slot)
     expect(queue.commitOffset).toBe(7)
   })
 
   test('commits past messages that the broker filtered out', () => {
     const queue = new ProcessQueue<Message>(0, { maxMessages: 10, maxBytes: 100, maxSpan: 60 })
-    queue.arrived([], 500)
+    queue.append([], 500)
     expect(queue.commitOffset).toBe(500)
   })
 
-  test('settles what was kept all at once, or hands it out again in order', () => {
+  test('settles retained messages together, or redelivers them in order', () => {
     const queue = new ProcessQueue<Message>(0, { maxMessages: 3, maxBytes: 100, maxSpan: 60 })
-    queue.arrived(
+    queue.append(
       [0, 1, 2].map((queueOffset) => ({ queueOffset, bytes: 1 })),
       3,
     )
     const keepNext = (): number | undefined => {
       const taken = queue.take()
-      if (taken !== undefined) queue.keep(taken.place)
+      if (taken !== undefined) queue.retain(taken.slot)
       return taken?.message.queueOffset
     }
-    expect([keepNext(), keepNext(), queue.commitOffset, queue.size, queue.isFullOfKept]).toEqual([0, 1, 0, 3, false])
-    queue.releaseKept()
+    expect([keepNext(), keepNext(), queue.commitOffset, queue.size, queue.isFullOfRetained]).toEqual([
+      0,
+      1,
+      0,
+      3,
+      false,
+    ])
+    queue.releaseRetained()
     expect([keepNext(), queue.commitOffset]).toEqual([0, 0])
-    queue.settleKept()
+    queue.settleRetained()
     expect([queue.commitOffset, keepNext(), keepNext(), keepNext()]).toEqual([1, 1, 2, undefined])
-    expect([queue.size, queue.hasRoom, queue.isFullOfKept]).toEqual([2, true, false])
-    queue.arrived([{ queueOffset: 3, bytes: 1 }], 4)
-    expect([keepNext(), queue.isFullOfKept]).toEqual([3, true])
-    queue.settleKept()
+    expect([queue.size, queue.hasCapacity, queue.isFullOfRetained]).toEqual([2, true, false])
+    queue.append([{ queueOffset: 3, bytes: 1 }], 4)
+    expect([keepNext(), queue.isFullOfRetained]).toEqual([3, true])
+    queue.settleRetained()
     expect([queue.commitOffset, queue.size, queue.bytes]).toEqual([4, 0, 0])
   })
 
-  test('settling twice is our bug and is caught', () => {
+  test('asserts on a double settle', () => {
     const queue = new ProcessQueue<Message>(0, { maxMessages: 10, maxBytes: 100, maxSpan: 60 })
-    queue.arrived(
+    queue.append(
       [
         { queueOffset: 0, bytes: 1 },
         { queueOffset: 1, bytes: 1 },
@@ -145,7 +151,7 @@ describe('ProcessQueue', () => {
     )
     const taken = queue.take()
     if (taken === undefined) throw new Error('nothing to take')
-    queue.settle(taken.place)
-    expect(() => queue.settle(taken.place)).toThrow('settled twice')
+    queue.settle(taken.slot)
+    expect(() => queue.settle(taken.slot)).toThrow('settled twice')
   })
 })

@@ -11,7 +11,7 @@ import { opened } from '../../support/open.ts'
 const queue: MessageQueue = { topic: 'T', brokerName: 'broker-a', queueId: 0 }
 const second: MessageQueue = { ...queue, queueId: 1 }
 
-/** A topic with two queues, and messages 0, 1, … in the first. */
+/** A topic with two queues; the first holds messages 0, 1, and so on. */
 async function clusterWith(count: number): Promise<FakeCluster> {
   const fake = opened(await FakeCluster.start())
   fake.createTopic('T', 2)
@@ -26,8 +26,8 @@ function pullConsumer(fake: FakeCluster, options: Partial<PullConsumerOptions> =
 
 const bodies = (messages: readonly ReceivedMessage[]): string[] => messages.map(({ body }) => body.toString())
 
-describe('a poll', () => {
-  test('gives what is there, and then waits for more', async () => {
+describe('poll', () => {
+  test('returns buffered messages, then waits for more', async () => {
     const fake = await clusterWith(3)
     const consumer = pullConsumer(fake).subscribe('T')
     expect(bodies(await consumer.poll())).toEqual(['0', '1', '2'])
@@ -36,7 +36,7 @@ describe('a poll', () => {
     expect(bodies(await next)).toEqual(['new'])
   })
 
-  test('gives no more than was asked for, and nothing when nothing comes in time', async () => {
+  test('honors maxMessages and timeoutMs', async () => {
     const consumer = pullConsumer(await clusterWith(5)).subscribe('T')
     expect(bodies(await consumer.poll({ maxMessages: 2 }))).toEqual(['0', '1'])
     expect(bodies(await consumer.poll())).toEqual(['2', '3', '4'])
@@ -44,17 +44,17 @@ describe('a poll', () => {
     expect(await consumer.poll({ timeoutMs: 0 })).toEqual([])
   })
 
-  test('gives by the filter only', async () => {
+  test('applies the tag filter', async () => {
     const fake = await clusterWith(0)
     for (const tag of ['a', 'b', 'a']) fake.put('T', 0, tag, `TAGS\u0001${tag}\u0002`)
     expect(bodies(await pullConsumer(fake).subscribe('T', 'b').poll())).toEqual(['b'])
   })
 
-  test('ends with CLIENT_ABORTED when its signal fires, and with nothing when the consumer is closed', async () => {
+  test('rejects on abort and returns no messages on close', async () => {
     const consumer = pullConsumer(await clusterWith(0)).subscribe('T')
     const controller = new AbortController()
     const aborted = consumer.poll({ signal: controller.signal })
-    await until('the consumer has queues', () => consumer.assigned.length === 2)
+    await until('queues are assigned', () => consumer.assigned.length === 2)
     controller.abort()
     await expect(aborted).rejects.toMatchObject({ code: 'CLIENT_ABORTED' })
     const closed = consumer.poll()
@@ -63,53 +63,57 @@ describe('a poll', () => {
     await expect(consumer.poll()).rejects.toMatchObject({ code: 'CLIENT_CLOSED' })
   })
 
-  test('is refused beside another one, without a topic, and with impossible limits, each in one line', async () => {
+  test('rejects a concurrent poll, a missing subscription and invalid limits', async () => {
     const fake = await clusterWith(0)
     await expect(pullConsumer(fake).poll()).rejects.toMatchObject({
       code: 'CLIENT_STATE',
-      message: 'nothing is subscribed to or assigned',
+      message: 'the consumer has no subscriptions; call subscribe() or assign() first',
     })
     const consumer = pullConsumer(fake).subscribe('T')
     const first = consumer.poll({ timeoutMs: 50 })
     await expect(consumer.poll()).rejects.toMatchObject({
       code: 'CLIENT_STATE',
-      message: 'a poll is under way already',
+      message: 'another poll is in progress',
     })
     await first
-    await expect(consumer.poll({ timeoutMs: -1 })).rejects.toThrow('timeoutMs: -1 is not an integer in 0–3600000')
-    await expect(consumer.poll({ maxMessages: 0 })).rejects.toThrow('maxMessages: 0 is not an integer in 1–65536')
-    expect(() => pullConsumer(fake, { pollBatch: 0 })).toThrow('pollBatch: 0 is not an integer in 1–65536')
+    await expect(consumer.poll({ timeoutMs: -1 })).rejects.toThrow(
+      'timeoutMs must be an integer from 0 to 3600000, got -1',
+    )
+    await expect(consumer.poll({ maxMessages: 0 })).rejects.toThrow(
+      'maxMessages must be an integer from 1 to 65536, got 0',
+    )
+    expect(() => pullConsumer(fake, { pollBatch: 0 })).toThrow('pollBatch must be an integer from 1 to 65536, got 0')
   })
 
-  test('holds no more of a queue than the limit', async () => {
+  test('buffers at most maxMessagesPerQueue', async () => {
     const fake = await clusterWith(100)
     const consumer = pullConsumer(fake, { maxMessagesPerQueue: 10, pullBatch: 5 }).subscribe('T')
     await consumer.start()
     const pulls = (): number => fake.requests.filter((code) => code === RequestCode.PULL_MESSAGE).length
-    await until('two pulls of the one and one of the other', () => pulls() === 3)
-    // The answer to the last of them is on its way within this process.
+    await until('two pulls from the first queue and one from the second', () => pulls() === 3)
+    // Wait for the last response to arrive.
     for (let turn = 0; turn < 50; turn++) await new Promise((resolve) => setImmediate(resolve))
     expect(await consumer.poll({ maxMessages: 100 })).toHaveLength(10)
     expect(bodies(await consumer.poll({ maxMessages: 1 }))).toEqual(['10'])
   })
 })
 
-test('a poll finds no more bytes of a queue than the limit, and one message at least', async () => {
+test('stops buffering at maxBytesPerQueue, but always buffers one message', async () => {
   const fake = await clusterWith(0)
   for (let n = 0; n < 6; n++) fake.put('T', 0, `${n}`.repeat(2_000))
   const consumer = pullConsumer(fake, { maxBytesPerQueue: 5_000, pullBatch: 1 }).subscribe('T')
   await consumer.start()
   const pulls = (): number => fake.requests.filter((code) => code === RequestCode.PULL_MESSAGE).length
-  await until('three pulls of the one and one of the other', () => pulls() === 4)
-  // The answer to the last of them is on its way within this process.
+  await until('three pulls from the first queue and one from the second', () => pulls() === 4)
+  // Wait for the last response to arrive.
   for (let turn = 0; turn < 50; turn++) await new Promise((resolve) => setImmediate(resolve))
   expect(await consumer.poll({ maxMessages: 100 })).toHaveLength(3)
   const tight = pullConsumer(fake, { group: 'H', maxBytesPerQueue: 1, pullBatch: 1 }).subscribe('T')
   expect(await tight.poll({ maxMessages: 100 })).toHaveLength(1)
 })
 
-describe('what was polled', () => {
-  test('counts as consumed with the next poll, and is committed at close', async () => {
+describe('polled messages', () => {
+  test('are consumed at the next poll and committed on close', async () => {
     const fake = await clusterWith(4)
     const consumer = pullConsumer(fake).subscribe('T')
     await consumer.poll({ maxMessages: 2 })
@@ -124,7 +128,7 @@ describe('what was polled', () => {
     expect(fake.unregistered).toEqual([consumer.clientId])
   })
 
-  test('is committed by the program alone when it wants that', async () => {
+  test('are committed only explicitly without autoCommit', async () => {
     const fake = await clusterWith(4)
     const consumer = pullConsumer(fake, { autoCommit: false, commitIntervalMs: 5 }).subscribe('T')
     await consumer.poll({ maxMessages: 2 })
@@ -135,7 +139,7 @@ describe('what was polled', () => {
     expect(fake.committed('G', 'T', 0)).toBe(2)
   })
 
-  test('is given again by an iteration that was left, and not by one that asked for the next', async () => {
+  test('are redelivered if the loop exits while processing them', async () => {
     const consumer = pullConsumer(await clusterWith(3)).subscribe('T')
     const seen: string[] = []
     for await (const message of consumer) if (seen.push(message.body.toString()) === 2) break
@@ -144,8 +148,8 @@ describe('what was polled', () => {
   })
 })
 
-describe('a queue', () => {
-  test('goes on where it is sought: an offset, a time, the beginning, the end', async () => {
+describe('seek and pause', () => {
+  test('seeks to an offset, a time, the beginning and the end', async () => {
     const fake = await clusterWith(5)
     const consumer = pullConsumer(fake).subscribe('T')
     await consumer.poll()
@@ -163,7 +167,7 @@ describe('a queue', () => {
     expect(await consumer.committed(queue)).toBe(5)
   })
 
-  test('that is not held yet begins where it is sought, whatever the group committed', async () => {
+  test('a seek before assignment overrides the committed offset', async () => {
     const fake = await clusterWith(5)
     fake.offsets.set('G T 0', 1)
     const consumer = pullConsumer(fake).assign([queue])
@@ -171,16 +175,16 @@ describe('a queue', () => {
     expect(bodies(await consumer.poll())).toEqual(['4'])
   })
 
-  test('cannot be sought outside its messages, nor at a time that is none', async () => {
+  test('rejects an out-of-range offset and an invalid date', async () => {
     const consumer = pullConsumer(await clusterWith(5)).assign([queue])
     await expect(consumer.seek(queue, 6)).rejects.toMatchObject({
       code: 'CLIENT_OPTION',
-      message: 'queueOffset in T@broker-a@0: 6 is not an integer in 0–5',
+      message: 'queueOffset in T@broker-a@0 must be an integer from 0 to 5, got 6',
     })
-    await expect(consumer.seekToTime(queue, new Date('x'))).rejects.toThrow('time: the date is no date')
+    await expect(consumer.seekToTime(queue, new Date('x'))).rejects.toThrow('time must be a valid Date')
   })
 
-  test('gives nothing while it is paused, and goes on where it was', async () => {
+  test('a paused queue delivers nothing and keeps its position', async () => {
     const fake = await clusterWith(3)
     fake.put('T', 1, 'other')
     const consumer = pullConsumer(fake).assign([queue, second])
@@ -194,7 +198,7 @@ describe('a queue', () => {
 })
 
 describe('assignment', () => {
-  test('takes the queues that are named, and others later without losing a place', async () => {
+  test('adding queues keeps the positions of existing ones', async () => {
     const fake = await clusterWith(3)
     fake.put('T', 1, 'other')
     const consumer = pullConsumer(fake)
@@ -207,22 +211,22 @@ describe('assignment', () => {
     expect(bodies(await consumer.poll())).toEqual(['other'])
   })
 
-  test('and subscription exclude each other', async () => {
+  test('assign and subscribe are mutually exclusive', async () => {
     const fake = await clusterWith(0)
-    expect(() => pullConsumer(fake).subscribe('T').assign([queue])).toThrow('this consumer’s queues are shared out')
-    expect(() => pullConsumer(fake).assign([queue]).subscribe('T')).toThrow('this consumer’s queues are assigned')
+    expect(() => pullConsumer(fake).subscribe('T').assign([queue])).toThrow('cannot call assign() after subscribe()')
+    expect(() => pullConsumer(fake).assign([queue]).subscribe('T')).toThrow('cannot call subscribe() after assign()')
   })
 
-  test('by subscription shares the queues with the group', async () => {
+  test('subscribe divides the queues among the group', async () => {
     const fake = await clusterWith(0)
     const members = [pullConsumer(fake), pullConsumer(fake)]
     for (const member of members) await member.subscribe('T').start()
-    await until('each has one', () => members.every((member) => member.assigned.length === 1))
+    await until('each member has one queue', () => members.every((member) => member.assigned.length === 1))
     for (let n = 0; n < 10; n++) fake.put('T', n % 2, `${n}`)
     for (const member of members) {
-      const got: ReceivedMessage[] = []
-      while (got.length < 5) got.push(...(await member.poll()))
-      expect(new Set(got.map(({ queueId }) => queueId)).size).toBe(1)
+      const received: ReceivedMessage[] = []
+      while (received.length < 5) received.push(...(await member.poll()))
+      expect(new Set(received.map(({ queueId }) => queueId)).size).toBe(1)
     }
   })
 })

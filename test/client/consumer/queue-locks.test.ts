@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { QueueLocks } from '../../../src/client/consumer/queue-locks.ts'
-import type { Request } from '../../../src/client/core/broker-api.ts'
+import type { Request } from '../../../src/client/core/broker-client.ts'
 import { clientErrors } from '../../../src/client/core/errors.ts'
 import type { MessageQueue } from '../../../src/client/core/message-queue.ts'
 import { resolveClientOptions } from '../../../src/client/core/options.ts'
@@ -13,16 +13,16 @@ import { ManualClock } from '../../support/manual-clock.ts'
 const queue: MessageQueue = { topic: 'T', brokerName: 'a', queueId: 0 }
 const other: MessageQueue = { topic: 'T', brokerName: 'a', queueId: 1 }
 
-/** Locks at a broker that answers as `broker` says at the moment. */
+/** Locks backed by a stub whose behavior is controlled through `broker`. */
 function locksAt(clock: ManualClock) {
-  const broker = { isAway: false, granted: [queue, other] as readonly MessageQueue[], unlocked: [] as MessageQueue[] }
+  const broker = { isDown: false, granted: [queue, other] as readonly MessageQueue[], unlocked: [] as MessageQueue[] }
   const lost: MessageQueue[] = []
   const regained: MessageQueue[] = []
   const invoke = async (_address: string, { code, body }: Request): Promise<RemotingCommand> => {
-    if (broker.isAway) throw clientErrors.create('CLIENT_TIMEOUT', 'away')
+    if (broker.isDown) throw clientErrors.create('CLIENT_TIMEOUT', 'away')
     const { mqSet } = LockBatchRequestBody.decode(body ?? Buffer.alloc(0))
     if (code === RequestCode.UNLOCK_BATCH_MQ) broker.unlocked.push(...mqSet)
-    const lockOKMQSet = broker.granted.filter(({ queueId }) => mqSet.some((asked) => asked.queueId === queueId))
+    const lockOKMQSet = broker.granted.filter(({ queueId }) => mqSet.some((requested) => requested.queueId === queueId))
     return answerWith(LockBatchResponseBody.encode({ lockOKMQSet: [...lockOKMQSet] }))
   }
   const locks = new QueueLocks({
@@ -41,11 +41,11 @@ function locksAt(clock: ManualClock) {
   return { locks, broker, lost, regained }
 }
 
-test('a lock is believed in for 30 s from when it was asked for, and longer when it is renewed', async () => {
+test('a lock is valid for 30 s from its last successful request', async () => {
   const clock = new ManualClock()
   const { locks } = locksAt(clock)
   expect(locks.isHeld(queue)).toBe(false)
-  expect(await locks.take(queue)).toBe(true)
+  expect(await locks.acquire(queue)).toBe(true)
   clock.advance(20_000)
   await locks.renew()
   clock.advance(29_999)
@@ -54,67 +54,67 @@ test('a lock is believed in for 30 s from when it was asked for, and longer when
   expect(locks.isHeld(queue)).toBe(false)
 })
 
-test('a queue that another member has is not taken', async () => {
+test('does not acquire a lock held by another member', async () => {
   const { locks, broker } = locksAt(new ManualClock())
   broker.granted = [other]
-  expect(await locks.take(queue)).toBe(false)
+  expect(await locks.acquire(queue)).toBe(false)
   expect(locks.isHeld(queue)).toBe(false)
 })
 
-test('a lock that lapsed while the broker was away is held again when the broker says so, and its owner is told', async () => {
+test('regains a locally expired lock that is renewed within the lease', async () => {
   const clock = new ManualClock()
   const { locks, broker, lost, regained } = locksAt(clock)
-  await locks.take(queue)
-  broker.isAway = true
+  await locks.acquire(queue)
+  broker.isDown = true
   clock.advance(40_000)
   await locks.renew()
   expect(locks.isHeld(queue)).toBe(false)
-  broker.isAway = false
+  broker.isDown = false
   await locks.renew()
   expect([locks.isHeld(queue), lost, regained]).toEqual([true, [], [queue]])
 })
 
-test('a lock that was over at the broker is lost though the broker grants it: somebody may have had it meanwhile', async () => {
+test('treats a lock as lost after the lease expires, even if the broker grants it again', async () => {
   const clock = new ManualClock()
   const { locks, broker, lost } = locksAt(clock)
-  await locks.take(queue)
+  await locks.acquire(queue)
   clock.advance(60_000)
   await locks.renew()
   expect([locks.isHeld(queue), lost, broker.unlocked]).toEqual([false, [queue], [queue]])
 })
 
-test('a lock is over for a machine that was suspended, though its monotonic clock stood: somebody may have had it', async () => {
+test('detects expiry by wall clock after a machine suspend', async () => {
   const clock = new ManualClock()
   const { locks, lost } = locksAt(clock)
-  await locks.take(queue)
+  await locks.acquire(queue)
   clock.jumpWall(3_600_000)
   expect(locks.isHeld(queue)).toBe(false)
   await locks.renew()
   expect([locks.isHeld(queue), lost]).toEqual([false, [queue]])
 })
 
-test('a lock that a renewal does not bring back is lost at once, and only that one', async () => {
+test('loses only the lock that a renewal omits', async () => {
   const { locks, broker, lost } = locksAt(new ManualClock())
-  await locks.take(queue)
-  await locks.take(other)
+  await locks.acquire(queue)
+  await locks.acquire(other)
   broker.granted = [other]
   await locks.renew()
   expect([locks.isHeld(queue), locks.isHeld(other), lost]).toEqual([false, true, [queue]])
 })
 
-test('a lock whose answer comes while all are given back is given back, too', async () => {
+test('releasing all locks includes one still being acquired', async () => {
   const { locks, broker } = locksAt(new ManualClock())
-  const taking = locks.take(queue)
-  await locks.freeAll()
+  const taking = locks.acquire(queue)
+  await locks.releaseAll()
   expect([await taking, locks.isHeld(queue), broker.unlocked]).toEqual([true, false, [queue]])
 })
 
-test('a lock that is given back is not held any more, and the broker is told', async () => {
+test('releasing a lock unlocks it on the broker', async () => {
   const { locks, broker } = locksAt(new ManualClock())
-  await locks.take(queue)
-  await locks.take(other)
-  await locks.free([queue, { ...queue, queueId: 7 }])
+  await locks.acquire(queue)
+  await locks.acquire(other)
+  await locks.release([queue, { ...queue, queueId: 7 }])
   expect([locks.isHeld(queue), locks.isHeld(other), broker.unlocked]).toEqual([false, true, [queue]])
-  await locks.freeAll()
+  await locks.releaseAll()
   expect(broker.unlocked).toEqual([queue, other])
 })

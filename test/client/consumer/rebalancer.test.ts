@@ -4,13 +4,13 @@ import { systemClock } from '../../../src/lib/clock.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 
-test('a topic whose queues take their time to be given up keeps no other topic waiting', async () => {
+test('a slow assignment of one topic does not block other topics', async () => {
   const assigned: string[] = []
   const all = deferred<void>()
   const rebalancer = new Rebalancer({
     clock: systemClock,
     log: silentLog,
-    held: {
+    assigned: {
       async assign(topic) {
         assigned.push(topic)
         if (assigned.length === 3) all.resolve()
@@ -19,7 +19,7 @@ test('a topic whose queues take their time to be given up keeps no other topic w
       keepTopics: () => Promise.resolve(),
     },
     topics: () => ['T', 'U', 'V'],
-    share: () => Promise.resolve({ queues: [], isShared: false }),
+    allocate: () => Promise.resolve({ queues: [], isShared: false }),
   })
   rebalancer.open()
   await all.promise

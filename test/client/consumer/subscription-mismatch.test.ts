@@ -5,7 +5,7 @@ import { opened } from '../../support/open.ts'
 import { RecordedLog } from '../../support/recorded-log.ts'
 import { until } from '../../support/until.ts'
 
-test('members of a group that subscribe to different topics hear of it, and those that subscribe to the same do not', {
+test('warns only members that subscribe to different topics', {
   timeout: 60_000,
 }, async () => {
   const { namesrv } = opened(await startCluster({ nodes: 1 }))
@@ -19,17 +19,17 @@ test('members of a group that subscribe to different topics hear of it, and thos
     await consumer.run(() => undefined)
     return log
   }
-  const alike = [await join('office', 'Orders', 'Bills'), await join('office', 'Bills', 'Orders')]
-  const apart = [await join('shop', 'Orders'), await join('shop', 'Bills')]
-  await until('warnings', () => apart.every(({ warnings }) => warnings.length > 0))
-  for (const { warnings } of apart) {
+  const matching = [await join('office', 'Orders', 'Bills'), await join('office', 'Bills', 'Orders')]
+  const mismatched = [await join('shop', 'Orders'), await join('shop', 'Bills')]
+  await until('warnings', () => mismatched.every(({ warnings }) => warnings.length > 0))
+  for (const { warnings } of mismatched) {
     const fields = { group: 'shop', topics: expect.arrayContaining(['Orders', 'Bills']) }
-    expect(warnings).toEqual([{ message: expect.stringContaining('reaches no other'), fields }])
+    expect(warnings).toEqual([{ message: expect.stringContaining('different subscriptions'), fields }])
   }
-  expect(alike.flatMap(({ texts }) => texts)).toEqual([])
+  expect(matching.flatMap(({ texts }) => texts)).toEqual([])
 })
 
-test('members of a group that filter a topic differently hear of it, however each writes what all want', {
+test('warns about different filters, but not about equivalent ones', {
   timeout: 60_000,
 }, async () => {
   const { namesrv } = opened(await startCluster({ nodes: 1 }))
@@ -42,12 +42,12 @@ test('members of a group that filter a topic differently hear of it, however eac
     await consumer.subscribe('Orders', filter).run(() => undefined)
     return log
   }
-  const alike = [await join('office', 'created || paid'), await join('office', 'paid||created')]
-  const apart = [await join('shop', 'created'), await join('shop', 'paid')]
-  await until('warnings', () => apart.every(({ warnings }) => warnings.length > 0))
+  const matching = [await join('office', 'created || paid'), await join('office', 'paid||created')]
+  const mismatched = [await join('shop', 'created'), await join('shop', 'paid')]
+  await until('warnings', () => mismatched.every(({ warnings }) => warnings.length > 0))
   const fields = { group: 'shop', topics: ['Orders'] }
-  for (const { warnings } of apart) {
-    expect(warnings).toEqual([{ message: expect.stringContaining('reaches no other'), fields }])
+  for (const { warnings } of mismatched) {
+    expect(warnings).toEqual([{ message: expect.stringContaining('different subscriptions'), fields }])
   }
-  expect(alike.flatMap(({ texts }) => texts)).toEqual([])
+  expect(matching.flatMap(({ texts }) => texts)).toEqual([])
 })

@@ -1,4 +1,4 @@
-/** Clients of two broker groups, of which one does not do what it should. */
+/** Clients of two broker groups, one of which may be faulty. */
 import { expect, test } from 'vitest'
 import { assignmentOf } from '../../../src/client/consumer/assignment.ts'
 import { resolveConsumerOptions } from '../../../src/client/consumer/consumer-options.ts'
@@ -13,7 +13,7 @@ import { clusterWithTopic, isSend, producerOf } from '../../support/sending.ts'
 import { type SharedNamesrv, sharedNamesrv } from '../../support/shared-namesrv.ts'
 import { until } from '../../support/until.ts'
 
-/** Each has the topic `T`. */
+/** Both groups have the topic `T`. */
 async function twoGroups(): Promise<SharedNamesrv & { readonly first: FakeCluster; readonly second: FakeCluster }> {
   const shared = await sharedNamesrv(2)
   const [first, second] = shared.groups
@@ -22,7 +22,7 @@ async function twoGroups(): Promise<SharedNamesrv & { readonly first: FakeCluste
   return { ...shared, first, second }
 }
 
-test('a producer sends to the other broker group alone while one keeps silent', async () => {
+test('a producer avoids an unresponsive broker group', async () => {
   const { namesrv, second } = await twoGroups()
   const producer = new Producer({ namesrv, batch: false, attemptTimeoutMs: 60_000, sendTimeoutMs: 60_000 })
   await producer.start()
@@ -32,7 +32,7 @@ test('a producer sends to the other broker group alone while one keeps silent', 
   second.fault = ({ code }) => (isSend(code) ? 'silence' : undefined)
   const answered: boolean[] = []
   await until(
-    'ten messages in a row that are stored at once',
+    'ten consecutive successful sends',
     () => {
       const at = answered.push(false) - 1
       producer.sendCallback({ topic: 'T', body: `${at}` }, (error) => (answered[at] = error === undefined))
@@ -42,11 +42,11 @@ test('a producer sends to the other broker group alone while one keeps silent', 
   )
 })
 
-test('with thousands in flight a broker group gets batches in a row, and both get about as many', async () => {
+test('under load, batches go to each broker group in balanced runs', async () => {
   const { namesrv } = await twoGroups()
   const producer = opened(new Producer({ namesrv, sendTimeoutMs: 60_000, attemptTimeoutMs: 60_000 }))
   await producer.start()
-  await producer.send({ topic: 'T', body: 'for the route' })
+  await producer.send({ topic: 'T', body: 'warm-up' })
   const results = await Promise.all(Array.from({ length: 8_192 }, () => producer.send({ topic: 'T', body: 'x' })))
   const groups = results.map(({ queue }) => queue.brokerName)
   const last = groups.slice(-4_096)
@@ -54,7 +54,7 @@ test('with thousands in flight a broker group gets batches in a row, and both ge
   expect(Math.abs(groups.filter((name) => name === groups[0]).length - 4_096)).toBeLessThanOrEqual(512)
 })
 
-test('a consumer that closes stores how far it is at the one broker group, whatever the other keeps waiting', async () => {
+test('close commits to a healthy broker group while the other is unresponsive', async () => {
   const { namesrv, first, second } = await twoGroups()
   for (const group of [first, second]) group.put('T', 0, 'x')
   const options = { namesrv, group: 'G', from: 'first', requestTimeoutMs: 10_000, closeTimeoutMs: 100 } as const
@@ -70,7 +70,7 @@ test('a consumer that closes stores how far it is at the one broker group, whate
   expect(first.committed('G', 'T', 0)).toBe(2)
 })
 
-test('a consumer asks the other broker group who is in its own where the one that it asked first keeps silent', async () => {
+test('fetches the member list from another broker group after a timeout', async () => {
   const { namesrv, groups } = await twoGroups()
   let silent: FakeCluster | undefined
   for (const group of groups) {
@@ -85,7 +85,7 @@ test('a consumer asks the other broker group who is in its own where the one tha
   expect((await assignmentOf(core, options, 'T', new Map()))?.queues).toHaveLength(2)
 })
 
-test('a transaction waits for no broker group that keeps silent', async () => {
+test('a transaction does not wait for an unrelated unresponsive broker group', async () => {
   const { namesrv, first, second } = await twoGroups()
   const never = { namesrv, requestTimeoutMs: 60_000, sendTimeoutMs: 60_000, attemptTimeoutMs: 60_000 }
   const producer = new TransactionProducer({ ...never, group: 'G', check: () => 'commit' })
@@ -100,7 +100,7 @@ test('a transaction waits for no broker group that keeps silent', async () => {
   await producer.close()
 })
 
-test('an ordered topic keeps its queues while a group is away: no key moves, and whoever has none goes elsewhere', async () => {
+test('an ordered topic keeps its key mapping while a broker group is down', async () => {
   const fake = await clusterWithTopic()
   fake.orderTopicConf = 'broker-a:4;broker-b:4'
   const producer = await producerOf(fake, { sendTimeoutMs: 300 })
@@ -109,7 +109,7 @@ test('an ordered topic keeps its queues while a group is away: no key moves, and
     ['broker-a', 'broker-b'].flatMap((name) => [0, 1, 2, 3].map((id) => `${name} ${id}`)),
   )
   for (let n = 0; n < 8; n++) await producer.send({ topic: 'T', body: 'x' })
-  // Of eight queues the fifth: Java's hash of `d` is 100.
+  // Java's hash of `d` is 100, which selects the fifth of eight queues.
   const sending = producer.send({ topic: 'T', body: 'x', shardingKey: 'd' })
   await expect(sending).rejects.toMatchObject({ code: 'CLIENT_NO_LEADER' })
 })

@@ -22,72 +22,88 @@ afterEach(async () => {
   for (const one of open.splice(0).toReversed()) await one.close()
 })
 
-/** As a program calls it that is not checked against the types. */
-async function called(of: object, method: string, ...given: readonly unknown[]): Promise<unknown> {
+/** Calls a method without type checking. */
+async function callUntyped(of: object, method: string, ...input: readonly unknown[]): Promise<unknown> {
   const run: unknown = Reflect.get(of, method)
   if (typeof run !== 'function') throw new Error(`no method ${method}`)
-  return Reflect.apply(run, of, given)
+  return Reflect.apply(run, of, input)
 }
 
 const message = { topic: 'T', body: 'x' }
-const NO_QUEUE = 'queue: that is none: it has a topic, a brokerName and a queueId'
+const QUEUE = 'must be an object with topic, brokerName and queueId'
+const NO_QUEUE = `queue ${QUEUE}, got undefined`
 
 test.each<[string, readonly unknown[], code: string, message: string]>([
-  ['send', [message, { signals: 1 }], 'CLIENT_OPTION', 'send has no signals; did you mean signal?'],
-  ['send', [message, AbortSignal.timeout(9)], 'CLIENT_OPTION', 'send takes { signal }, and not the signal alone'],
-  ['send', [message, 1000], 'CLIENT_OPTION', 'send takes an object, not 1000'],
-  ['send', [message, { signal: true }], 'CLIENT_OPTION', 'signal: no AbortSignal'],
-  ['send', [message, null], 'CLIENT_OPTION', 'send takes an object, not null'],
-  ['sendBatch', [[message], { timeoutMs: 1 }], 'CLIENT_OPTION', 'sendBatch has no timeoutMs'],
-  ['sendBatch', [undefined], 'CLIENT_MESSAGE_ILLEGAL', 'a batch is a list of messages, not undefined'],
-  ['sendBatch', ['xy'], 'CLIENT_MESSAGE_ILLEGAL', 'a batch is a list of messages, not xy'],
-  ['sendBatch', [[undefined]], 'CLIENT_MESSAGE_ILLEGAL', 'a message is an object, not undefined'],
-  ['sendCallback', [message], 'CLIENT_OPTION', 'done: that is no function'],
-  ['request', [message, { timeout: 1 }], 'CLIENT_OPTION', 'request has no timeout; did you mean timeoutMs?'],
-  ['request', [message, { timeoutMs: '1' }], 'CLIENT_OPTION', 'timeoutMs: 1 is not an integer in 1–3600000'],
-  ['request', [message, { signal: 1 }], 'CLIENT_OPTION', 'signal: no AbortSignal'],
-  ['recall', [], 'CLIENT_OPTION', 'recall takes an object, not undefined'],
-  ['recall', [{ topic: 'T', handle: 'x' }], 'CLIENT_OPTION', 'recall has no handle; did you mean recallHandle?'],
-  ['recall', [{ topic: 'T' }], 'CLIENT_MESSAGE_ILLEGAL', 'no recall handle: undefined'],
-  ['recall', [{ recallHandle: 'x' }], 'CLIENT_MESSAGE_ILLEGAL', 'topic: undefined is no text'],
+  ['send', [message, { signals: 1 }], 'CLIENT_OPTION', 'unknown send option "signals"; did you mean "signal"?'],
   [
-    'reply',
-    [undefined, { body: 'x' }],
-    'CLIENT_MESSAGE_ILLEGAL',
-    'what is replied to is no message that a consumer took',
+    'send',
+    [message, AbortSignal.timeout(9)],
+    'CLIENT_OPTION',
+    'send options must be { signal }, got a bare AbortSignal',
   ],
-  ['queues', [], 'CLIENT_MESSAGE_ILLEGAL', 'topic: undefined is no text'],
-  ['close', [{ timeoutMs: 1 }], 'CLIENT_OPTION', 'close has no timeoutMs'],
-])('a producer tells what it does not take: %s %j', async (method, given, code, message) => {
+  ['send', [message, 1000], 'CLIENT_OPTION', 'send options must be an object, got 1000'],
+  ['send', [message, { signal: true }], 'CLIENT_OPTION', 'signal must be an AbortSignal, got true'],
+  ['send', [message, null], 'CLIENT_OPTION', 'send options must be an object, got null'],
+  ['sendBatch', [[message], { timeoutMs: 1 }], 'CLIENT_OPTION', 'unknown sendBatch option "timeoutMs"'],
+  ['sendBatch', [undefined], 'CLIENT_MESSAGE_ILLEGAL', 'a batch must be an array of messages, got undefined'],
+  ['sendBatch', ['xy'], 'CLIENT_MESSAGE_ILLEGAL', 'a batch must be an array of messages, got xy'],
+  ['sendBatch', [[undefined]], 'CLIENT_MESSAGE_ILLEGAL', 'message must be an object, got undefined'],
+  ['sendCallback', [message], 'CLIENT_OPTION', 'done must be a function, got undefined'],
+  [
+    'request',
+    [message, { timeout: 1 }],
+    'CLIENT_OPTION',
+    'unknown request option "timeout"; did you mean "timeoutMs"?',
+  ],
+  [
+    'request',
+    [message, { timeoutMs: '1' }],
+    'CLIENT_OPTION',
+    "timeoutMs must be an integer from 1 to 3600000, got '1'",
+  ],
+  ['request', [message, { signal: 1 }], 'CLIENT_OPTION', 'signal must be an AbortSignal, got 1'],
+  ['recall', [], 'CLIENT_OPTION', 'recall options must be an object, got undefined'],
+  [
+    'recall',
+    [{ topic: 'T', handle: 'x' }],
+    'CLIENT_OPTION',
+    'unknown recall option "handle"; did you mean "recallHandle"?',
+  ],
+  ['recall', [{ topic: 'T' }], 'CLIENT_MESSAGE_ILLEGAL', 'invalid recall handle: undefined'],
+  ['recall', [{ recallHandle: 'x' }], 'CLIENT_MESSAGE_ILLEGAL', 'topic must be a string, got undefined'],
+  ['reply', [undefined, { body: 'x' }], 'CLIENT_MESSAGE_ILLEGAL', 'reply() requires a message received by a consumer'],
+  ['queues', [], 'CLIENT_MESSAGE_ILLEGAL', 'topic must be a string, got undefined'],
+  ['close', [{ timeoutMs: 1 }], 'CLIENT_OPTION', 'unknown close option "timeoutMs"'],
+])('Producer rejects invalid arguments: %s %j', async (method, input, code, message) => {
   const fake = await FakeCluster.start()
   open.push(fake)
   fake.createTopic('T')
   const producer = new Producer({ namesrv: fake.namesrv, group: 'P' })
   await producer.start()
   open.push({ close: () => producer.close({ signal: AbortSignal.abort() }) })
-  await expect(called(producer, method, ...given)).rejects.toMatchObject({ code, message })
+  await expect(callUntyped(producer, method, ...input)).rejects.toMatchObject({ code, message })
   expect(producer.inFlight).toBe(0)
 })
 
 test.each<[string, readonly unknown[], string]>([
-  ['assign', [], 'queues: undefined is no list'],
-  ['assign', [[{ topic: 'T', brokerName: 'a' }]], NO_QUEUE],
-  ['assign', [[undefined]], NO_QUEUE],
+  ['assign', [], 'queues must be an array, got undefined'],
+  ['assign', [[{ topic: 'T', brokerName: 'a' }]], `queues.0 ${QUEUE}, got an object`],
+  ['assign', [[undefined]], `queues.0 ${QUEUE}, got undefined`],
   ['seek', [undefined, 1], NO_QUEUE],
-  ['seekToTime', [{ topic: 'T', brokerName: 'a', queueId: 0 }, 7], 'time: 7 is no Date'],
-  ['pause', ['T'], NO_QUEUE],
-  ['resume', [undefined], NO_QUEUE],
+  ['seekToTime', [{ topic: 'T', brokerName: 'a', queueId: 0 }, 7], 'time must be a Date, got 7'],
+  ['pause', ['T'], `queues.0 ${QUEUE}, got 'T'`],
+  ['resume', [undefined], `queues.0 ${QUEUE}, got undefined`],
   ['committed', [], NO_QUEUE],
   ['position', [], NO_QUEUE],
-  ['poll', [null], 'poll takes an object, not null'],
-  ['poll', [{ signal: true }], 'signal: no AbortSignal'],
-])('a pull consumer tells what it does not take: %s %j', async (method, given, message) => {
+  ['poll', [null], 'poll options must be an object, got null'],
+  ['poll', [{ signal: true }], 'signal must be an AbortSignal, got true'],
+])('PullConsumer rejects invalid arguments: %s %j', async (method, input, message) => {
   const consumer = new PullConsumer({ namesrv: '127.0.0.1:1', group: 'g' })
   open.push(consumer)
-  await expect(called(consumer, method, ...given)).rejects.toMatchObject({ code: 'CLIENT_OPTION', message })
+  await expect(callUntyped(consumer, method, ...input)).rejects.toMatchObject({ code: 'CLIENT_OPTION', message })
 })
 
-test('a pop consumer closes when the signal of its run fires', async () => {
+test('PopConsumer closes when the run signal aborts', async () => {
   const consumer = new PopConsumer({ namesrv: '127.0.0.1:1', group: 'g' }).subscribe('T')
   await consumer.run(() => undefined, { signal: AbortSignal.abort() })
   await expect(consumer.run(() => undefined)).rejects.toMatchObject({ message: 'the consumer is closed' })
@@ -102,106 +118,142 @@ function connection(): AdminConnection {
 const queue = { topic: 'T', brokerName: 'a', queueId: 0 }
 
 test.each<[string, () => Promise<unknown>, string]>([
-  ['createTopic', () => called(admin(), 'createTopic'), 'createTopic takes an object, not undefined'],
+  ['createTopic', () => callUntyped(admin(), 'createTopic'), 'createTopic options must be an object, got undefined'],
   [
     'createTopic',
-    () => called(admin(), 'createTopic', { topic: 'T', queue: 8 }),
-    'createTopic has no queue; did you mean queues?',
+    () => callUntyped(admin(), 'createTopic', { topic: 'T', queue: 8 }),
+    'unknown createTopic option "queue"; did you mean "queues"?',
   ],
   [
     'createTopic',
-    () => called(admin(), 'createTopic', { topic: 'T', permission: 'wr' }),
-    'permission: wr is not one of r, w, rw',
+    () => callUntyped(admin(), 'createTopic', { topic: 'T', permission: 'wr' }),
+    "permission must be one of r, w, rw, got 'wr'",
   ],
   [
     'createTopic',
-    () => called(admin(), 'createTopic', { topic: 'T', queues: Number.NaN }),
-    'queues: NaN is not an integer in 0–2147483647',
+    () => callUntyped(admin(), 'createTopic', { topic: 'T', queues: Number.NaN }),
+    'queues must be an integer from 0 to 2147483647, got NaN',
   ],
-  ['createGroup', () => called(admin(), 'createGroup'), 'group: undefined is no text'],
-  ['deleteGroup', () => called(admin(), 'deleteGroup'), 'group: undefined is no text'],
-  ['groupStats', () => called(admin(), 'groupStats', {}), 'group: [object Object] is no text'],
-  ['runtimeInfo', () => called(admin(), 'runtimeInfo'), 'address: undefined is no text'],
-  ['acceptDoubt', () => called(admin(), 'acceptDoubt'), 'address: undefined is no text'],
-  ['updateConfig', () => called(admin(), 'updateConfig', 'a', { x: 1 }), 'properties.x: 1 is no text'],
-  ['updateConfig', () => called(admin(), 'updateConfig', undefined, {}), 'broker: undefined is no text'],
-  ['transferLeader', () => called(admin(), 'transferLeader', { to: 'n1' }), 'broker: undefined is no text'],
-  ['transferLeader', () => called(admin(), 'transferLeader', { broker: 'a' }), 'to: undefined is no text'],
+  ['createGroup', () => callUntyped(admin(), 'createGroup'), 'group must be a string, got undefined'],
+  ['deleteGroup', () => callUntyped(admin(), 'deleteGroup'), 'group must be a string, got undefined'],
+  ['groupStats', () => callUntyped(admin(), 'groupStats', {}), 'group must be a string, got [object Object]'],
+  ['runtimeInfo', () => callUntyped(admin(), 'runtimeInfo'), 'address must be a string, got undefined'],
+  [
+    'acceptUntrustedVotes',
+    () => callUntyped(admin(), 'acceptUntrustedVotes'),
+    'address must be a string, got undefined',
+  ],
+  ['updateConfig', () => callUntyped(admin(), 'updateConfig', 'a', { x: 1 }), 'properties.x must be a string, got 1'],
+  ['updateConfig', () => callUntyped(admin(), 'updateConfig', undefined, {}), 'broker must be a string, got undefined'],
   [
     'transferLeader',
-    () => called(admin(), 'transferLeader', { brokerName: 'a', to: 'n1' }),
-    'transferLeader has no brokerName; did you mean broker?',
-  ],
-  ['members', () => called(admin(), 'members'), 'broker: undefined is no text'],
-  [
-    'changeMembers',
-    () => called(admin(), 'changeMembers', 'a', { change: 'grow', id: 'n4' }),
-    'change: grow is not one of add, move, promote, remove, replace',
+    () => callUntyped(admin(), 'transferLeader', { to: 'n1' }),
+    'broker must be a string, got undefined',
   ],
   [
+    'transferLeader',
+    () => callUntyped(admin(), 'transferLeader', { broker: 'a' }),
+    'to must be a string, got undefined',
+  ],
+  [
+    'transferLeader',
+    () => callUntyped(admin(), 'transferLeader', { brokerName: 'a', to: 'n1' }),
+    'unknown transferLeader option "brokerName"; did you mean "broker"?',
+  ],
+  ['members', () => callUntyped(admin(), 'members'), 'broker must be a string, got undefined'],
+  [
     'changeMembers',
-    () => called(admin(), 'changeMembers', 'a', { change: 'add', id: 'n4' }),
-    'place: undefined is no text',
+    () => callUntyped(admin(), 'changeMembers', 'a', { change: 'grow', id: 'n4' }),
+    "change must be one of add, move, promote, remove, replace, got 'grow'",
   ],
   [
     'changeMembers',
-    () => called(admin(), 'changeMembers', 'a', { change: 'remove', id: 'n4', by: 'n5' }),
-    'remove has no by',
+    () => callUntyped(admin(), 'changeMembers', 'a', { change: 'add', id: 'n4' }),
+    'peerAddress must be a string, got undefined',
   ],
-  ['Messages.byKey', () => called(new Messages(connection()), 'byKey', { topic: 'T' }), 'key: undefined is no text'],
+  [
+    'changeMembers',
+    () => callUntyped(admin(), 'changeMembers', 'a', { change: 'remove', id: 'n4', by: 'n5' }),
+    'unknown remove option "by"',
+  ],
   [
     'Messages.byKey',
-    () => called(new Messages(connection()), 'byKey', { topic: 'T', key: 'k', limit: 1 }),
-    'byKey has no limit',
+    () => callUntyped(new Messages(connection()), 'byKey', { topic: 'T' }),
+    'key must be a string, got undefined',
   ],
-  ['Messages.byTag', () => called(new Messages(connection()), 'byTag', { topic: 'T' }), 'tag: undefined is no text'],
-  ['Messages.byId', () => called(new Messages(connection()), 'byId'), 'id: undefined is no text'],
-  ['Messages.at', () => called(new Messages(connection()), 'at'), NO_QUEUE],
+  [
+    'Messages.byKey',
+    () => callUntyped(new Messages(connection()), 'byKey', { topic: 'T', key: 'k', limit: 1 }),
+    'unknown byKey option "limit"',
+  ],
+  [
+    'Messages.byTag',
+    () => callUntyped(new Messages(connection()), 'byTag', { topic: 'T' }),
+    'tag must be a string, got undefined',
+  ],
+  ['Messages.byId', () => callUntyped(new Messages(connection()), 'byId'), 'id must be a string, got undefined'],
+  ['Messages.byOffset', () => callUntyped(new Messages(connection()), 'byOffset'), NO_QUEUE],
   [
     'GroupOffsets.reset',
-    () => called(new GroupOffsets(connection()), 'reset', { group: 'g', topic: 'T', from: 'first' }),
-    'reset has no from',
+    () => callUntyped(new GroupOffsets(connection()), 'reset', { group: 'g', topic: 'T', from: 'first' }),
+    'unknown reset option "from"',
   ],
   [
     'GroupOffsets.commit',
-    () => called(new GroupOffsets(connection()), 'commit', 'g', { queue }),
-    'queueOffset: undefined is not an integer in 0–9007199254740991',
+    () => callUntyped(new GroupOffsets(connection()), 'commit', 'g', { queue }),
+    'queueOffset must be an integer of at least 0, got undefined',
   ],
-  ['GroupOffsets.clone', () => called(new GroupOffsets(connection()), 'clone', 'g'), 'group: undefined is no text'],
+  [
+    'GroupOffsets.clone',
+    () => callUntyped(new GroupOffsets(connection()), 'clone', 'g'),
+    'group must be a string, got undefined',
+  ],
   [
     'GroupSettings.change',
-    () => called(new GroupSettings(connection()), 'change', 'g', undefined),
-    'changes: undefined is no object of texts',
+    () => callUntyped(new GroupSettings(connection()), 'change', 'g', undefined),
+    'changes must be an object with string values, got undefined',
   ],
   [
     'GroupSettings.get',
-    () => called(new GroupSettings(connection()), 'get', 'g', { brokerName: 'a' }),
-    'get has no brokerName; did you mean broker?',
+    () => callUntyped(new GroupSettings(connection()), 'get', 'g', { brokerName: 'a' }),
+    'unknown get option "brokerName"; did you mean "broker"?',
   ],
   [
     'setRequestMode',
     async () => setRequestMode(connection(), Object({ group: 'g', topic: 'T', mode: 'PUSH' })),
-    'mode: PUSH is not one of POP, PULL',
+    "mode must be one of POP, PULL, got 'PUSH'",
   ],
   [
     'setGroupMode',
     async () => setGroupMode(admin(), 'a', Object({ flush: 'no' })),
-    'flush: no is not one of sync, async',
+    "flush must be one of sync, async, got 'no'",
   ],
   [
     'groupClients',
     async () => groupClients(connection(), Object({ group: 'g', stacks: true })),
-    'groupClients has no stacks; did you mean withStacks?',
+    'unknown groupClients option "stacks"; did you mean "withStacks"?',
   ],
   ['queueUnits', async () => queueUnits(connection(), Object({ from: 0, count: 1 })), NO_QUEUE],
-  ['clean', async () => clean(connection(), Object('disk')), 'what: disk is not one of log, queues, topics'],
-  ['DeadLetters.resend', () => called(new DeadLetters(connection(), 'g'), 'resend'), 'send: that is no function'],
-  ['NameServers.get', () => called(new NameServers(connection()), 'get', 'n'), 'pair.key: undefined is no text'],
-])('administration tells what it does not take, before it asks anybody: %s', async (_, call, message) => {
+  [
+    'clean',
+    async () => clean(connection(), JSON.parse('"disk"')),
+    "target must be one of log, queues, topics, got 'disk'",
+  ],
+  [
+    'DeadLetters.resend',
+    () => callUntyped(new DeadLetters(connection(), 'g'), 'resend'),
+    'send must be a function, got undefined',
+  ],
+  [
+    'NameServers.get',
+    () => callUntyped(new NameServers(connection()), 'get', 'n'),
+    'pair.key must be a string, got undefined',
+  ],
+])('administration rejects invalid arguments before sending a request: %s', async (_, call, message) => {
   await expect(call()).rejects.toMatchObject({ code: 'CLIENT_OPTION', message })
 })
 
-test('many sends at once may have one signal, and Node does not warn of a leak', async () => {
+test('sends can share a signal without a listener leak warning', async () => {
   const fake = await FakeCluster.start()
   fake.createTopic('T')
   const producer = new Producer({ namesrv: fake.namesrv })
@@ -214,14 +266,14 @@ test('many sends at once may have one signal, and Node does not warn of a leak',
   try {
     await Promise.all(Array.from({ length: 20 }, () => producer.send(message, { signal })))
     await turn()
-    // Clients of other tests may warn of what fails for them.
+    // Clients from other tests may emit unrelated warnings.
     expect(warnings).not.toContain('MaxListenersExceededWarning')
   } finally {
     process.off('warning', take)
   }
 })
 
-/** As a browser's stand-in has them in tests: a signal that is no EventTarget of Node. */
+/** Mimics a DOM test polyfill whose signal is not a Node EventTarget. */
 class ForeignController {
   readonly #listeners = new Set<() => void>()
   readonly signal = {
@@ -236,7 +288,7 @@ class ForeignController {
   }
 }
 
-test('clients work where tests have a browser’s AbortController in the place of Node’s', async () => {
+test('works with a polyfilled AbortController', async () => {
   vi.stubGlobal('AbortController', ForeignController)
   onTestFinished(() => void vi.unstubAllGlobals())
   const fake = await FakeCluster.start()

@@ -12,7 +12,7 @@ import { FakeCluster } from '../../support/fake-broker.ts'
 import { opened } from '../../support/open.ts'
 import { until } from '../../support/until.ts'
 
-test('a client with many queues waits for its end in many places, and Node does not warn of a leak', async () => {
+test('the closing signal allows many listeners without a leak warning', async () => {
   const core = new ClientCore({ options: resolveClientOptions({ namesrv: '127.0.0.1:1' }) })
   const warnings: Error[] = []
   const take = (warning: Error): unknown => warnings.push(warning)
@@ -27,7 +27,7 @@ test('a client with many queues waits for its end in many places, and Node does 
   }
 })
 
-test('a client that said goodbye says nothing more: brokers would count it in again', async () => {
+test('sends no heartbeats after unregistering', async () => {
   const fake = opened(await FakeCluster.start())
   fake.createTopic('T')
   const core = new ClientCore({
@@ -44,35 +44,35 @@ test('a client that said goodbye says nothing more: brokers would count it in ag
 
 const TOPICS = Array.from({ length: 40 }, (_, at) => `T${at}`)
 
-test('a client of many topics tells a broker of itself a few times, not once for each route that changes', async () => {
+test('coalesces heartbeats when many routes change', async () => {
   const fake = opened(await FakeCluster.start())
   for (const topic of TOPICS) fake.createTopic(topic, 1)
-  let isSaid = false
+  let isUpdated = false
   const core = new ClientCore({
     options: resolveClientOptions({ namesrv: fake.namesrv }),
     heartbeatData: (clientID) => {
-      const groupName = isSaid ? 'all' : 'some'
+      const groupName = isUpdated ? 'all' : 'some'
       return { clientID, producerDataSet: [{ groupName }], consumerDataSet: [] }
     },
   })
   opened(core)
   await Promise.all(TOPICS.map((topic) => core.routes.refresh(topic)))
-  isSaid = true
+  isUpdated = true
   core.heartbeatAll()
-  await until('the broker knows the last that there is to say', () =>
+  await until('the latest heartbeat arrives', () =>
     JSON.stringify([...fake.clients.values()].map(({ data }) => data)).includes('"all"'),
   )
   expect(fake.requests.filter((code) => code === RequestCode.HEART_BEAT).length).toBeLessThan(10)
 })
 
 test.each([0, 1])(
-  'many routes asked for at once are found at the one name server that has them, from %i on',
+  'concurrent route queries all reach the name server that has the topics, starting at index %i',
   async (first) => {
-    const [young, old] = [opened(await FakeCluster.start()), opened(await FakeCluster.start())]
-    for (const topic of TOPICS) old.createTopic(topic, 1)
-    for (const other of [young.namesrv, '127.0.0.1:1']) {
+    const [emptyCluster, populated] = [opened(await FakeCluster.start()), opened(await FakeCluster.start())]
+    for (const topic of TOPICS) populated.createTopic(topic, 1)
+    for (const other of [emptyCluster.namesrv, '127.0.0.1:1']) {
       const random = { next: () => 0, integer: () => first }
-      const core = new ClientCore({ options: resolveClientOptions({ namesrv: [other, old.namesrv], random }) })
+      const core = new ClientCore({ options: resolveClientOptions({ namesrv: [other, populated.namesrv], random }) })
       opened(core)
       const routes = await Promise.all(TOPICS.map((topic) => core.routes.refresh(topic)))
       expect(routes.filter((route) => route === undefined)).toEqual([])
@@ -80,7 +80,7 @@ test.each([0, 1])(
   },
 )
 
-test('a name server whose answers are lost is asked over another connection, and no consumer doubts its queues for that', async () => {
+test('reconnects to an unresponsive name server without reporting a lost broker connection', async () => {
   const connections = new Set<Origin>()
   const router = new Router({
     routes: [],
@@ -101,11 +101,11 @@ test('a name server whose answers are lost is asked over another connection, and
 })
 
 test.each([
-  ['keeps what else is on its way to a broker that is slow', true, { value: 3 }],
-  ['leaves a broker that says nothing at all', false, { code: 'CLIENT_CONNECTION_LOST' }],
-])('a client that asked nothing for long %s', async (_, isThere, end) => {
-  let laterMs = 0
-  const clock: Clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + laterMs }
+  ['keeps the connection to a slow broker', true, { value: 3 }],
+  ['disconnects from an unresponsive broker', false, { code: 'CLIENT_CONNECTION_LOST' }],
+])('after a timeout on an idle connection, the client %s', async (_, isAvailable, end) => {
+  let clockOffsetMs = 0
+  const clock: Clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + clockOffsetMs }
   const fake = opened(await FakeCluster.start())
   const core = new ClientCore({
     options: resolveClientOptions({ namesrv: fake.namesrv, clock, requestTimeoutMs: 50 }),
@@ -114,11 +114,11 @@ test.each([
   opened(core)
   const address = fake.nodes[0]?.address ?? ''
   expect(await core.heartbeatTo(address)).toBe(true)
-  laterMs = 25_000
+  clockOffsetMs = 25_000
   const held: Call[] = []
   fake.fault = (call) => {
     if (call.code !== RequestCode.HEART_BEAT) held.push(call)
-    else if (isThere) for (const one of held) one.respond({ code: 3 })
+    else if (isAvailable) for (const one of held) one.respond({ code: 3 })
     return 'silence'
   }
   const request = { code: RequestCode.GET_MAX_OFFSET }

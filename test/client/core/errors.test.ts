@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { clientErrors, isClientError } from '../../../src/client/core/errors.ts'
 
-test('what a client threw is told from what others did', () => {
+test('isClientError recognizes only client errors', () => {
   const thrown: unknown = clientErrors.create('CLIENT_BUSY', 'the broker is busy')
   expect(isClientError(thrown) && thrown.retriable).toBe(true)
   const others = [

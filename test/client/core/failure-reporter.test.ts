@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { expect, test } from 'vitest'
 import { FailureReporter } from '../../../src/client/core/failure-reporter.ts'
 import { clientErrors } from '../../../src/client/core/errors.ts'
-import { warningLog } from '../../../src/client/core/warning-log.ts'
+import { warningLog } from '../../../src/client/core/options.ts'
 import { systemClock, type Clock } from '../../../src/lib/clock.ts'
 import { logAbout, silentLog } from '../../../src/lib/log.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
@@ -14,44 +14,44 @@ import { RecordedLog } from '../../support/recorded-log.ts'
 import { clusterWithTopic } from '../../support/sending.ts'
 import { until } from '../../support/until.ts'
 
-test('what fails now and then is said quietly, what lasts is said aloud once, until it is over', () => {
+test('logs the first failure at debug level and warns once if failures persist', () => {
   const clock = new ManualClock()
-  const said: string[] = []
+  const logged: string[] = []
   const log = {
     ...silentLog,
-    debug: (_: object, text: string) => void said.push(`debug ${text}`),
-    warn: (_: object, text: string) => void said.push(`warn ${text}`),
+    debug: (_: object, text: string) => void logged.push(`debug ${text}`),
+    warn: (_: object, text: string) => void logged.push(`warn ${text}`),
   }
-  const trouble = new FailureReporter({ clock, log }, 'it fails')
+  const reporter = new FailureReporter({ clock, log }, 'operation failed')
   const failFor = (seconds: number): void => {
     for (let second = 0; second < seconds; second++) {
-      trouble.met(new Error('no'), {})
+      reporter.report(new Error('no'), {})
       clock.advance(1_000)
     }
   }
   failFor(4)
-  trouble.over()
+  reporter.reset()
   failFor(9)
-  expect(said).toEqual(['debug it fails', 'debug it fails', 'warn it fails, and is tried again'])
+  expect(logged).toEqual(['debug operation failed', 'debug operation failed', 'warn operation failed; retrying'])
 })
 
-test('two failovers with a quiet time between them, in which a broker held the pull, are no trouble that lasts', () => {
+test('does not warn about separate failovers with a successful long poll between them', () => {
   const clock = new ManualClock()
-  const said: string[] = []
-  const trouble = new FailureReporter(
-    { clock, log: { ...silentLog, warn: (_, text) => void said.push(text) } },
-    'it fails',
+  const logged: string[] = []
+  const reporter = new FailureReporter(
+    { clock, log: { ...silentLog, warn: (_, text) => void logged.push(text) } },
+    'operation failed',
   )
   const lost = clientErrors.create('CLIENT_CONNECTION_LOST', 'ended by the peer')
   for (let failover = 0; failover < 3; failover++) {
-    const askedMs = clock.monotonicMs()
+    const requestedAtMs = clock.monotonicMs()
     clock.advance(9_000)
-    trouble.met(lost, {}, askedMs)
+    reporter.report(lost, {}, requestedAtMs)
   }
-  expect(said).toEqual([])
+  expect(logged).toEqual([])
 })
 
-test('a broker that gives nothing for long is warned of once, and not for each of its queues', async () => {
+test('warns once per failing broker, not once per queue', async () => {
   const fake = await clusterWithTopic()
   const pulls: number[] = []
   fake.fault = ({ code }) => {
@@ -59,30 +59,33 @@ test('a broker that gives nothing for long is warned of once, and not for each o
     pulls.push(code)
     return { code: 1, remark: 'no' }
   }
-  let laterMs = 0
-  const clock: Clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + laterMs }
+  let clockOffsetMs = 0
+  const clock: Clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + clockOffsetMs }
   const log = new RecordedLog()
   const consumer = opened(new PushConsumer({ namesrv: fake.namesrv, group: 'G', from: 'first', clock, log }))
   await consumer.subscribe('T').run(() => undefined)
-  const askedAgain = async (): Promise<void> => {
+  const pulledAgain = async (): Promise<void> => {
     const before = pulls.length
-    await until('each queue is asked for twice', () => pulls.length >= before + 2 * consumer.assigned.length)
+    await until('each queue is pulled twice', () => pulls.length >= before + 2 * consumer.assigned.length)
   }
-  await until('its queues', () => consumer.assigned.length === 5)
-  await askedAgain()
-  laterMs = 10_000
-  await askedAgain()
+  await until('queues are assigned', () => consumer.assigned.length === 5)
+  await pulledAgain()
+  clockOffsetMs = 10_000
+  await pulledAgain()
   const fields = { group: 'G', queue: expect.anything(), forSeconds: expect.any(Number), error: expect.any(String) }
-  expect(log.warnings).toEqual([{ message: 'pulling from broker-a fails, and is tried again', fields }])
+  expect(log.warnings).toEqual([{ message: 'failed to pull from broker-a; retrying', fields }])
 })
 
-test('a client without a log warns by Node’s warnings', async () => {
+test('the default logger emits process warnings', async () => {
   const warned = once(process, 'warning')
-  logAbout({ group: 'g' }, warningLog).warn({ topic: 'T' }, 'it fails')
-  expect((await warned)[0]).toMatchObject({ name: 'RaftmqWarning', message: 'it fails {"group":"g","topic":"T"}' })
+  logAbout({ group: 'g' }, warningLog).warn({ topic: 'T' }, 'operation failed')
+  expect((await warned)[0]).toMatchObject({
+    name: 'RaftmqWarning',
+    message: 'operation failed {"group":"g","topic":"T"}',
+  })
 })
 
-test('the stack of what a handler threw is read in lines, not in one', async () => {
+test('the default logger prints a stack trace on separate lines', async () => {
   const warned = once(process, 'warning')
   warningLog.warn({ queueOffset: 7, error: 'TypeError: no\n    at handle' }, 'a handler failed')
   expect((await warned)[0]).toMatchObject({
@@ -90,18 +93,18 @@ test('the stack of what a handler threw is read in lines, not in one', async () 
   })
 })
 
-test('a consumer whose SQL filter brokers do not understand says so when it starts, and is closed', {
+test('an invalid SQL filter fails startup and closes the consumer', {
   timeout: 60_000,
 }, async () => {
   const { namesrv } = opened(await startCluster({ nodes: 1 }))
   const filter = sql('amount >> 2')
-  const refused = { code: 'CLIENT_REFUSED', message: expect.stringContaining('column 9') }
+  const rejected = { code: 'CLIENT_REJECTED', message: expect.stringContaining('column 9') }
   const options = { namesrv, group: 'g' }
   const push = new PushConsumer(options).subscribe('BenchmarkTest', filter)
-  await expect(push.run(() => undefined)).rejects.toMatchObject(refused)
+  await expect(push.run(() => undefined)).rejects.toMatchObject(rejected)
   await expect(push.run(() => undefined)).rejects.toMatchObject({ code: 'CLIENT_CLOSED' })
   const pop = new PopConsumer(options).subscribe('BenchmarkTest', filter)
-  await expect(pop.run(() => undefined)).rejects.toMatchObject(refused)
+  await expect(pop.run(() => undefined)).rejects.toMatchObject(rejected)
   const pull = new PullConsumer(options).subscribe('BenchmarkTest', filter)
-  await expect(pull.poll()).rejects.toMatchObject(refused)
+  await expect(pull.poll()).rejects.toMatchObject(rejected)
 })

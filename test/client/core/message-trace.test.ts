@@ -4,13 +4,13 @@ import { MessageTrace, type TraceMessage } from '../../../src/client/core/messag
 import { Producer, PullConsumer, PushConsumer } from '../../../src/client/index.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
-import { takeParts } from '../../support/fake-parts.ts'
+import { enableMultiQueue } from '../../support/fake-parts.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { until } from '../../support/until.ts'
 import { opened } from '../../support/open.ts'
 import { isSend } from '../../support/sending.ts'
 
-function gathering(): { trace: MessageTrace; sent: TraceMessage[]; clock: ManualClock } {
+function setup(): { trace: MessageTrace; sent: TraceMessage[]; clock: ManualClock } {
   const sent: TraceMessage[] = []
   const clock = new ManualClock()
   const trace = new MessageTrace({
@@ -40,15 +40,15 @@ const published = {
   isSuccess: true,
 } as const
 
-describe('the rows of a trace', () => {
-  test('are those of RocketMQ’s TraceDataEncoder, field by field', async () => {
-    const { trace, sent } = gathering()
+describe('trace records', () => {
+  test('match the format of RocketMQ’s TraceDataEncoder', async () => {
+    const { trace, sent } = setup()
     trace.published(published)
     trace.handling(handled)
     trace.handled({ ...handled, costMs: 7, isSuccess: false })
-    const place = { group: 'P', topic: 'T', messageId: 'ID', keys: [], tag: 'A', storeHost: '127.0.0.1:10911' }
-    trace.ended({ ...place, atMs: 2_000, state: 'rollback', isFromCheck: true })
-    trace.recalled({ ...place, atMs: 3_000, isSuccess: false })
+    const position = { group: 'P', topic: 'T', messageId: 'ID', keys: [], tag: 'A', storeHost: '127.0.0.1:10911' }
+    trace.ended({ ...position, atMs: 2_000, state: 'rollback', isFromCheck: true })
+    trace.recalled({ ...position, atMs: 3_000, isSuccess: false })
     await trace.flush()
     const rows = [
       'Pub 1000 DefaultRegion P T ID null null 127.0.0.1:10911 5 3 0 0A true',
@@ -59,17 +59,17 @@ describe('the rows of a trace', () => {
     ]
     const body = rows.map((row) => `${row.replaceAll(' ', '\u0001').replace('a,b', 'a b')}\u0002`).join('')
     expect(sent).toEqual([{ topic: 'RMQ_SYS_TRACE_TOPIC', body, keys: ['ID', 'a', 'b'] }])
-    expect(readTrace(body).map(({ id, event }) => [id, event.what, event.isSuccess])).toEqual([
+    expect(readTrace(body).map(({ id, event }) => [id, event.type, event.isSuccess])).toEqual([
       ['ID', 'sent', true],
-      ['ID', 'handler began', undefined],
-      ['ID', 'handler ended', false],
+      ['ID', 'consume started', undefined],
+      ['ID', 'consume finished', false],
       ['ID', 'rolled back', undefined],
-      ['ID', 'taken back', false],
+      ['ID', 'recalled', false],
     ])
   })
 
-  test('are gathered for a moment, and leave in messages that are not too large', () => {
-    const { trace, sent, clock } = gathering()
+  test('are batched into messages of bounded size', () => {
+    const { trace, sent, clock } = setup()
     for (let n = 0; n < 99; n++) trace.handling({ ...handled, messageId: `${n}` })
     expect(sent).toHaveLength(0)
     clock.advance(100)
@@ -79,7 +79,7 @@ describe('the rows of a trace', () => {
     expect(Math.max(...sent.map(({ keys }) => keys.join(' ').length))).toBeLessThan(8_000)
   })
 
-  test('are dropped when those before them do not leave: a trace holds nothing up', async () => {
+  test('are dropped while too many trace sends are in flight', async () => {
     const clock = new ManualClock()
     let messages = 0
     const send = (): Promise<void> => {
@@ -93,7 +93,7 @@ describe('the rows of a trace', () => {
   })
 })
 
-test('clients with a trace tell of their sends and of their handlers, and of nothing else', async () => {
+test('traces sends and handlers, but not the trace messages themselves', async () => {
   const fake = opened(await FakeCluster.start())
   fake.createTopic('T', 1)
   fake.createTopic('RMQ_SYS_TRACE_TOPIC', 1)
@@ -117,26 +117,26 @@ test('clients with a trace tell of their sends and of their handlers, and of not
     .bodies('RMQ_SYS_TRACE_TOPIC')
     .flatMap(readTrace)
     .filter(({ id }) => id === messageId)
-    .map(({ event: { what, group, isSuccess, redeliveries } }) => [what, group, isSuccess, redeliveries])
+    .map(({ event: { type, group, isSuccess, redeliveries } }) => [type, group, isSuccess, redeliveries])
   expect(events).toEqual([
     ['sent', 'P', true, undefined],
-    ['handler began', 'G', undefined, 0],
-    ['handler ended', 'G', false, undefined],
-    ['handler began', 'G', undefined, 1],
-    ['handler ended', 'G', true, undefined],
+    ['consume started', 'G', undefined, 0],
+    ['consume finished', 'G', false, undefined],
+    ['consume started', 'G', undefined, 1],
+    ['consume finished', 'G', true, undefined],
   ])
   expect(fake.bodies('RMQ_SYS_TRACE_TOPIC').flatMap(readTrace)).toHaveLength(2 + 3 * 2)
 })
 
-/** What of a trace tells one row from another. */
+/** The distinguishing fields of each trace record. */
 function rows(fake: FakeCluster): unknown[] {
   return fake
     .bodies('RMQ_SYS_TRACE_TOPIC')
     .flatMap(readTrace)
-    .map(({ event: { what, group, isSuccess, redeliveries } }) => [what, group, isSuccess, redeliveries])
+    .map(({ event: { type, group, isSuccess, redeliveries } }) => [type, group, isSuccess, redeliveries])
 }
 
-test('a handler that throws without saying what is told of as failed', async () => {
+test('traces a handler that throws undefined as failed', async () => {
   const fake = opened(await FakeCluster.start())
   for (const topic of ['T', 'RMQ_SYS_TRACE_TOPIC']) fake.createTopic(topic, 1)
   fake.put('T', 0, 'a')
@@ -149,12 +149,12 @@ test('a handler that throws without saying what is told of as failed', async () 
   await until('the dead letter', () => fake.topics.has('%DLQ%G'))
   await consumer.close()
   expect(rows(fake)).toEqual([
-    ['handler began', 'G', undefined, 0],
-    ['handler ended', 'G', false, undefined],
+    ['consume started', 'G', undefined, 0],
+    ['consume finished', 'G', false, undefined],
   ])
 })
 
-test('messages that an iteration or a poll gives are told of until they are settled, or given back', async () => {
+test('traces iterated and polled messages until they are settled or released', async () => {
   const fake = opened(await FakeCluster.start())
   for (const topic of ['T', 'RMQ_SYS_TRACE_TOPIC']) fake.createTopic(topic, 1)
   for (const body of ['a', 'b']) fake.put('T', 0, body)
@@ -163,24 +163,24 @@ test('messages that an iteration or a poll gives are told of until they are sett
   for await (const _message of push) if (++count === 2) break
   await push.close()
   expect(rows(fake)).toEqual([
-    ['handler began', 'G', undefined, 0],
-    ['handler ended', 'G', true, undefined],
-    ['handler began', 'G', undefined, 0],
-    ['handler ended', 'G', false, undefined],
+    ['consume started', 'G', undefined, 0],
+    ['consume finished', 'G', true, undefined],
+    ['consume started', 'G', undefined, 0],
+    ['consume finished', 'G', false, undefined],
   ])
   const pull = new PullConsumer({ namesrv: fake.namesrv, group: 'P', from: 'first', trace: true }).subscribe('T')
   await pull.poll({ maxMessages: 1 })
   await pull.poll({ maxMessages: 1 })
   await pull.close()
   expect(rows(fake).slice(4)).toEqual([
-    ['handler began', 'P', undefined, 0],
-    ['handler ended', 'P', true, undefined],
-    ['handler began', 'P', undefined, 0],
-    ['handler ended', 'P', true, undefined],
+    ['consume started', 'P', undefined, 0],
+    ['consume finished', 'P', true, undefined],
+    ['consume started', 'P', undefined, 0],
+    ['consume finished', 'P', true, undefined],
   ])
 })
 
-test('a message that an iteration has in hand when its consumer is closed is told of as given back', async () => {
+test('traces a message being iterated at close as failed', async () => {
   const fake = opened(await FakeCluster.start())
   for (const topic of ['T', 'RMQ_SYS_TRACE_TOPIC']) fake.createTopic(topic, 1)
   fake.put('T', 0, 'a')
@@ -188,8 +188,8 @@ test('a message that an iteration has in hand when its consumer is closed is tol
   const consumer = new PushConsumer(options).subscribe('T')
   for await (const _message of consumer) await consumer.close()
   expect(rows(fake)).toEqual([
-    ['handler began', 'G', undefined, 0],
-    ['handler ended', 'G', false, undefined],
+    ['consume started', 'G', undefined, 0],
+    ['consume finished', 'G', false, undefined],
   ])
   const next = new PushConsumer(options).subscribe('T')
   for await (const message of next) {
@@ -199,10 +199,10 @@ test('a message that an iteration has in hand when its consumer is closed is tol
   await next.close()
 })
 
-test('sends that leave as parts of one request are told of each by itself', async () => {
+test('traces each part of a multi-queue request', async () => {
   const fake = opened(await FakeCluster.start())
   for (const topic of ['T', 'U', 'RMQ_SYS_TRACE_TOPIC']) fake.createTopic(topic, 1)
-  const cameMany = takeParts(fake)
+  const sawMultiQueueRequest = enableMultiQueue(fake)
   const producer = new Producer({ namesrv: fake.namesrv, group: 'P', trace: true })
   await producer.start()
   const sent: { messageId: string; offsetMessageId: string }[] = []
@@ -210,14 +210,14 @@ test('sends that leave as parts of one request are told of each by itself', asyn
     sent.push(...(await Promise.all(['T', 'U'].map((topic) => producer.send({ topic, body: `${turn}` })))))
   }
   await producer.close()
-  expect(cameMany()).toBe(true)
-  const told = fake.bodies('RMQ_SYS_TRACE_TOPIC').flatMap(readTrace)
-  expect(told.map(({ id, event: { what, isSuccess } }) => [id, what, isSuccess])).toEqual(
+  expect(sawMultiQueueRequest()).toBe(true)
+  const reported = fake.bodies('RMQ_SYS_TRACE_TOPIC').flatMap(readTrace)
+  expect(reported.map(({ id, event: { type, isSuccess } }) => [id, type, isSuccess])).toEqual(
     sent.map(({ messageId }) => [messageId, 'sent', true]),
   )
 })
 
-test('a consumer that signs its requests signs those of its trace, too', async () => {
+test('signs trace messages with the consumer’s credentials', async () => {
   const fake = opened(await FakeCluster.start())
   for (const topic of ['T', 'RMQ_SYS_TRACE_TOPIC']) fake.createTopic(topic, 1)
   fake.put('T', 0, 'hello')
@@ -226,11 +226,13 @@ test('a consumer that signs its requests signs those of its trace, too', async (
     if (isSend(code)) users.push(fields.get('AccessKey'))
     return undefined
   }
-  const who = { accessKey: 'billing', secretKey: 'secret' }
-  const consumer = opened(new PushConsumer({ namesrv: fake.namesrv, group: 'G', from: 'first', trace: true, ...who }))
+  const credentials = { accessKey: 'billing', secretKey: 'secret' }
+  const consumer = opened(
+    new PushConsumer({ namesrv: fake.namesrv, group: 'G', from: 'first', trace: true, ...credentials }),
+  )
   let count = 0
   await consumer.subscribe('T').run(() => (count += 1))
-  await until('it is handled', () => count === 1)
+  await until('the message is handled', () => count === 1)
   await consumer.close()
   expect(new Set(users)).toEqual(new Set(['billing']))
 })

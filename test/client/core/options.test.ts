@@ -8,14 +8,14 @@ import { TransactionProducer } from '../../../src/client/producer/transaction-pr
 import { opened } from '../../support/open.ts'
 import { clusterWithTopic } from '../../support/sending.ts'
 
-/** As a program calls it that is not written in TypeScript: with whatever it has. */
+/** Constructs a client without type checking. */
 function constructed(client: unknown, options: unknown): () => unknown {
   return () => Reflect.construct(Object(client), [options])
 }
 
-async function called(of: object, method: string, ...given: readonly unknown[]): Promise<void> {
+async function callUntyped(of: object, method: string, ...input: readonly unknown[]): Promise<void> {
   const run: unknown = Reflect.get(of, method)
-  if (typeof run === 'function') await Reflect.apply(run, of, given)
+  if (typeof run === 'function') await Reflect.apply(run, of, input)
 }
 
 function option(message: string): object {
@@ -28,92 +28,131 @@ const check = (): string => 'commit'
 const handler = (): void => undefined
 
 test.each([
-  ['Producer', Producer, { namesrv, sendTimeout: 1 }, 'a producer has no sendTimeout; did you mean sendTimeoutMs?'],
-  ['Producer', Producer, { namesrv, batch: { maxMessage: 1 } }, 'batch has no maxMessage; did you mean maxMessages?'],
-  ['Producer', Producer, { namesrv, batch: true }, 'batch takes an object, not true'],
-  ['Producer', Producer, { namesrvAddr: namesrv }, 'a producer has no namesrvAddr; did you mean namesrv?'],
-  ['Producer', Producer, {}, 'namesrv: no address given'],
-  ['Producer', Producer, undefined, 'a producer takes an object, not undefined'],
-  ['Producer', Producer, { namesrv: 9876 }, 'namesrv: that is neither text nor a list of texts'],
-  ['Producer', Producer, { namesrv: 'a:1,b:2' }, 'namesrv: "a:1,b:2" is not host:port: several are separated by ;'],
-  ['Producer', Producer, { namesrv, group: 7 }, 'group: 7 is no text'],
-  ['Producer', Producer, { namesrv, tls: true }, 'tls takes an object, not true'],
-  ['Producer', Producer, { namesrv, tls: { cafile: 'x' } }, 'tls has no cafile'],
-  ['Producer', Producer, { namesrv, tls: { cert: 'x' } }, 'tls: cert and key are given together, or neither'],
+  [
+    'Producer',
+    Producer,
+    { namesrv, sendTimeout: 1 },
+    'unknown Producer option "sendTimeout"; did you mean "sendTimeoutMs"?',
+  ],
+  [
+    'Producer',
+    Producer,
+    { namesrv, batch: { maxMessage: 1 } },
+    'unknown batch option "maxMessage"; did you mean "maxMessages"?',
+  ],
+  ['Producer', Producer, { namesrv, batch: true }, 'batch options must be an object, got true'],
+  ['Producer', Producer, { namesrvAddr: namesrv }, 'unknown Producer option "namesrvAddr"; did you mean "namesrv"?'],
+  ['Producer', Producer, {}, 'namesrv must be a string or an array of strings, got undefined'],
+  ['Producer', Producer, undefined, 'Producer options must be an object, got undefined'],
+  ['Producer', Producer, { namesrv: 9876 }, 'namesrv must be a string or an array of strings, got 9876'],
+  [
+    'Producer',
+    Producer,
+    { namesrv: 'a:1,b:2' },
+    'namesrv addresses must have the form host:port, got "a:1,b:2"; separate addresses with semicolons',
+  ],
+  ['Producer', Producer, { namesrv, group: 7 }, 'group must be a string, got 7'],
+  ['Producer', Producer, { namesrv, tls: true }, 'tls options must be an object, got true'],
+  ['Producer', Producer, { namesrv, tls: { cafile: 'x' } }, 'unknown tls option "cafile"'],
+  ['Producer', Producer, { namesrv, tls: { cert: 'x' } }, 'tls.cert and tls.key must be set together'],
   [
     'Producer',
     Producer,
     { namesrv, tls: { ca: 'ca.pem' } },
-    'tls: no start line: certificates and keys are PEM texts, not paths',
+    'tls: no start line; pass certificates and keys as PEM contents, not file paths',
   ],
   [
     'Producer',
     Producer,
     { namesrv, tls: { rejectUnauthorized: 'false' } },
-    'tls: rejectUnauthorized is neither true nor false',
+    "tls.rejectUnauthorized must be true or false, got 'false'",
   ],
-  ['Producer', Producer, { namesrv, log: () => undefined }, 'log.debug: that is no function'],
-  ['Producer', Producer, { namesrv, log: null }, 'log.debug: that is no function'],
-  ['Producer', Producer, { namesrv, compression: 'gzip' }, 'compression: gzip is not one of lz4, zstd, zlib'],
-  ['Producer', Producer, { namesrv, credentials: 'x' }, 'credentials: that is no function'],
-  ['Producer', Producer, { namesrv, credentials: () => ({}) }, 'credentials: there are none'],
+  [
+    'Producer',
+    Producer,
+    { namesrv, log: { warn: handler } },
+    'log must be an object with the methods debug, info, warn, error, got an object',
+  ],
+  [
+    'Producer',
+    Producer,
+    { namesrv, log: null },
+    'log must be an object with the methods debug, info, warn, error, got null',
+  ],
+  ['Producer', Producer, { namesrv, compression: 'gzip' }, "compression must be one of lz4, zstd, zlib, got 'gzip'"],
+  ['Producer', Producer, { namesrv, credentials: 'x' }, "credentials must be a function, got 'x'"],
+  ['Producer', Producer, { namesrv, credentials: () => ({}) }, 'credentials must return accessKey and secretKey'],
   [
     'Producer',
     Producer,
     { namesrv, accessKey: 'a', secretKey: 'b', credentials: () => ({ accessKey: 'a', secretKey: 'b' }) },
-    'credentials: they are in place of accessKey, secretKey and securityToken',
+    'credentials cannot be combined with accessKey, secretKey or securityToken',
   ],
-  ['PushConsumer', PushConsumer, { namesrv, group, from: 'now' }, 'from: now is neither first, last nor a Date'],
-  ['TransactionProducer', TransactionProducer, { namesrv, group }, 'check: that is no function'],
-  ['TransactionProducer', TransactionProducer, { namesrv, check }, 'group: undefined is no text'],
+  [
+    'PushConsumer',
+    PushConsumer,
+    { namesrv, group, from: 'now' },
+    "from must be first, last or a valid Date, got 'now'",
+  ],
+  ['TransactionProducer', TransactionProducer, { namesrv, group }, 'check must be a function, got undefined'],
+  ['TransactionProducer', TransactionProducer, { namesrv, check }, 'group must be a string, got undefined'],
   [
     'TransactionProducer',
     TransactionProducer,
     { namesrv, group, check, checks: 1 },
-    'a transaction producer has no checks; did you mean check?',
+    'unknown TransactionProducer option "checks"; did you mean "check"?',
   ],
-  ['PushConsumer', PushConsumer, { namesrv }, 'group: undefined is no text'],
+  ['PushConsumer', PushConsumer, { namesrv }, 'group must be a string, got undefined'],
   [
     'PushConsumer',
     PushConsumer,
     { namesrv, group, order: true },
-    'a push consumer has no order; did you mean ordered?',
+    'unknown PushConsumer option "order"; did you mean "ordered"?',
   ],
-  [
-    'PushConsumer',
-    PushConsumer,
-    { namesrv, group, autoCommit: false },
-    'autoCommit: false is for consumers in order (ordered: true)',
-  ],
+  ['PushConsumer', PushConsumer, { namesrv, group, autoCommit: false }, 'autoCommit: false requires ordered: true'],
   [
     'PushConsumer',
     PushConsumer,
     { namesrv, group, clientRebalance: false, ordered: true },
-    'clientRebalance: false is neither for order nor for broadcast',
+    'clientRebalance: false cannot be combined with ordered or broadcast consumption',
   ],
   [
     'PushConsumer',
     PushConsumer,
     { namesrv, group, clientRebalance: false, allocate: 'consistentHash' },
-    'allocate: where brokers share the queues out, they know averagely and byCircle',
+    'allocate: server-side rebalancing supports only averagely and byCircle',
   ],
-  ['PushConsumer', PushConsumer, { namesrv, group, ordered: 'false' }, 'ordered: false is neither true nor false'],
-  ['PullConsumer', PullConsumer, { namesrv, group, ordered: true }, 'a pull consumer has no ordered'],
-  ['PullConsumer', PullConsumer, undefined, 'a pull consumer takes an object, not undefined'],
+  ['PushConsumer', PushConsumer, { namesrv, group, ordered: 'false' }, "ordered must be true or false, got 'false'"],
+  ['PullConsumer', PullConsumer, { namesrv, group, ordered: true }, 'unknown PullConsumer option "ordered"'],
+  ['PullConsumer', PullConsumer, undefined, 'PullConsumer options must be an object, got undefined'],
   [
     'PopConsumer',
     PopConsumer,
     { namesrv, group, invisible: 1 },
-    'a POP consumer has no invisible; did you mean invisibleMs?',
+    'unknown PopConsumer option "invisible"; did you mean "invisibleMs"?',
   ],
-  ['PopConsumer', PopConsumer, { namesrv }, 'group: undefined is no text'],
-  ['Admin', Admin, { namesrv, group }, 'an admin client has no group'],
-  ['Admin', Admin, { namesrv, namespace: 'shop' }, 'an admin client has no namespace'],
-])('new %s(…) tells what is wrong with its options: %#', (_, client, options, message) => {
+  ['PopConsumer', PopConsumer, { namesrv }, 'group must be a string, got undefined'],
+  ['Producer', Producer, { namesrv, tls: { passphrase: 1234 } }, 'tls.passphrase must be a string'],
+  ['Producer', Producer, { namesrv, accessKey: 'a', secretKey: 1234 }, 'secretKey must be a non-empty string'],
+  [
+    'Producer',
+    Producer,
+    { namesrv, batch: { lingerMs: -1 } },
+    'batch.lingerMs must be an integer from 0 to 60000, got -1',
+  ],
+  [
+    'PushConsumer',
+    PushConsumer,
+    { namesrv, group, from: new Date(Number.NaN) },
+    'from must be first, last or a valid Date, got Invalid Date',
+  ],
+  ['Admin', Admin, { namesrv, group }, 'unknown Admin option "group"'],
+  ['Admin', Admin, { namesrv, namespace: 'shop' }, 'unknown Admin option "namespace"'],
+])('new %s(…) rejects invalid options: %#', (_, client, options, message) => {
   expect(constructed(client, options)).toThrowError(expect.objectContaining({ code: 'CLIENT_OPTION', message }))
 })
 
-test('every client takes the options of its type', () => {
+test('every client accepts valid options', () => {
   for (const one of [
     () => new Producer({ namesrv, group, batch: { maxMessages: 2, lingerMs: 1 }, instanceName: 'a', trace: true }),
     () => new TransactionProducer({ namesrv: [namesrv], group, check: () => 'commit', retries: 1 }),
@@ -126,35 +165,37 @@ test('every client takes the options of its type', () => {
   }
 })
 
-test('what a consumer is given later is looked at as well', async () => {
+test('consumers validate the arguments of subscribe, run and poll', async () => {
   const push = new PushConsumer({ namesrv, group })
   const pop = new PopConsumer({ namesrv, group })
   const pull = new PullConsumer({ namesrv, group })
   for (const consumer of [push, pop, pull]) {
-    await expect(called(consumer, 'subscribe')).rejects.toMatchObject({
+    await expect(callUntyped(consumer, 'subscribe')).rejects.toMatchObject({
       code: 'CLIENT_MESSAGE_ILLEGAL',
-      message: 'topic: undefined is no text',
+      message: 'topic must be a string, got undefined',
     })
     for (const filter of [7, null, { tag: 'a' }]) {
-      const fault = option("filter of T: that is neither text nor sql('…')")
-      await expect(called(consumer, 'subscribe', 'T', filter)).rejects.toEqual(fault)
+      const fault = option("filter for T must be a string or sql('…')")
+      await expect(callUntyped(consumer, 'subscribe', 'T', filter)).rejects.toEqual(fault)
     }
   }
   for (const consumer of [push, pop]) {
-    await expect(called(consumer, 'run')).rejects.toEqual(option('handler: that is no function'))
-    const told = option('run has no signals; did you mean signal?')
-    await expect(called(consumer, 'run', handler, { signals: 1 })).rejects.toEqual(told)
-    await expect(called(consumer, 'run', handler, { signal: 1 })).rejects.toEqual(option('signal: no AbortSignal'))
+    await expect(callUntyped(consumer, 'run')).rejects.toEqual(option('handler must be a function, got undefined'))
+    const expected = option('unknown run option "signals"; did you mean "signal"?')
+    await expect(callUntyped(consumer, 'run', handler, { signals: 1 })).rejects.toEqual(expected)
+    await expect(callUntyped(consumer, 'run', handler, { signal: 1 })).rejects.toEqual(
+      option('signal must be an AbortSignal, got 1'),
+    )
   }
-  const poll = called(pull, 'poll', { timeout: 1 })
-  await expect(poll).rejects.toEqual(option('poll has no timeout; did you mean timeoutMs?'))
+  const poll = callUntyped(pull, 'poll', { timeout: 1 })
+  await expect(poll).rejects.toEqual(option('unknown poll option "timeout"; did you mean "timeoutMs"?'))
 })
 
-test('a transaction whose caller forgot to say what became of it is not taken for a decided one', async () => {
+test('rejects a local transaction that returns no state', async () => {
   const fake = await clusterWithTopic()
   const producer = opened(new TransactionProducer({ namesrv: fake.namesrv, group, check: () => 'unknown' }))
   await producer.start()
-  const forgotten = called(producer, 'send', { topic: 'T', body: 'x' }, () => undefined)
-  const fault = 'what local returned: undefined is not one of commit, rollback, unknown'
+  const forgotten = callUntyped(producer, 'send', { topic: 'T', body: 'x' }, () => undefined)
+  const fault = 'the result of the local transaction must be one of commit, rollback, unknown, got undefined'
   await expect(forgotten).rejects.toEqual(option(fault))
 })

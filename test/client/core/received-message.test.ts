@@ -5,7 +5,7 @@ import { decodeProperties } from '../../../src/message/properties.ts'
 import { opened } from '../../support/open.ts'
 import { clusterWithTopic, producerOf } from '../../support/sending.ts'
 
-test('a message that a program logs says what it is, and not what is in it', async () => {
+test('logging a message shows its metadata but not its body', async () => {
   const fake = await clusterWithTopic()
   fake.put('T', 2, 'a secret', 'KEYS\u0001order-7\u0002')
   const consumer = opened(new PullConsumer({ namesrv: fake.namesrv, group: 'G', from: 'first' }).subscribe('T'))
@@ -18,12 +18,12 @@ test('a message that a program logs says what it is, and not what is in it', asy
   })
 })
 
-test('a message is passed on with what its producer gave it, and nothing of its way so far', async () => {
+test('forwarding with userProperties drops system properties', async () => {
   const fake = await clusterWithTopic()
-  const given = 'TAGS\u0001A\u0002KEYS\u0001k1 k2\u0002__SHARDINGKEY\u0001s\u0002colour\u0001red\u0002'
-  // Of a transaction that was committed: sent with these the next one would be a half of it, and delivered to nobody.
+  const input = 'TAGS\u0001A\u0002KEYS\u0001k1 k2\u0002__SHARDINGKEY\u0001s\u0002colour\u0001red\u0002'
+  // Properties of a committed transaction; forwarding them would create an undeliverable half message.
   const made = 'UNIQ_KEY\u0001U1\u0002TRAN_MSG\u0001true\u0002PGROUP\u0001P\u0002__transactionId__\u0001U1\u0002'
-  fake.put('T', 0, 'hello', `${made}DELAY\u000118\u0002CLUSTER\u0001C\u0002${given}`, { flag: 7 })
+  fake.put('T', 0, 'hello', `${made}DELAY\u000118\u0002CLUSTER\u0001C\u0002${input}`, { flag: 7 })
   fake.createTopic('Next')
   const consumer = opened(new PullConsumer({ namesrv: fake.namesrv, group: 'G', from: 'first' }).subscribe('T'))
   const producer = await producerOf(fake)

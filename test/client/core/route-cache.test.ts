@@ -13,15 +13,18 @@ function routeOf(leader: string | undefined, queues = 2, perm = 6): TopicRoute {
   return parseTopicRoute('T', Buffer.from(JSON.stringify(body)))
 }
 
-function cacheOf(clock: ManualClock, answers: () => TopicRoute | undefined): { cache: RouteCache; queries: number[] } {
+function cacheOf(
+  clock: ManualClock,
+  responses: () => TopicRoute | undefined,
+): { cache: RouteCache; queries: number[] } {
   const queries: number[] = []
   const cache = new RouteCache({
     clock,
     backOffMs: { first: 50, longest: 200 },
     maxTopics: 2,
-    query: (_topic, fruitless) => {
-      queries.push(fruitless)
-      return Promise.resolve(answers())
+    query: (_topic, unchangedCount) => {
+      queries.push(unchangedCount)
+      return Promise.resolve(responses())
     },
   })
   return { cache, queries }
@@ -32,14 +35,14 @@ async function turns(): Promise<void> {
 }
 
 describe('RouteCache', () => {
-  test('lets everybody who asks at the same time ride on one query', async () => {
+  test('shares one query among concurrent callers', async () => {
     const { cache, queries } = cacheOf(new ManualClock(), () => routeOf('l:1'))
     await Promise.all([cache.find('T'), cache.refresh('T'), cache.refresh('T')])
     expect(queries).toHaveLength(1)
     expect(cache.leader('a')).toBe('l:1')
   })
 
-  test('waits longer and longer while the answers stay the same, and not at all after news', async () => {
+  test('backs off while the route is unchanged, and resets after a change', async () => {
     const clock = new ManualClock()
     let leader = 'l:1'
     const { cache, queries } = cacheOf(clock, () => routeOf(leader))
@@ -64,11 +67,11 @@ describe('RouteCache', () => {
     expect(cache.leader('a')).toBe('l:2')
   })
 
-  test('asks ever more seldom while a broker stays away, once a second at last', async () => {
+  test('slows to one query per second during a long outage', async () => {
     const clock = new ManualClock()
     const { cache, queries } = cacheOf(clock, () => routeOf(undefined))
     await cache.refresh('T')
-    const askedIn = async (seconds: number): Promise<number> => {
+    const queriesIn = async (seconds: number): Promise<number> => {
       const before = queries.length
       for (let passedMs = 0; passedMs < seconds * 1_000; passedMs += 10) {
         void cache.refresh('T')
@@ -77,12 +80,12 @@ describe('RouteCache', () => {
       }
       return queries.length - before
     }
-    expect(await askedIn(2)).toBeGreaterThan(9)
-    await askedIn(30)
-    expect(await askedIn(10)).toBeLessThan(12)
+    expect(await queriesIn(2)).toBeGreaterThan(9)
+    await queriesIn(30)
+    expect(await queriesIn(10)).toBeLessThan(12)
   })
 
-  test('keeps the last route of a topic that a name server does not know any more', async () => {
+  test('keeps the last route of a topic that disappears from the name server', async () => {
     let route: TopicRoute | undefined = routeOf('l:1')
     const { cache } = cacheOf(new ManualClock(), () => route)
     await cache.refresh('T')
@@ -91,7 +94,7 @@ describe('RouteCache', () => {
     expect(cache.get('T')?.writeQueues).toHaveLength(2)
   })
 
-  test('does not ask again and again for a topic that is gone, as while all brokers are starting', async () => {
+  test('backs off for a missing topic', async () => {
     const clock = new ManualClock()
     let route: TopicRoute | undefined = routeOf('l:1')
     const { cache, queries } = cacheOf(clock, () => route)
@@ -106,7 +109,7 @@ describe('RouteCache', () => {
     expect(queries).toHaveLength(3)
   })
 
-  test('passes a suspected leader over until its time is up or another one leads', async () => {
+  test('avoids a suspect leader until the timeout or a leader change', async () => {
     const clock = new ManualClock()
     let leader = 'l:1'
     const { cache } = cacheOf(clock, () => routeOf(leader))
@@ -122,7 +125,7 @@ describe('RouteCache', () => {
     expect(cache.isUsable('a')).toBe(true)
   })
 
-  test('tells of a route only when it is different', async () => {
+  test('notifies listeners only of changes', async () => {
     const clock = new ManualClock()
     let leader: string | undefined = 'l:1'
     const { cache } = cacheOf(clock, () => routeOf(leader))
@@ -137,7 +140,7 @@ describe('RouteCache', () => {
     expect(seen).toEqual(['l:1', undefined])
   })
 
-  test('names no broker group that no topic is in any more, and knows where it led', async () => {
+  test('omits unused broker groups from brokers() but keeps their leader address', async () => {
     const clock = new ManualClock()
     const elsewhere = JSON.stringify({ queueDatas: [], brokerDatas: [{ brokerName: 'z', brokerAddrs: { 0: 'z:1' } }] })
     let route = routeOf('l:1')
@@ -155,7 +158,7 @@ describe('RouteCache', () => {
     expect(names()).toEqual(['a', 'z'])
   })
 
-  test('takes no more topics than it may', async () => {
+  test('enforces maxTopics', async () => {
     const { cache } = cacheOf(new ManualClock(), () => undefined)
     await cache.refresh('A')
     await cache.refresh('B')
@@ -163,8 +166,8 @@ describe('RouteCache', () => {
   })
 })
 
-describe('a topic route', () => {
-  test('is read in the dialect of old name servers, too', () => {
+describe('topic routes', () => {
+  test('parses the fastjson dialect of old name servers', () => {
     const text =
       '{"brokerDatas":[{"brokerAddrs":{0:"h:1",2:"h:2"},"brokerName":"a","cluster":"c"}],"queueDatas":[{"brokerName":"a","perm":6,"readQueueNums":1,"writeQueueNums":1}]}'
     expect(parseTopicRoute('T', Buffer.from(text)).brokers.get('a')?.addresses).toEqual(
@@ -180,16 +183,16 @@ describe('a topic route', () => {
     [4, 2, 0],
     [2, 0, 2],
     [0, 0, 0],
-  ])('with permission %d has %d queues to read and %d to write', (perm, reads, writes) => {
+  ])('permission %d yields %d read queues and %d write queues', (perm, reads, writes) => {
     const route = routeOf('l:1', 2, perm)
     expect([route.readQueues.length, route.writeQueues.length]).toEqual([reads, writes])
   })
 
-  test('keeps the queues of a group without a leader, so that sharding keys stay where they are', () => {
+  test('keeps the queues of a leaderless group, so that sharding keys do not move', () => {
     expect(routeOf(undefined).writeQueues).toHaveLength(2)
   })
 
-  test('of a topic to be created has as many queues as the broker will make', () => {
+  test('limits an auto-create route to the default queue count', () => {
     expect(
       autoCreateRoute('New', routeOf('l:1', 8), 4).writeQueues.map((queue) => `${queue.topic}${queue.queueId}`),
     ).toEqual(['New0', 'New1', 'New2', 'New3'])
@@ -200,7 +203,7 @@ describe('a topic route', () => {
     'null',
     '[]',
     '{"queueDatas":[{"brokerName":"a","perm":6,"writeQueueNums":99999999}],"brokerDatas":[{"brokerName":"a"}]}',
-  ])('that is damaged (%s) is refused', (text) => {
+  ])('rejects a malformed route (%s)', (text) => {
     expect(() => parseTopicRoute('T', Buffer.from(text))).toThrow(expect.objectContaining({ code: 'CLIENT_PROTOCOL' }))
   })
 })

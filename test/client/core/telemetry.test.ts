@@ -5,7 +5,7 @@ import type { OpenTelemetry } from '../../../src/client/index.ts'
 import { startCluster } from '../../../src/index.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
-import { takeParts } from '../../support/fake-parts.ts'
+import { enableMultiQueue } from '../../support/fake-parts.ts'
 import { until } from '../../support/until.ts'
 import { opened } from '../../support/open.ts'
 
@@ -19,11 +19,11 @@ interface Span {
   isEnded: boolean
 }
 
-/** A program's OpenTelemetry with a W3C propagator, as small as can be. Contexts are spans. */
+/** A minimal OpenTelemetry API with a W3C propagator, in which a context is just a span. */
 function telemetry(): { api: OpenTelemetry; spans: Span[]; active: () => Span | undefined } {
   const spans: Span[] = []
   const store = new AsyncLocalStorage<unknown>()
-  // It would slow down every promise of the process from then on.
+  // An enabled AsyncLocalStorage slows down every later promise in the process.
   onTestFinished(() => store.disable())
   const spanOf = (context: unknown): Span | undefined => spans.find((span) => span === context)
   const remote = new Map<string, Pick<Span, 'traceId' | 'spanId'>>()
@@ -88,7 +88,7 @@ async function started(
 }
 
 describe('OpenTelemetry', () => {
-  test('has the trace of a send go on in the handler, over the property traceparent', async () => {
+  test('propagates the trace from send to handler through traceparent', async () => {
     const { api, spans, active } = telemetry()
     const { producer, consumer } = await started(api)
     await producer.send({ topic: 'T', body: 'hello', properties: { own: 'x' } })
@@ -106,7 +106,7 @@ describe('OpenTelemetry', () => {
     ])
   })
 
-  test('stops no send where the caller’s trace state could not be read, and is written empty', async () => {
+  test('omits an empty tracestate instead of failing the send', async () => {
     const { api } = telemetry()
     const propagation: OpenTelemetry['propagation'] = {
       ...api.propagation,
@@ -122,48 +122,48 @@ describe('OpenTelemetry', () => {
     ])
   })
 
-  test('waits for a handler whose promise is not one of the language, before its message counts as handled', async () => {
+  test('awaits a handler that returns a non-native thenable', async () => {
     const { api, spans } = telemetry()
     const { fake, consumer } = await started(api)
     fake.put('T', 0, 'x')
-    const answer = deferred<undefined>()
+    const response = deferred<undefined>()
     let calls = 0
     await consumer.subscribe('T').run(() => {
       calls++
       // oxlint-disable-next-line unicorn/no-thenable -- as the queries of some libraries are
-      return { then: answer.promise.then.bind(answer.promise) }
+      return { then: response.promise.then.bind(response.promise) }
     })
     await until('the handler runs', () => calls === 1)
     expect(spans.map(({ isEnded }) => isEnded)).toEqual([false])
-    answer.resolve(undefined)
-    await until('the message counts as handled', () => spans[0]?.isEnded === true)
+    response.resolve(undefined)
+    await until('the span ends', () => spans[0]?.isEnded === true)
     expect(spans).toHaveLength(1)
   })
 
-  test('marks handlers and sends that fail', async () => {
+  test('records errors on failed sends and handlers', async () => {
     const { api, spans } = telemetry()
     const { fake, producer, consumer } = await started(api)
-    await expect(producer.send({ topic: 'T', body: '' })).rejects.toThrow('the body is empty')
+    await expect(producer.send({ topic: 'T', body: '' })).rejects.toThrow('body must not be empty')
     fake.put('T', 0, 'x')
     let failures = 1
     await consumer.subscribe('T').run(() => {
       if (failures-- > 0) throw new Error('not yet')
     })
-    await until('both tries', () => spans.length === 3 && spans.every(({ isEnded }) => isEnded))
+    await until('both attempts', () => spans.length === 3 && spans.every(({ isEnded }) => isEnded))
     expect(spans.map(({ name, error, parentId }) => [name, error, parentId])).toEqual([
-      ['send T', 'the body is empty', undefined],
+      ['send T', 'body must not be empty', undefined],
       ['process T', 'not yet', undefined],
       ['process T', undefined, undefined],
     ])
   })
 
-  test('has a span for each message that an iteration gives, until the next is asked for', async () => {
+  test('keeps a span open for each iterated message until the next one is requested', async () => {
     const { api, spans, active } = telemetry()
     const { producer, consumer } = await started(api)
     for (const body of ['a', 'b']) await producer.send({ topic: 'T', body })
     const open: unknown[] = []
     for await (const message of consumer.subscribe('T')) {
-      const span = consumer.within(message, active)
+      const span = consumer.withSpan(message, active)
       open.push([span?.name, span?.parentId, spans.filter(({ isEnded }) => !isEnded).length])
       if (open.length === 2) break
     }
@@ -173,19 +173,19 @@ describe('OpenTelemetry', () => {
     ])
     expect(spans.slice(2)).toMatchObject([
       { isEnded: true, error: undefined },
-      // The loop was left: the message comes again.
-      { isEnded: true, error: 'the message was given back' },
+      // Exiting the loop releases the message.
+      { isEnded: true, error: 'the message was released for redelivery' },
     ])
   })
 
-  test('has a span for each message of a poll, until it is settled or given back', async () => {
+  test('keeps a span open for each polled message until it is settled or released', async () => {
     const { api, spans, active } = telemetry()
     const { fake, producer } = await started(api)
     for (const body of ['a', 'b']) await producer.send({ topic: 'T', body })
     const options = { namesrv: fake.namesrv, openTelemetry: api, group: 'P', from: 'first' } as const
     const consumer = new PullConsumer(options).subscribe('T')
     const polled = await consumer.poll()
-    expect(polled.map((message) => consumer.within(message, active)?.parentId)).toEqual([
+    expect(polled.map((message) => consumer.withSpan(message, active)?.parentId)).toEqual([
       spans[0]?.spanId,
       spans[1]?.spanId,
     ])
@@ -194,24 +194,24 @@ describe('OpenTelemetry', () => {
     expect(spans.map(({ isEnded }) => isEnded)).toEqual([true, true, true, true])
     const [first] = polled
     if (first === undefined) throw new Error('nothing was polled')
-    expect(consumer.within(first, active)).toBeUndefined()
+    expect(consumer.withSpan(first, active)).toBeUndefined()
     await consumer.seekToBegin(first)
     await consumer.poll()
     await consumer.seekToBegin(first)
     await consumer.close()
-    expect(spans.slice(4).map(({ error }) => error)).toEqual(Array(2).fill('the message was given back'))
+    expect(spans.slice(4).map(({ error }) => error)).toEqual(Array(2).fill('the message was released for redelivery'))
   })
 
-  test('has a span for each message of a request for many queues, and each carries its own', async () => {
+  test('creates a separate span for each message of a multi-queue request', async () => {
     const { api, spans } = telemetry()
     const { fake, producer } = await started(api)
     fake.createTopic('U', 1)
-    const cameMany = takeParts(fake)
+    const sawMultiQueueRequest = enableMultiQueue(fake)
     const topics = ['T', 'U']
     for (let turn = 0; turn < 3; turn++) {
       await Promise.all(topics.map((topic) => producer.send({ topic, body: `${turn}` })))
     }
-    expect(cameMany()).toBe(true)
+    expect(sawMultiQueueRequest()).toBe(true)
     expect(spans.map(({ name, isEnded, error }) => [name, isEnded, error])).toEqual(
       [0, 1, 2].flatMap(() => topics.map((topic) => [`send ${topic}`, true, undefined])),
     )
@@ -222,7 +222,7 @@ describe('OpenTelemetry', () => {
     }
   })
 
-  test('has spans for the ends of transactions and for recalls', { timeout: 30_000 }, async () => {
+  test('creates spans for commits, rollbacks and recalls', { timeout: 30_000 }, async () => {
     const { api, spans } = telemetry()
     const cluster = await startCluster({ nodes: 1 })
     opened(cluster)
@@ -237,7 +237,7 @@ describe('OpenTelemetry', () => {
     await transactions.send({ topic: 'T', body: 'c' }, () => 'unknown')
     const { recallHandle = '' } = await producer.send({ topic: 'T', body: 'd', delayMs: 60_000 })
     await producer.recall({ topic: 'T', recallHandle })
-    await expect(producer.recall({ topic: 'T', recallHandle: 'none' })).rejects.toThrow('no recall handle')
+    await expect(producer.recall({ topic: 'T', recallHandle: 'none' })).rejects.toThrow('invalid recall handle')
     expect(spans.map(({ name, kind, error, isEnded }) => [name, kind, error, isEnded])).toEqual([
       ['send T', 3, undefined, true],
       ['commit T', 2, undefined, true],
@@ -246,20 +246,20 @@ describe('OpenTelemetry', () => {
       ['send T', 3, undefined, true],
       ['send T', 3, undefined, true],
       ['recall T', 2, undefined, true],
-      ['recall T', 2, 'no recall handle: none', true],
+      ['recall T', 2, 'invalid recall handle: none', true],
     ])
   })
 
-  test('adds nothing to messages where there is none', async () => {
+  test('adds no properties when disabled', async () => {
     const { fake, producer } = await started(false)
     await producer.send({ topic: 'T', body: 'hello' })
     expect(fake.drafts('T')[0]?.properties.toString()).not.toContain('traceparent')
   })
 
-  test('is refused when it is something else', () => {
+  test('rejects an invalid openTelemetry option', () => {
     // @ts-expect-error -- a program without types may give anything
     expect(() => new Producer({ namesrv: 'a:1', openTelemetry: {} })).toThrow(
-      'openTelemetry: that is not @opentelemetry/api',
+      'openTelemetry must be the @opentelemetry/api module or false',
     )
   })
 })

@@ -2,8 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { PopConsumer } from '../../../src/client/consumer/pop-consumer.ts'
 import { PullConsumer } from '../../../src/client/consumer/pull-consumer.ts'
 import { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
-import { RollingSum } from '../../../src/client/core/rolling-sum.ts'
-import { TopicRates } from '../../../src/client/core/topic-rates.ts'
+import { RollingSum, TopicRates } from '../../../src/client/core/topic-rates.ts'
 import { ConsumerRunningInfo } from '../../../src/remoting/bodies/client.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
 import { FakeCluster } from '../../support/fake-broker.ts'
@@ -13,8 +12,8 @@ import { until } from '../../support/until.ts'
 const topicOf = async (fake: FakeCluster): Promise<unknown> => {
   const [connection] = fake.connections()
   const header = { consumerGroup: 'G', clientId: 'any' }
-  const answer = await connection?.invoke({ code: RequestCode.GET_CONSUMER_RUNNING_INFO, header }, 1_000)
-  return ConsumerRunningInfo.decode(answer?.body ?? Buffer.alloc(0)).statusTable.get('T')
+  const response = await connection?.invoke({ code: RequestCode.GET_CONSUMER_RUNNING_INFO, header }, 1_000)
+  return ConsumerRunningInfo.decode(response?.body ?? Buffer.alloc(0)).statusTable.get('T')
 }
 const clusterWithMessages = async (): Promise<FakeCluster> => {
   const fake = opened(await FakeCluster.start())
@@ -23,8 +22,8 @@ const clusterWithMessages = async (): Promise<FakeCluster> => {
   return fake
 }
 
-describe('a sum over the last minute', () => {
-  test('forgets what is older, part by part', () => {
+describe('RollingSum', () => {
+  test('expires old values bucket by bucket', () => {
     const sum = new RollingSum(60_000)
     for (const nowMs of [0, 4_999, 30_000]) sum.add(1, nowMs)
     expect([30_000, 59_999, 60_000, 89_999, 90_000, 1e9].map((nowMs) => sum.total(nowMs))).toEqual([3, 3, 1, 1, 0, 0])
@@ -32,18 +31,18 @@ describe('a sum over the last minute', () => {
     expect(sum.total(1e9)).toBe(5)
   })
 
-  test('is for each second since it began, until the minute is full', () => {
+  test('averages over the elapsed time until the window is full', () => {
     const sum = new RollingSum(60_000)
     for (let second = 0; second < 200; second++) sum.add(10, 1_000_000 + second * 1_000)
     expect(sum.perSecond(1_200_000)).toBeCloseTo(10, 0)
-    const young = new RollingSum(60_000)
-    young.add(10, 1_000_000)
-    young.add(10, 1_001_000)
-    expect(young.perSecond(1_002_000)).toBe(10)
+    const recent = new RollingSum(60_000)
+    recent.add(10, 1_000_000)
+    recent.add(10, 1_001_000)
+    expect(recent.perSecond(1_002_000)).toBe(10)
   })
 })
 
-test('a topic’s rates are those of RocketMQ’s ConsumeStatus', () => {
+test('computes the fields of RocketMQ’s ConsumeStatus', () => {
   const rates = new TopicRates()
   rates.pulled(30, { startMs: 2, nowMs: 6 })
   rates.pulled(10, { startMs: 4, nowMs: 6 })
@@ -60,8 +59,8 @@ test('a topic’s rates are those of RocketMQ’s ConsumeStatus', () => {
   expect(rates.status(600_000)).toMatchObject({ pullTPS: 0, consumeFailedTPS: 0, consumeFailedMsgs: 1 })
 })
 
-describe('a consumer that is asked how it is (307)', () => {
-  test('tells how fast it pulls and handles each topic, and how often its handler failed', async () => {
+describe('GET_CONSUMER_RUNNING_INFO', () => {
+  test('reports the pull, consume and failure rates of a push consumer', async () => {
     const fake = await clusterWithMessages()
     let handled = 0
     const consumer = opened(new PushConsumer({ namesrv: fake.namesrv, group: 'G', from: 'first' })).subscribe('T')
@@ -78,7 +77,7 @@ describe('a consumer that is asked how it is (307)', () => {
     })
   })
 
-  test('tells it also when it polls', async () => {
+  test('reports the rates of a pull consumer', async () => {
     const fake = await clusterWithMessages()
     const consumer = opened(new PullConsumer({ namesrv: fake.namesrv, group: 'G', from: 'first' })).subscribe('T')
     expect(await consumer.poll()).toHaveLength(2)
@@ -86,14 +85,14 @@ describe('a consumer that is asked how it is (307)', () => {
     expect(await topicOf(fake)).toMatchObject({ pullTPS: 2, consumeOKTPS: 2, consumeFailedTPS: 0 })
   })
 
-  test('tells which brokers it pops', async () => {
+  test('reports the queues of a POP consumer', async () => {
     const fake = await clusterWithMessages()
     await opened(new PopConsumer({ namesrv: fake.namesrv, group: 'G' }).subscribe('T')).run(() => undefined)
-    await until('it is connected', () => fake.connections().length > 0)
+    await until('the consumer is connected', () => fake.connections().length > 0)
     const [connection] = fake.connections()
     const header = { consumerGroup: 'G', clientId: 'any' }
-    const answer = await connection?.invoke({ code: RequestCode.GET_CONSUMER_RUNNING_INFO, header }, 1_000)
-    const { mqPopTable } = ConsumerRunningInfo.decode(answer?.body ?? Buffer.alloc(0))
+    const response = await connection?.invoke({ code: RequestCode.GET_CONSUMER_RUNNING_INFO, header }, 1_000)
+    const { mqPopTable } = ConsumerRunningInfo.decode(response?.body ?? Buffer.alloc(0))
     expect(mqPopTable).toMatchObject([
       [
         { topic: 'T', queueId: -1 },

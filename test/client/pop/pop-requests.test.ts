@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { Invoke } from '../../../src/client/core/broker-api.ts'
+import type { Invoke } from '../../../src/client/core/broker-client.ts'
 import { subscriptionOf } from '../../../src/client/core/subscription.ts'
 import { acknowledge, changeInvisible, pop } from '../../../src/client/pop/pop-requests.ts'
 import { recordLength, writeRecord } from '../../../src/message/record-writer.ts'
@@ -29,16 +29,16 @@ function record(topic: string, [queueId, queueOffset]: readonly [number, number]
   return bytes
 }
 
-/** A broker that answers a pop of `topic` so, and what it is told of the messages then: topic, offset and receipt. */
-async function told(topic: string, header: HeaderRecord, records: readonly Buffer[]) {
+/** Pops from a stub broker, acknowledges every message and records each request's topic, offset and receipt. */
+async function popAndAcknowledge(topic: string, header: HeaderRecord, records: readonly Buffer[]) {
   const receipts: string[] = []
-  const invoke: Invoke = (_address, { code, header: asked = {} }) => {
-    const { topic: at = '', offset = '', extraInfo = '' } = asked
+  const invoke: Invoke = (_address, { code, header: requested = {} }) => {
+    const { topic: at = '', offset = '', extraInfo = '' } = requested
     if (code !== RequestCode.POP_MESSAGE) receipts.push(`${at}:${offset} ${extraInfo}`)
-    const answer = { popTime: 1000, invisibleTime: 60, reviveQid: 3, ...header }
+    const response = { popTime: 1000, invisibleTime: 60, reviveQid: 3, ...header }
     const head = { form: SerializeType.JSON, code: 0, language: 0, version: 479, opaque: 5, flag: 1 }
     const body = code === RequestCode.POP_MESSAGE ? Buffer.concat(records) : undefined
-    return Promise.resolve(decodeCommand(encodeFrame(head, { header: answer, body }), 4))
+    return Promise.resolve(decodeCommand(encodeFrame(head, { header: response, body }), 4))
   }
   const request = { group: 'G', topic, brokerName: 'a', subscription: subscriptionOf(topic, '*', 0), maxMessages: 16 }
   const times = { invisibleMs: 60, pollMs: 0, bornMs: 0 }
@@ -47,17 +47,17 @@ async function told(topic: string, header: HeaderRecord, records: readonly Buffe
   return { popped, receipts, invoke }
 }
 
-test('each message of a group’s retry topic is acknowledged by the checkpoint it is of, not the first alone', async () => {
+test('acknowledges every retry-topic message with its checkpoint’s start offset', async () => {
   const header = { startOffsetInfo: '1 0 5', msgOffsetInfo: '1 0 5,6,8' }
   const records = [5, 6, 8].map((offset) => record('%RETRY%G', [0, offset]))
-  const { receipts } = await told('%RETRY%G', header, records)
+  const { receipts } = await popAndAcknowledge('%RETRY%G', header, records)
   expect(receipts).toEqual([5, 6, 8].map((offset) => `%RETRY%G:${offset} 5 1000 60 3 1 a 0 ${offset}`))
 })
 
-test('what comes again of a retry topic is told from what lies there at the same place', async () => {
+test('distinguishes the retry topic from its POP retry topic at equal offsets', async () => {
   const header = { startOffsetInfo: '1 0 2;1 0 1', msgOffsetInfo: '1 0 2,3;1 0 1,3' }
   const again = [2, 3].map((offset) => record('%RETRY%G_%RETRY%G', [0, offset]))
-  const { receipts } = await told('%RETRY%G', header, [
+  const { receipts } = await popAndAcknowledge('%RETRY%G', header, [
     ...again,
     record('%RETRY%G', [0, 1]),
     record('%RETRY%G', [0, 3]),
@@ -70,12 +70,12 @@ test('what comes again of a retry topic is told from what lies there at the same
   ])
 })
 
-test('what comes again is acknowledged where it lies, also where a stock broker gives it the name of its topic', async () => {
+test('acknowledges in the stored topic when a stock broker rewrites the topic name', async () => {
   const header = { startOffsetInfo: '2 0 7;0 0 7', msgOffsetInfo: '2 0 7,8;0 0 7,8' }
   const again = [7, 8].map((offset) => record('T', [0, offset], `POP_CK\u00017 1000 60 3 2 a 0 ${offset}\u0002`))
-  // Sent on with all its properties, by a program that had popped it.
+  // A previously popped message that was forwarded with all its properties.
   const forwarded = record('T', [0, 8], 'POP_CK\u00011 900 60 3 2 a 0 8\u0002')
-  const { popped, receipts, invoke } = await told('T', header, [...again, record('T', [0, 7]), forwarded])
+  const { popped, receipts, invoke } = await popAndAcknowledge('T', header, [...again, record('T', [0, 7]), forwarded])
   expect(receipts).toEqual([
     '%RETRY%G+T:7 7 1000 60 3 2 a 0 7',
     '%RETRY%G+T:8 7 1000 60 3 2 a 0 8',
@@ -93,8 +93,8 @@ test('what comes again is acknowledged where it lies, also where a stock broker 
   expect(receipts.at(-1)).toBe('%RETRY%G+T:7 7 1000 60 3 2 a 0 7')
 })
 
-test('an ordered pop knows how often each message was delivered before', async () => {
+test('an ordered pop reports delivery counts', async () => {
   const header = { startOffsetInfo: '0 1 4', msgOffsetInfo: '0 1 4,5', orderCountInfo: '0 1 1;0 qo1%5 2' }
-  const { popped } = await told('T', header, [record('T', [1, 4]), record('T', [1, 5])])
+  const { popped } = await popAndAcknowledge('T', header, [record('T', [1, 4]), record('T', [1, 5])])
   expect(popped.map(({ deliveries }) => deliveries)).toEqual([0, 2])
 })

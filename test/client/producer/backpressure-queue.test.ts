@@ -5,82 +5,82 @@ import { ManualClock } from '../../support/manual-clock.ts'
 interface Setup {
   readonly clock: ManualClock
   readonly room: BackpressureQueue<string>
-  /** Address → how many more its connection takes. */
+  /** Address → number of further requests that its connection accepts. */
   readonly takes: Map<string, number>
   readonly gone: string[]
 }
 
-function setup(takes: Record<string, number>): Setup {
+function setup(capacity: Record<string, number>): Setup {
   const clock = new ManualClock()
-  const left = new Map(Object.entries(takes))
-  const gone: string[] = []
-  const room = new BackpressureQueue<string>({
+  const left = new Map(Object.entries(capacity))
+  const resumed: string[] = []
+  const queue = new BackpressureQueue<string>({
     clock,
     hasRoom: (address) => (left.get(address) ?? 0) > 0,
     goOn: (waiting) => {
       const address = waiting.slice(0, 1)
       left.set(address, (left.get(address) ?? 0) - 1)
-      gone.push(waiting)
+      resumed.push(waiting)
     },
   })
-  return { clock, room, takes: left, gone }
+  return { clock, room: queue, takes: left, gone: resumed }
 }
 
-describe('sends whose connection has enough to write', () => {
-  test('go on in their order as it takes more, and newcomers wait behind them', () => {
-    const { clock, room, takes, gone } = setup({ a: 0 })
-    expect(room.mustWait('a')).toBe(true)
-    for (const send of ['a1', 'a2', 'a3']) room.add('a', send)
+describe('BackpressureQueue', () => {
+  test('resumes sends in FIFO order as capacity becomes available', () => {
+    const { clock, room: queue, takes: capacity, gone: resumed } = setup({ a: 0 })
+    expect(queue.mustWait('a')).toBe(true)
+    for (const send of ['a1', 'a2', 'a3']) queue.add('a', send)
     clock.advance(100)
-    expect(gone).toEqual([])
-    takes.set('a', 2)
+    expect(resumed).toEqual([])
+    capacity.set('a', 2)
     clock.advance(10)
-    expect(gone).toEqual(['a1', 'a2'])
-    takes.set('a', 5)
-    expect(room.mustWait('a')).toBe(true)
-    room.add('a', 'a4')
+    expect(resumed).toEqual(['a1', 'a2'])
+    capacity.set('a', 5)
+    expect(queue.mustWait('a')).toBe(true)
+    queue.add('a', 'a4')
     clock.advance(10)
-    expect(gone).toEqual(['a1', 'a2', 'a3', 'a4'])
-    expect(room.mustWait('a')).toBe(false)
+    expect(resumed).toEqual(['a1', 'a2', 'a3', 'a4'])
+    expect(queue.mustWait('a')).toBe(false)
   })
 
-  test('do not wait for those of another connection', () => {
-    const { clock, room, gone } = setup({ a: 0, b: 1 })
-    room.add('a', 'a1')
-    room.add('b', 'b1')
+  test('queues each connection independently', () => {
+    const { clock, room: queue, gone: resumed } = setup({ a: 0, b: 1 })
+    queue.add('a', 'a1')
+    queue.add('b', 'b1')
     clock.advance(10)
-    expect(gone).toEqual(['b1'])
+    expect(resumed).toEqual(['b1'])
   })
 
-  test('come back to the end when their connection refused them after all', () => {
+  test('requeues a send that the connection rejects', () => {
     const clock = new ManualClock()
-    const gone: string[] = []
-    let takes = 1
-    const room: BackpressureQueue<string> = new BackpressureQueue<string>({
+    const resumed: string[] = []
+    let capacity = 1
+    const queue: BackpressureQueue<string> = new BackpressureQueue<string>({
       clock,
-      hasRoom: () => takes > 0,
+      hasRoom: () => capacity > 0,
       goOn: (waiting) => {
-        takes--
-        if (waiting === 'first' && gone.length === 0) {
-          gone.push('refused')
-          room.add('a', waiting)
-        } else gone.push(waiting)
+        capacity--
+        if (waiting === 'first' && resumed.length === 0) {
+          resumed.push('rejected')
+          queue.add('a', waiting)
+        } else resumed.push(waiting)
       },
     })
-    room.add('a', 'first')
-    room.add('a', 'second')
+    queue.add('a', 'first')
+    queue.add('a', 'second')
     clock.advance(5)
-    takes = 2
+    capacity = 2
     clock.advance(5)
-    expect(gone).toEqual(['refused', 'second', 'first'])
+    expect(resumed).toEqual(['rejected', 'second', 'first'])
   })
 
-  test('are taken out when their time is over, and the others stay', () => {
-    const { clock, room, takes, gone } = setup({ a: 0 })
-    for (const send of ['a1', 'a2', 'a3']) room.add('a', send)
-    expect(room.take((waiting) => waiting === 'a2')).toEqual(['a2'])
-    takes.set('a', 5)
+  test('removes only the matching sends', () => {
+    const { clock, room: queue, takes: capacity, gone: resumed } = setup({ a: 0 })
+    for (const send of ['a1', 'a2', 'a3']) queue.add('a', send)
+    expect(queue.take((waiting) => waiting === 'a2')).toEqual(['a2'])
+    capacity.set('a', 5)
     clock.advance(10)
-    expect(gone).toEqual(['a1', 'a3'])
+    expect(resumed).toEqual(['a1', 'a3'])
   })
 })

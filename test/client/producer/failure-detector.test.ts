@@ -13,47 +13,47 @@ function setup(): Setup {
   const clock = new ManualClock()
   const leaders = new Set(['a'])
   const seen: (readonly [string, number])[] = []
-  const watch: FailureDetector = new FailureDetector({
+  const detector: FailureDetector = new FailureDetector({
     clock,
     silentMs: 1_000,
     refreshRoutes: () => seen.push(['route', Math.round(clock.monotonicMs())]),
     isLeader: (address) => leaders.has(address),
     giveUp: (address) => {
-      seen.push([`give up ${address}`, Math.round(clock.monotonicMs())])
-      watch.ended(address, false)
+      seen.push([`disconnect ${address}`, Math.round(clock.monotonicMs())])
+      detector.requestEnded(address, false)
     },
   })
-  return { clock, watch, leaders, seen }
+  return { clock, watch: detector, leaders, seen }
 }
 
-test('a leader that owes nothing may keep silent for any time, and nobody asks for routes', () => {
-  const { clock, watch, seen } = setup()
-  watch.asked('a')
+test('does not suspect a leader without pending requests', () => {
+  const { clock, watch: detector, seen } = setup()
+  detector.requestStarted('a')
   clock.advance(10)
-  watch.ended('a', true)
+  detector.requestEnded('a', true)
   clock.advance(60_000)
   expect(seen).toEqual([])
 })
 
-test('the patience with a leader begins with what it owes first, and anew with each of its answers', () => {
-  const { clock, watch, seen } = setup()
+test('measures silence from the first pending request or the last success', () => {
+  const { clock, watch: detector, seen } = setup()
   clock.advance(100)
-  watch.asked('a')
+  detector.requestStarted('a')
   clock.advance(100)
-  watch.asked('a')
-  watch.asked('a')
+  detector.requestStarted('a')
+  detector.requestStarted('a')
   clock.advance(700)
-  watch.ended('a', true)
+  detector.requestEnded('a', true)
   clock.advance(500)
-  // One that timed out is no sign of life.
-  watch.ended('a', false)
+  // A failed request does not count as progress.
+  detector.requestEnded('a', false)
   clock.advance(501)
   expect(seen).toEqual([['route', 1_900]])
 })
 
-test('one that keeps silent is asked about ever less often while the route says that it leads', () => {
-  const { clock, watch, seen } = setup()
-  watch.asked('a')
+test('rechecks a silent leader at growing intervals', () => {
+  const { clock, watch: detector, seen } = setup()
+  detector.requestStarted('a')
   clock.advance(3_000)
   expect(new Set(seen.map(([what]) => what))).toEqual(new Set(['route']))
   const times = seen.map(([, atMs]) => atMs)
@@ -62,48 +62,48 @@ test('one that keeps silent is asked about ever less often while the route says 
   expect(times.at(-1)).toBeGreaterThan(2_600)
 })
 
-test('one that answered while this process stood still is not given up: that is read first', () => {
-  const { clock, watch, leaders, seen } = setup()
-  watch.asked('a')
+test('reads responses received during a process pause before disconnecting', () => {
+  const { clock, watch: detector, leaders, seen } = setup()
+  detector.requestStarted('a')
   leaders.clear()
   clock.stall(5_000)
-  watch.ended('a', true)
+  detector.requestEnded('a', true)
   clock.turn()
   expect(seen).toEqual([])
 })
 
-test('one that keeps silent is given up when a route tells that it leads no more, and only then', () => {
-  const { clock, watch, leaders, seen } = setup()
-  watch.asked('a')
+test('disconnects a silent node only once it is no longer the leader', () => {
+  const { clock, watch: detector, leaders, seen } = setup()
+  detector.requestStarted('a')
   leaders.clear()
   clock.advance(999)
-  watch.look()
+  detector.check()
   expect(seen).toEqual([])
   leaders.add('a')
   clock.advance(51)
   leaders.clear()
-  watch.look()
-  expect(seen.map(([what]) => what)).toContain('give up a')
-  const looks = seen.length
+  detector.check()
+  expect(seen.map(([what]) => what)).toContain('disconnect a')
+  const checks = seen.length
   clock.advance(60_000)
-  expect(seen).toHaveLength(looks)
+  expect(seen).toHaveLength(checks)
 })
 
-test('a leader whose disk takes long is given as much longer to hand over, though not without an end', () => {
-  const { clock, watch, leaders, seen } = setup()
+test('allows a slow leader proportionally more time for a leadership transfer', () => {
+  const { clock, watch: detector, leaders, seen } = setup()
   for (const tookMs of [400, 10, 0]) {
-    watch.asked('a')
-    watch.asked('a')
+    detector.requestStarted('a')
+    detector.requestStarted('a')
     clock.advance(tookMs)
-    watch.ended('a', true)
-    watch.ended('a', true)
+    detector.requestEnded('a', true)
+    detector.requestEnded('a', true)
   }
-  watch.asked('a')
+  detector.requestStarted('a')
   leaders.clear()
-  const gaveUp = (): boolean => seen.some(([what]) => what === 'give up a')
+  const hasDisconnected = (): boolean => seen.some(([what]) => what === 'disconnect a')
   clock.advance(1_590)
-  watch.look()
-  expect(gaveUp()).toBe(false)
+  detector.check()
+  expect(hasDisconnected()).toBe(false)
   clock.advance(250)
-  expect(gaveUp()).toBe(true)
+  expect(hasDisconnected()).toBe(true)
 })

@@ -1,4 +1,4 @@
-/** What one turn sends to many queues leaves as one request (700_021), where the broker knows it. */
+/** Sends to several queues in one turn share a SEND_TO_MANY_QUEUES request if the broker supports it. */
 import { expect, test } from 'vitest'
 import { Producer } from '../../../src/client/producer/producer.ts'
 import type { ProducerOptions } from '../../../src/client/producer/producer-options.ts'
@@ -21,7 +21,7 @@ async function cluster(): Promise<FakeCluster> {
   return fake
 }
 
-/** A producer that has sent to each topic, and whose broker was asked whether it takes requests of many parts. */
+/** A producer with cached routes and a completed capability probe. */
 async function producerOf(fake: FakeCluster, options: Partial<ProducerOptions> = {}): Promise<Producer> {
   const producer = new Producer({ namesrv: fake.namesrv, group: 'P', ...options })
   await producer.start()
@@ -35,20 +35,20 @@ function sendAll(producer: Producer, body: string): Promise<unknown> {
   return Promise.all(TOPICS.map((topic) => producer.send({ topic, body })))
 }
 
-/** Takes requests of many parts; `answer` gives another answer than storing them. */
-function takes(
+/** Enables multi-queue requests. `override` can replace the default response. */
+function enableMultiQueue(
   fake: FakeCluster,
-  answer: (call: Call) => Reply | 'silence' | 'cut' | undefined = () => undefined,
+  override: (call: Call) => Reply | 'silence' | 'disconnect' | undefined = () => undefined,
 ): void {
-  fake.fault = (call) => (call.code === MANY ? (answer(call) ?? storeParts(fake, call)) : undefined)
+  fake.fault = (call) => (call.code === MANY ? (override(call) ?? storeParts(fake, call)) : undefined)
 }
 
 const SENDS: readonly number[] = [MANY, ONE, BATCH]
 const sends = (fake: FakeCluster): number[] => fake.requests.filter((code) => SENDS.includes(code))
 
-test('what one turn sends to many topics leaves as one request, with a result for each message', async () => {
+test('combines sends to several topics into one request, with a result per message', async () => {
   const fake = await cluster()
-  takes(fake)
+  enableMultiQueue(fake)
   const producer = await producerOf(fake)
   const results = await Promise.all(
     ['T', 'U', 'T', 'V'].map((topic, n) => producer.send({ topic, body: `b${n}`, tag: 'A' })),
@@ -67,10 +67,10 @@ test('what one turn sends to many topics leaves as one request, with a result fo
   }
 })
 
-test('the jobs of one turn go to all queues of a topic, in one request, so that each consumer of a group has some', async () => {
+test('spreads a burst evenly over a topic’s queues in one request', async () => {
   const fake = await cluster()
   fake.createTopic('Jobs', 4)
-  takes(fake)
+  enableMultiQueue(fake)
   const producer = await producerOf(fake)
   await producer.send({ topic: 'Jobs', body: 'first' })
   fake.requests.length = 0
@@ -80,7 +80,7 @@ test('the jobs of one turn go to all queues of a topic, in one request, so that 
   expect(sends(fake)).toEqual([MANY])
   const queueIds = results.map(({ queue }) => queue.queueId)
   expect([0, 1, 2, 3].map((id) => queueIds.filter((queueId) => queueId === id).length)).toEqual([50, 50, 50, 50])
-  // Those of one key stay together, and in order.
+  // Messages with the same key stay in one queue, in order.
   const ordered = await Promise.all(
     Array.from({ length: 200 }, (_, n) => producer.send({ topic: 'Jobs', body: `${n}`, shardingKey: 'k' })),
   )
@@ -90,7 +90,7 @@ test('the jobs of one turn go to all queues of a topic, in one request, so that 
   )
 })
 
-test('a broker that does not know it is sent to one by one, and asked once for each connection', async () => {
+test('falls back to single sends without broker support, and probes once per connection', async () => {
   const fake = await cluster()
   const producer = new Producer({ namesrv: fake.namesrv })
   await producer.start()
@@ -98,21 +98,21 @@ test('a broker that does not know it is sent to one by one, and asked once for e
   for (let turn = 0; turn < 4; turn++) await sendAll(producer, `${turn}`)
   expect(fake.requests.filter((code) => code === MANY)).toHaveLength(1)
   expect(fake.requests.filter((code) => code === ONE)).toHaveLength(16)
-  // Another broker may be behind the address the next time.
-  let isCut = false
+  // After a reconnect, the address may belong to a different broker.
+  let isDisconnected = false
   fake.fault = (call) => {
     if (call.code === MANY) return storeParts(fake, call)
-    if (call.code !== ONE || isCut) return undefined
-    isCut = true
-    return 'cut'
+    if (call.code !== ONE || isDisconnected) return undefined
+    isDisconnected = true
+    return 'disconnect'
   }
   for (let turn = 0; turn < 4; turn++) await sendAll(producer, `again ${turn}`)
   expect(fake.requests.at(-1)).toBe(MANY)
 })
 
-test('a producer that wants no batches never does it, nor does a message that is alone', async () => {
+test('is not used with batch: false or for a single message', async () => {
   const fake = await cluster()
-  takes(fake)
+  enableMultiQueue(fake)
   const plain = await producerOf(fake, { batch: false })
   await sendAll(plain, 'x')
   expect(sends(fake)).toEqual([ONE, ONE, ONE, ONE])
@@ -121,26 +121,26 @@ test('a producer that wants no batches never does it, nor does a message that is
   expect(sends(fake)).toEqual([ONE])
 })
 
-test('a part that is refused fails by itself', async () => {
+test('a rejected part fails alone', async () => {
   const fake = await cluster()
-  const producer = await (takes(fake), producerOf(fake, { retries: 0 }))
-  takes(fake, (call) =>
-    storeParts(fake, call, ({ topic }) => (topic === 'U' ? { code: 16, remark: 'not this one' } : undefined)),
+  const producer = await (enableMultiQueue(fake), producerOf(fake, { retries: 0 }))
+  enableMultiQueue(fake, (call) =>
+    storeParts(fake, call, ({ topic }) => (topic === 'U' ? { code: 16, remark: 'part rejected' } : undefined)),
   )
   const settled = await Promise.allSettled(TOPICS.map((topic) => producer.send({ topic, body: 'x' })))
   expect(settled.map(({ status }) => status)).toEqual(['fulfilled', 'rejected', 'fulfilled', 'fulfilled'])
   expect(settled[1]).toMatchObject({
-    reason: { code: 'CLIENT_REFUSED', message: expect.stringContaining('not this one') },
+    reason: { code: 'CLIENT_REJECTED', message: expect.stringContaining('part rejected') },
   })
 })
 
-test('a part whose broker is busy is sent again by itself, the others once', async () => {
+test('retries only the part that was busy', async () => {
   const fake = await cluster()
-  takes(fake)
+  enableMultiQueue(fake)
   const producer = await producerOf(fake)
-  let refusals = 1
-  const refuse = ({ topic }: SendPart) => (topic === 'V' && refusals-- > 0 ? { code: 2, remark: 'busy' } : undefined)
-  takes(fake, (call) => storeParts(fake, call, refuse))
+  let rejections = 1
+  const reject = ({ topic }: SendPart) => (topic === 'V' && rejections-- > 0 ? { code: 2, remark: 'busy' } : undefined)
+  enableMultiQueue(fake, (call) => storeParts(fake, call, reject))
   await sendAll(producer, 'x')
   for (const topic of TOPICS) expect(fake.bodies(topic).filter((body) => body === 'x')).toHaveLength(1)
 })
@@ -148,28 +148,28 @@ test('a part whose broker is busy is sent again by itself, the others once', asy
 test.each([
   ['busy', 2],
   ['no longer the leader', 14],
-])('a request whose broker is %s was not stored, and is sent again', async (_what, code) => {
+])('retries without duplicates if the broker is %s', async (_what, code) => {
   const fake = await cluster()
-  takes(fake)
+  enableMultiQueue(fake)
   const producer = await producerOf(fake)
-  let refusals = 1
-  takes(fake, () => (refusals-- > 0 ? { code, remark: 'no' } : undefined))
+  let rejections = 1
+  enableMultiQueue(fake, () => (rejections-- > 0 ? { code, remark: 'no' } : undefined))
   const results = await Promise.all(TOPICS.map((topic) => producer.send({ topic, body: 'x' })))
-  expect(results.every(({ mayBeTwice }) => !mayBeTwice)).toBe(true)
+  expect(results.every(({ mayBeDuplicate }) => !mayBeDuplicate)).toBe(true)
   for (const topic of TOPICS) expect(fake.bodies(topic).filter((body) => body === 'x')).toHaveLength(1)
 })
 
-test('the parts of a request that found its broker busy come back as one request, however slow the machine', async () => {
+test('retries the parts of a busy request together, even on a slow machine', async () => {
   const fake = await cluster()
-  takes(fake)
+  enableMultiQueue(fake)
   let draws = 0
   const random = { ...seededRandom(1), next: () => (draws++ % 2) * 0.9 }
-  // While the answer is dealt with, 20 ms pass between two looks at the clock.
+  // While the response is processed, each clock read advances time by 20 ms.
   let aheadMs = 0
   let stepMs = 0
   const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + (aheadMs += stepMs) }
   const producer = await producerOf(fake, { random, clock, sendTimeoutMs: 60_000 })
-  takes(fake, () => {
+  enableMultiQueue(fake, () => {
     stepMs = sends(fake).length === 1 ? 20 : 0
     return stepMs > 0 ? { code: 2, remark: 'busy' } : undefined
   })
@@ -178,22 +178,22 @@ test('the parts of a request that found its broker busy come back as one request
 })
 
 test.each([
-  ['is lost', 'cut'],
-  ['cannot be read', { code: 0, header: { storeHost: '7F00000100002A9F' }, body: Buffer.from('noise') }],
-  ['names no host', { code: 0 }],
-] as const)('a request whose answer %s leaves every message undecided', async (_what, answer) => {
+  ['is lost', 'disconnect'],
+  ['is malformed', { code: 0, header: { storeHost: '7F00000100002A9F' }, body: Buffer.from('noise') }],
+  ['has no store host', { code: 0 }],
+] as const)('every outcome is unknown if the response %s', async (_what, override) => {
   const fake = await cluster()
-  takes(fake)
-  const producer = await producerOf(fake, { retryUndecided: false })
-  takes(fake, () => answer)
+  enableMultiQueue(fake)
+  const producer = await producerOf(fake, { retryUnknownOutcome: false })
+  enableMultiQueue(fake, () => override)
   for (const sent of await Promise.allSettled(TOPICS.map((topic) => producer.send({ topic, body: 'x' })))) {
-    expect(sent).toMatchObject({ reason: { code: 'CLIENT_UNDECIDED' } })
+    expect(sent).toMatchObject({ reason: { code: 'CLIENT_OUTCOME_UNKNOWN' } })
   }
 })
 
-test('a broker that knew it and knows it no more is sent to one by one, each message once', async () => {
+test('falls back without duplicates when the broker stops supporting it', async () => {
   const fake = await cluster()
-  takes(fake)
+  enableMultiQueue(fake)
   const producer = await producerOf(fake)
   fake.fault = undefined
   await sendAll(producer, 'x')
@@ -202,9 +202,9 @@ test('a broker that knew it and knows it no more is sent to one by one, each mes
   for (const topic of TOPICS) expect(fake.bodies(topic).slice(2)).toEqual(['x', 'y'])
 })
 
-test('what is sent to one queue stays in order, whatever leaves by itself', async () => {
+test('preserves queue order when some messages are sent individually', async () => {
   const fake = await cluster()
-  takes(fake)
+  enableMultiQueue(fake)
   const producer = await producerOf(fake)
   const messages = [
     { topic: 'T', body: '0' },
@@ -222,10 +222,10 @@ test('what is sent to one queue stays in order, whatever leaves by itself', asyn
   expect(sends(fake)).toContain(MANY)
 })
 
-test('a request of many parts is no larger than a batch may be', async () => {
+test('limits the request size to batch.maxBytes', async () => {
   const fake = await cluster()
   const sizes: number[] = []
-  takes(fake, (call) => void sizes.push(call.body.length))
+  enableMultiQueue(fake, (call) => void sizes.push(call.body.length))
   const producer = await producerOf(fake, { batch: { maxBytes: 2_000 } })
   sizes.length = 0
   await sendAll(producer, 'x'.repeat(600))

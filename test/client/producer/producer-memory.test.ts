@@ -1,4 +1,4 @@
-/** What a producer keeps of messages on their way, and the memory that its requests share (decision 21). */
+/** Memory retention of in-flight messages and reuse of pooled request buffers (decision 21). */
 import { expect, test } from 'vitest'
 import { sendMembers } from '../../../src/client/producer/batch-send.ts'
 import { resolveProducerOptions } from '../../../src/client/producer/producer-options.ts'
@@ -9,26 +9,26 @@ import { storeParts } from '../../support/fake-parts.ts'
 import { clusterWithTopic, isSend, producerOf } from '../../support/sending.ts'
 import { until } from '../../support/until.ts'
 
-/** Together too large to be copied behind a header. */
+/** Bodies large enough to be written separately from the frame header. */
 const bodiesOf = (name: string): string[] => ['1', '2', '3'].map((n) => `${name}${n}`.padEnd(2_000, name))
 
-test('the bodies that a program gave are not kept while their batch waits for its answer', async () => {
+test('does not retain the original bodies while a batch is in flight', async () => {
   const fake = await clusterWithTopic()
   fake.fault = (call) => (isSend(call.code) ? 'silence' : undefined)
   const producer = await producerOf(fake)
-  const given = [1, 2, 3, 4].map(() => {
+  const input = [1, 2, 3, 4].map(() => {
     const body = Buffer.alloc(100)
     producer.sendCallback({ topic: 'T', body }, () => undefined)
     return new WeakRef(body)
   })
   await until('the batch', () => fake.requests.some(isSend))
   await collectGarbage()
-  // The first message says where all go.
-  expect(given.slice(1).filter((body) => body.deref() !== undefined)).toEqual([])
+  // The first message is retained as the batch's destination.
+  expect(input.slice(1).filter((body) => body.deref() !== undefined)).toEqual([])
   expect(producer.inFlight).toBe(4)
 })
 
-test('the messages of a refused batch leave by themselves with all that they had', async () => {
+test('resends the messages of a rejected batch with all their fields', async () => {
   const fake = await clusterWithTopic()
   fake.fault = (call) => (call.code === RequestCode.SEND_BATCH_MESSAGE ? { code: 13, remark: 'no' } : undefined)
   const producer = await producerOf(fake)
@@ -42,19 +42,19 @@ test('the messages of a refused batch leave by themselves with all that they had
   )
 })
 
-test('a batch that waits for a busy broker is what it was, whatever others send meanwhile', async () => {
+test('other sends do not overwrite the buffer of a batch awaiting retry', async () => {
   const fake = await clusterWithTopic()
-  let refusals = 1
-  fake.fault = (call) => (isSend(call.code) && refusals-- > 0 ? { code: ResponseCode.SYSTEM_BUSY } : undefined)
+  let rejections = 1
+  fake.fault = (call) => (isSend(call.code) && rejections-- > 0 ? { code: ResponseCode.SYSTEM_BUSY } : undefined)
   const [one, other] = [await producerOf(fake), await producerOf(fake)]
   const waiting = Promise.all(bodiesOf('a').map((body) => one.send({ topic: 'T', body })))
-  await until('the refusal', () => refusals === 0)
+  await until('the busy response', () => rejections === 0)
   for (const name of ['b', 'c']) await Promise.all(bodiesOf(name).map((body) => other.send({ topic: 'T', body })))
   await waiting
   expect(fake.bodies('T').toSorted()).toEqual(['a', 'b', 'c'].flatMap(bodiesOf))
 })
 
-test('requests of many parts that are made in one turn are each their own', async () => {
+test('multi-queue requests in the same turn use separate buffers', async () => {
   const fake = await clusterWithTopic()
   const topics = ['U0', 'U1', 'U2', 'U3', 'U4', 'U5']
   for (const topic of topics) fake.createTopic(topic, 1)
@@ -70,9 +70,9 @@ test('requests of many parts that are made in one turn are each their own', asyn
 })
 
 test.each([
-  { mayBeTwice: false, what: 'takes the next once it is stored' },
-  { mayBeTwice: true, what: 'stays as it is where an attempt was never answered, and may wait in a socket' },
-])('the memory of a batch $what', ({ mayBeTwice }) => {
+  { mayBeDuplicate: false, what: 'is reused once the batch is stored' },
+  { mayBeDuplicate: true, what: 'is not reused if an attempt got no response' },
+])('a batch buffer $what', ({ mayBeDuplicate }) => {
   const requests: SendRequest[] = []
   const queue = { topic: 'T', brokerName: 'a', queueId: 0 }
   for (const name of ['a', 'b']) {
@@ -87,7 +87,7 @@ test.each([
       {
         options: resolveProducerOptions({ namesrv: '127.0.0.1:1' }),
         sender: {
-          giveUp() {},
+          cancel() {},
           send(request, done): undefined {
             requests.push(request)
             done(undefined, {
@@ -96,7 +96,7 @@ test.each([
               offsetMessageId: '',
               queue,
               queueOffset: 0,
-              mayBeTwice,
+              mayBeDuplicate,
             })
           },
         },
@@ -105,5 +105,5 @@ test.each([
       () => undefined,
     )
   }
-  expect(requests[0]?.body.includes('a1')).toBe(mayBeTwice)
+  expect(requests[0]?.body.includes('a1')).toBe(mayBeDuplicate)
 })

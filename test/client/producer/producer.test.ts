@@ -10,16 +10,16 @@ import { opened } from '../../support/open.ts'
 import { RecordedLog } from '../../support/recorded-log.ts'
 import { clusterWithTopic, producerOf, isSend } from '../../support/sending.ts'
 
-test('a producer says to its leader, again and again, that it is there', async () => {
+test('sends periodic heartbeats', async () => {
   const fake = await clusterWithTopic()
   const producer = await producerOf(fake, { heartbeatIntervalMs: 10 })
   await producer.send({ topic: 'T', body: 'hello' })
-  const beats = (): number => fake.requests.filter((code) => code === RequestCode.HEART_BEAT).length
-  await until('heartbeats', () => beats() > 2)
+  const heartbeats = (): number => fake.requests.filter((code) => code === RequestCode.HEART_BEAT).length
+  await until('heartbeats', () => heartbeats() > 2)
 })
 
-describe('a send', () => {
-  test('is stored, and says where', async () => {
+describe('send', () => {
+  test('stores the message and returns its position', async () => {
     const fake = await clusterWithTopic()
     const producer = await producerOf(fake)
     const result = await producer.send({
@@ -32,7 +32,7 @@ describe('a send', () => {
     expect(result).toMatchObject({
       status: 'SEND_OK',
       queueOffset: 0,
-      mayBeTwice: false,
+      mayBeDuplicate: false,
       queue: { topic: 'T', brokerName: 'broker-a' },
     })
     expect(result.messageId).toMatch(/^[0-9A-F]{32}$/)
@@ -43,7 +43,7 @@ describe('a send', () => {
     )
   })
 
-  test('goes to the queues in turn, to a chosen queue, and to the queue of its sharding key', async () => {
+  test('selects queues by round-robin, explicitly and by sharding key', async () => {
     const fake = await clusterWithTopic()
     const producer = await producerOf(fake)
     const turns = []
@@ -58,7 +58,7 @@ describe('a send', () => {
     expect(new Set(sharded).size).toBe(1)
   })
 
-  test('compresses bodies over the limit, as Java does: zlib, sysFlag 0x301', async () => {
+  test('compresses large bodies with zlib and sysFlag 0x301, like the Java client', async () => {
     const fake = await clusterWithTopic()
     const producer = await producerOf(fake)
     await producer.send({ topic: 'T', body: 'a'.repeat(4096) })
@@ -69,7 +69,7 @@ describe('a send', () => {
     expect(large?.body.length).toBeLessThan(100)
   })
 
-  test('to a topic that does not exist creates it through TBW102', async () => {
+  test('auto-creates a missing topic through TBW102', async () => {
     const fake = await clusterWithTopic()
     const producer = await producerOf(fake)
     const result = await producer.send({ topic: 'Fresh', body: 'x' })
@@ -77,36 +77,36 @@ describe('a send', () => {
     expect(fake.topics.get('Fresh')?.queues).toHaveLength(4)
   })
 
-  test('to a topic that cannot be created fails with CLIENT_NO_ROUTE', async () => {
+  test('fails with CLIENT_NO_ROUTE if the topic cannot be auto-created', async () => {
     const fake = await clusterWithTopic()
     fake.autoCreate = false
     const producer = await producerOf(fake)
     await expect(producer.send({ topic: 'Fresh', body: 'x' })).rejects.toMatchObject({ code: 'CLIENT_NO_ROUTE' })
   })
 
-  test('while no broker has a leader waits for one: nobody can say that the topic does not exist', async () => {
+  test('waits for a leader instead of reporting a missing topic while no broker has one', async () => {
     const fake = await clusterWithTopic()
     const { leader } = fake
     fake.leader = undefined
     fake.autoCreate = false
-    const [patient, hasty] = [await producerOf(fake), await producerOf(fake, { sendTimeoutMs: 200 })]
+    const [patient, impatient] = [await producerOf(fake), await producerOf(fake, { sendTimeoutMs: 200 })]
     const waiting = patient.send({ topic: 'Fresh', body: 'x' })
-    await expect(hasty.send({ topic: 'Fresh', body: 'x' })).rejects.toMatchObject({
+    await expect(impatient.send({ topic: 'Fresh', body: 'x' })).rejects.toMatchObject({
       code: 'CLIENT_NO_LEADER',
-      message: expect.stringContaining('no broker group has a leader now'),
+      message: expect.stringContaining('no broker group has a leader'),
     })
     fake.leader = leader
     fake.createTopic('Fresh')
     expect(await waiting).toMatchObject({ status: 'SEND_OK' })
   })
 
-  test('to a topic none of whose queues may be written says so', async () => {
+  test('fails if the topic has no writable queue', async () => {
     const fake = await clusterWithTopic()
     fake.createTopic('Closed', 0)
     const producer = await producerOf(fake)
     await expect(producer.send({ topic: 'Closed', body: 'x' })).rejects.toMatchObject({
       code: 'CLIENT_NO_ROUTE',
-      message: expect.stringContaining('no queue of Closed may be written'),
+      message: expect.stringContaining('topic Closed has no writable queue'),
     })
   })
 
@@ -117,24 +117,24 @@ describe('a send', () => {
     ['a property with a separator', { topic: 'T', body: 'x', properties: { a: 'b\u0002' } }],
     ['properties over 32,767 bytes', { topic: 'T', body: 'x', properties: { a: 'b'.repeat(33_000) } }],
     ['a delay level of 0', { topic: 'T', body: 'x', delayLevel: 0 }],
-  ])('with %s is refused before it leaves', async (_, message) => {
+  ])('rejects %s without sending', async (_, message) => {
     const fake = await clusterWithTopic()
     const producer = await producerOf(fake)
     await expect(producer.send(message)).rejects.toMatchObject({ code: 'CLIENT_MESSAGE_ILLEGAL' })
     expect(fake.requests.filter(isSend)).toEqual([])
   })
 
-  test('that the broker refuses carries the response code', async () => {
+  test('exposes the response code of a rejection', async () => {
     const fake = await clusterWithTopic()
     fake.fault = (call) => (isSend(call.code) ? { code: 26, remark: 'no such group' } : undefined)
     const producer = await producerOf(fake)
     await expect(producer.send({ topic: 'T', body: 'x' })).rejects.toMatchObject({
-      code: 'CLIENT_REFUSED',
+      code: 'CLIENT_REJECTED',
       cause: { responseCode: 26, remark: 'no such group' },
     })
   })
 
-  test('before start and after close is refused', async () => {
+  test('fails before start and after close', async () => {
     const fake = await clusterWithTopic()
     const producer = new Producer({ namesrv: fake.namesrv })
     await expect(producer.send({ topic: 'T', body: 'x' })).rejects.toMatchObject({ code: 'CLIENT_STATE' })
@@ -143,7 +143,7 @@ describe('a send', () => {
     await expect(producer.send({ topic: 'T', body: 'x' })).rejects.toMatchObject({ code: 'CLIENT_CLOSED' })
   })
 
-  test('one-way is stored without an answer', async () => {
+  test('sendOneway stores the message', async () => {
     const fake = await clusterWithTopic()
     const producer = await producerOf(fake)
     expect(await producer.sendOneway({ topic: 'T', body: 'x' })).toBe(true)
@@ -151,7 +151,7 @@ describe('a send', () => {
     expect(fake.bodies('T')).toEqual(['x', 'y'])
   })
 
-  test('over the limit of sends in flight is refused with CLIENT_OVERLOADED', async () => {
+  test('fails with CLIENT_OVERLOADED above maxInFlight', async () => {
     const fake = await clusterWithTopic()
     const producer = await producerOf(fake, { maxInFlight: 2 })
     const results = await Promise.allSettled([1, 2, 3].map(() => producer.send({ topic: 'T', body: 'x' })))
@@ -159,22 +159,22 @@ describe('a send', () => {
     expect(results[2]).toMatchObject({ reason: { code: 'CLIENT_OVERLOADED' } })
   })
 
-  test('that wait for room are all taken, however many they are', async () => {
+  test('never overloads when paced by waitForCapacity', async () => {
     const fake = await clusterWithTopic()
     const producer = await producerOf(fake, { maxInFlight: 3 })
     const sends: Promise<unknown>[] = []
     for (let n = 0; n < 30; n++) {
-      await producer.whenRoom()
+      await producer.waitForCapacity()
       sends.push(producer.send({ topic: 'T', body: `${n}` }))
       expect(producer.inFlight).toBeLessThanOrEqual(3)
     }
     await Promise.all(sends)
     expect(fake.bodies('T')).toHaveLength(30)
     await producer.close()
-    await producer.whenRoom()
+    await producer.waitForCapacity()
   })
 
-  test('can be given up by a signal', async () => {
+  test('can be aborted', async () => {
     const fake = await clusterWithTopic()
     fake.fault = (call) => (isSend(call.code) ? 'silence' : undefined)
     const producer = await producerOf(fake)
@@ -186,26 +186,26 @@ describe('a send', () => {
   })
 })
 
-describe('when the leader goes away', () => {
-  test('sends under way are sent again to the next leader, and say that they may be stored twice', async () => {
+describe('leader failover', () => {
+  test('resends in-flight messages to the new leader and flags them as possible duplicates', async () => {
     const fake = await clusterWithTopic({ nodes: 2 })
     const [first, second] = fake.nodes
-    if (first === undefined || second === undefined) throw new Error('two nodes wanted')
+    if (first === undefined || second === undefined) throw new Error('expected two nodes')
     const producer = await producerOf(fake)
     await producer.send({ topic: 'T', body: 'before' })
     fake.fault = (call, node) => (node === first && isSend(call.code) ? 'silence' : undefined)
-    const under = producer.send({ topic: 'T', body: 'under way' })
+    const inFlight = producer.send({ topic: 'T', body: 'in flight' })
     while (fake.requests.filter(isSend).length < 2) await new Promise(setImmediate)
     await fake.kill(first)
     fake.leader = second
-    expect(await under).toMatchObject({ mayBeTwice: true })
-    expect(await producer.send({ topic: 'T', body: 'after' })).toMatchObject({ mayBeTwice: false })
+    expect(await inFlight).toMatchObject({ mayBeDuplicate: true })
+    expect(await producer.send({ topic: 'T', body: 'after' })).toMatchObject({ mayBeDuplicate: false })
   })
 
-  test('sends wait for the next leader, however long within sendTimeoutMs the route names the old one', async () => {
+  test('keeps retrying within sendTimeoutMs while the route is stale', async () => {
     const fake = await clusterWithTopic({ nodes: 2 })
     const [first, second] = fake.nodes
-    if (first === undefined || second === undefined) throw new Error('two nodes wanted')
+    if (first === undefined || second === undefined) throw new Error('expected two nodes')
     const producer = await producerOf(fake)
     await producer.send({ topic: 'T', body: 'before' })
     await fake.kill(first)
@@ -218,13 +218,13 @@ describe('when the leader goes away', () => {
     expect(fake.bodies('T').slice(1).sort()).toEqual([...Array(50).keys()].map(String).sort())
   })
 
-  test('a topic that is not there yet is made by the next leader, also where nobody led when the producer first asked', async () => {
-    for (const ledBefore of [true, false]) {
+  test('auto-creates a topic on the new leader after caching a leaderless TBW102 route', async () => {
+    for (const hadLeader of [true, false]) {
       const fake = await clusterWithTopic({ nodes: 2 })
       const [first, second] = fake.nodes
-      if (first === undefined || second === undefined) throw new Error('two nodes wanted')
+      if (first === undefined || second === undefined) throw new Error('expected two nodes')
       const producer = await producerOf(fake)
-      if (ledBefore) await producer.send({ topic: 'Earlier', body: 'before' })
+      if (hadLeader) await producer.send({ topic: 'Earlier', body: 'before' })
       await fake.kill(first)
       await producer.queues('TBW102')
       fake.leader = second
@@ -232,17 +232,17 @@ describe('when the leader goes away', () => {
     }
   })
 
-  test('a node that says it does not lead is left for the one that does', async () => {
+  test('switches to the new leader after a "not leader" response', async () => {
     const fake = await clusterWithTopic({ nodes: 2 })
     const [first, second] = fake.nodes
-    if (first === undefined || second === undefined) throw new Error('two nodes wanted')
+    if (first === undefined || second === undefined) throw new Error('expected two nodes')
     const producer = await producerOf(fake)
     await producer.send({ topic: 'T', body: 'before' })
     fake.leader = second
-    expect(await producer.send({ topic: 'T', body: 'after' })).toMatchObject({ mayBeTwice: false })
+    expect(await producer.send({ topic: 'T', body: 'after' })).toMatchObject({ mayBeDuplicate: false })
   })
 
-  test('without a leader a send fails as certainly not stored when its time is over', async () => {
+  test('times out as not stored if no leader is elected', async () => {
     const fake = await clusterWithTopic()
     const producer = await producerOf(fake, { sendTimeoutMs: 300 })
     await producer.send({ topic: 'T', body: 'before' })
@@ -254,56 +254,56 @@ describe('when the leader goes away', () => {
   })
 })
 
-describe('an answer that does not come', () => {
+describe('unknown outcome', () => {
   test('is retried by default', async () => {
     const fake = await clusterWithTopic()
     let silent = 1
     fake.fault = (call) => (isSend(call.code) && silent-- > 0 ? 'silence' : undefined)
     const producer = await producerOf(fake, { attemptTimeoutMs: 100 })
-    expect(await producer.send({ topic: 'T', body: 'x' })).toMatchObject({ mayBeTwice: true })
+    expect(await producer.send({ topic: 'T', body: 'x' })).toMatchObject({ mayBeDuplicate: true })
   })
 
-  test('ends as CLIENT_UNDECIDED when the user does not want duplicates', async () => {
+  test('fails with CLIENT_OUTCOME_UNKNOWN if retryUnknownOutcome is false', async () => {
     const fake = await clusterWithTopic()
-    fake.fault = (call) => (isSend(call.code) ? 'cut' : undefined)
-    const producer = await producerOf(fake, { retryUndecided: false })
-    await expect(producer.send({ topic: 'T', body: 'x' })).rejects.toMatchObject({ code: 'CLIENT_UNDECIDED' })
+    fake.fault = (call) => (isSend(call.code) ? 'disconnect' : undefined)
+    const producer = await producerOf(fake, { retryUnknownOutcome: false })
+    await expect(producer.send({ topic: 'T', body: 'x' })).rejects.toMatchObject({ code: 'CLIENT_OUTCOME_UNKNOWN' })
     expect(fake.requests.filter(isSend)).toHaveLength(1)
   })
 
-  test('code 1 with UNKNOWN in its remark is such an answer', async () => {
+  test('includes SYSTEM_ERROR responses', async () => {
     const fake = await clusterWithTopic()
     fake.fault = (call) => (isSend(call.code) ? { code: 1, remark: 'UNKNOWN: no quorum' } : undefined)
-    const producer = await producerOf(fake, { retryUndecided: false })
+    const producer = await producerOf(fake, { retryUnknownOutcome: false })
     await expect(producer.send({ topic: 'T', body: 'x' })).rejects.toMatchObject({
-      code: 'CLIENT_UNDECIDED',
+      code: 'CLIENT_OUTCOME_UNKNOWN',
       message: expect.stringContaining('UNKNOWN: no quorum'),
     })
   })
 
-  test('is given up after the retries, and stays undecided although the last answer was a refusal', async () => {
+  test('remains unknown even if the last attempt is rejected', async () => {
     const fake = await clusterWithTopic()
     let sends = 0
     fake.fault = (call) => {
       if (!isSend(call.code)) return undefined
       sends += 1
-      return sends < 3 ? 'cut' : { code: 13, remark: 'illegal' }
+      return sends < 3 ? 'disconnect' : { code: 13, remark: 'illegal' }
     }
     const producer = await producerOf(fake)
-    await expect(producer.send({ topic: 'T', body: 'x' })).rejects.toMatchObject({ code: 'CLIENT_UNDECIDED' })
+    await expect(producer.send({ topic: 'T', body: 'x' })).rejects.toMatchObject({ code: 'CLIENT_OUTCOME_UNKNOWN' })
     expect(sends).toBe(3)
   })
 })
 
-test('a busy broker is asked again after a pause', async () => {
+test('retries a busy broker after a backoff', async () => {
   const fake = await clusterWithTopic()
   let busy = 4
   fake.fault = (call) => (isSend(call.code) && busy-- > 0 ? { code: 2, remark: 'busy' } : undefined)
   const producer = await producerOf(fake)
-  expect(await producer.send({ topic: 'T', body: 'x' })).toMatchObject({ mayBeTwice: false, queueOffset: 0 })
+  expect(await producer.send({ topic: 'T', body: 'x' })).toMatchObject({ mayBeDuplicate: false, queueOffset: 0 })
 })
 
-test('a broker that stays busy is asked less and less often, until the time of the send is over', async () => {
+test('backs off exponentially from a busy broker until the timeout', async () => {
   const fake = await clusterWithTopic()
   fake.fault = (call) => (isSend(call.code) ? { code: 2, remark: 'busy' } : undefined)
   const producer = await producerOf(fake, { sendTimeoutMs: 2_000 })
@@ -313,8 +313,8 @@ test('a broker that stays busy is asked less and less often, until the time of t
   expect(attempts).toBeLessThanOrEqual(7)
 })
 
-describe('a batch', () => {
-  test('is stored side by side in one queue, with a result for each message', async () => {
+describe('batching', () => {
+  test('sendBatch stores messages contiguously in one queue, with a result for each', async () => {
     const fake = await clusterWithTopic()
     const producer = await producerOf(fake)
     const results = await producer.sendBatch(['a', 'b', 'c'].map((body) => ({ topic: 'T', body })))
@@ -324,7 +324,7 @@ describe('a batch', () => {
     expect(fake.bodies('T')).toEqual(['a', 'b', 'c'])
   })
 
-  test('of several topics is refused', async () => {
+  test('sendBatch rejects mixed topics', async () => {
     const fake = await clusterWithTopic()
     const producer = await producerOf(fake)
     const mixed = [
@@ -334,7 +334,7 @@ describe('a batch', () => {
     await expect(producer.sendBatch(mixed)).rejects.toMatchObject({ code: 'CLIENT_MESSAGE_ILLEGAL' })
   })
 
-  test('is made of what one turn sends to a topic, with a result for each message', async () => {
+  test('combines the sends of one turn, with a result for each', async () => {
     const fake = await clusterWithTopic()
     const producer = await producerOf(fake, { batch: { maxMessages: 10 } })
     const results = await Promise.all([...Array(25).keys()].map((n) => producer.send({ topic: 'T', body: `b${n}` })))
@@ -347,7 +347,7 @@ describe('a batch', () => {
     expect(new Set(results.map(({ offsetMessageId }) => offsetMessageId)).size).toBe(25)
   })
 
-  test('is not made of a message that is alone, nor by a producer that wants none', async () => {
+  test('does not batch a single message, or with batch: false', async () => {
     const fake = await clusterWithTopic()
     const alone = await producerOf(fake)
     await alone.send({ topic: 'T', body: 'a' })
@@ -357,7 +357,7 @@ describe('a batch', () => {
     expect(fake.requests.filter(isSend)).toEqual(Array(5).fill(RequestCode.SEND_MESSAGE_V2))
   })
 
-  test('leaves out what asks for more than storing, and is sent before it', async () => {
+  test('sends special messages individually and preserves order', async () => {
     const fake = await clusterWithTopic()
     const producer = await producerOf(fake, { compressOverBytes: 1000 })
     const queue = { topic: 'T', brokerName: 'broker-a', queueId: 0 }
@@ -376,7 +376,7 @@ describe('a batch', () => {
     expect(fake.bodies('T').slice(0, 6)).toEqual(['0', '1', '2', '3', '4', '5'])
   })
 
-  test('that is refused is sent again message by message', async () => {
+  test('resends a rejected batch message by message', async () => {
     const fake = await clusterWithTopic()
     fake.fault = (call) => (call.code === RequestCode.SEND_BATCH_MESSAGE ? { code: 13, remark: 'no' } : undefined)
     const producer = await producerOf(fake)
@@ -385,15 +385,15 @@ describe('a batch', () => {
     expect(new Set(results.map(({ messageId }) => messageId)).size).toBe(2)
   })
 
-  test('whose answer was lost leaves every message undecided', async () => {
+  test('a lost response makes every outcome in the batch unknown', async () => {
     const fake = await clusterWithTopic()
-    fake.fault = (call) => (isSend(call.code) ? 'cut' : undefined)
-    const producer = await producerOf(fake, { retryUndecided: false })
+    fake.fault = (call) => (isSend(call.code) ? 'disconnect' : undefined)
+    const producer = await producerOf(fake, { retryUnknownOutcome: false })
     const sends = await Promise.allSettled(['a', 'b'].map((body) => producer.send({ topic: 'T', body })))
-    for (const send of sends) expect(send).toMatchObject({ reason: { code: 'CLIENT_UNDECIDED' } })
+    for (const send of sends) expect(send).toMatchObject({ reason: { code: 'CLIENT_OUTCOME_UNKNOWN' } })
   })
 
-  test('counts its messages as in flight', async () => {
+  test('counts pending messages as in flight', async () => {
     const fake = await clusterWithTopic()
     const producer = await producerOf(fake, { maxInFlight: 3 })
     const sends = [1, 2, 3, 4].map(() => producer.send({ topic: 'T', body: 'x' }))
@@ -405,7 +405,7 @@ describe('a batch', () => {
 })
 
 describe('close', () => {
-  test('waits for what is in flight and says goodbye', async () => {
+  test('waits for in-flight sends and unregisters', async () => {
     const fake = await clusterWithTopic()
     const producer = await producerOf(fake)
     const sends = [...Array(100).keys()].map((n) => producer.send({ topic: 'T', body: `${n}` }))
@@ -414,7 +414,7 @@ describe('close', () => {
     expect(fake.unregistered).toEqual([producer.clientId])
   })
 
-  test('with a signal fails what is still in flight', async () => {
+  test('with an aborted signal fails in-flight sends', async () => {
     const fake = await clusterWithTopic()
     fake.fault = (call) => (isSend(call.code) ? 'silence' : undefined)
     const producer = await producerOf(fake)
@@ -422,18 +422,18 @@ describe('close', () => {
     sending.catch(() => undefined)
     while (!fake.requests.some(isSend)) await new Promise(setImmediate)
     await producer.close({ signal: AbortSignal.abort() })
-    await expect(sending).rejects.toMatchObject({ code: 'CLIENT_UNDECIDED' })
+    await expect(sending).rejects.toMatchObject({ code: 'CLIENT_OUTCOME_UNKNOWN' })
   })
 })
 
-test('no name server: the send fails with CLIENT_NO_NAMESRV when its time is over', async () => {
+test('fails with CLIENT_NO_NAMESRV if no name server is reachable', async () => {
   const producer = new Producer({ namesrv: '127.0.0.1:1', sendTimeoutMs: 200 })
   await producer.start()
   opened(producer)
   await expect(producer.send({ topic: 'T', body: 'x' })).rejects.toMatchObject({ code: 'CLIENT_NO_NAMESRV' })
 })
 
-test('a broker whose address is given for that of the name server is said to be none', async () => {
+test('detects a broker address given as namesrv', async () => {
   const fake = await clusterWithTopic()
   fake.fault = () => ({ code: 3, remark: 'request type 105 not supported' })
   const address = fake.nodes[0]?.address ?? ''
@@ -442,11 +442,11 @@ test('a broker whose address is given for that of the name server is said to be 
   opened(producer)
   await expect(producer.send({ topic: 'T', body: 'x' })).rejects.toMatchObject({
     code: 'CLIENT_NO_NAMESRV',
-    message: expect.stringMatching(`: ${address}: that is not a name server$`),
+    message: expect.stringMatching(`: ${address} is not a name server$`),
   })
 })
 
-test('what speaks another protocol is said to be no name server, and warned of once', async () => {
+test('detects a namesrv address that uses another protocol, and warns once', async () => {
   const web = createServer((socket) => socket.on('error', () => undefined).end('HTTP/1.1 400 Bad Request\r\n\r\n'))
   await once(web.listen(0, '127.0.0.1'), 'listening')
   onTestFinished(() => void web.close())
@@ -455,12 +455,12 @@ test('what speaks another protocol is said to be no name server, and warned of o
   const producer = new Producer({ namesrv: address, sendTimeoutMs: 500, log })
   await producer.start()
   opened(producer)
-  const message = expect.stringMatching(`: ${address}: that is not a name server, as it speaks another protocol$`)
+  const message = expect.stringMatching(`: ${address}: not a name server \\(it uses a different protocol\\)$`)
   await expect(producer.send({ topic: 'T', body: 'x' })).rejects.toMatchObject({ message })
   expect(log.texts).toEqual(['connection closed: the input is malformed and contains no remoting command'])
 })
 
-test('several name servers: one that is down is passed over', async () => {
+test('skips an unreachable name server', async () => {
   const fake = await clusterWithTopic()
   const producer = new Producer({ namesrv: `127.0.0.1:1;${fake.namesrv}` })
   await producer.start()
@@ -468,7 +468,7 @@ test('several name servers: one that is down is passed over', async () => {
   expect(await producer.send({ topic: 'T', body: 'x' })).toMatchObject({ status: 'SEND_OK' })
 })
 
-test('diagnostics channels tell of sends and their ends', async () => {
+test('publishes send and acknowledgement events on diagnostics channels', async () => {
   const fake = await clusterWithTopic()
   const producer = await producerOf(fake)
   const seen: unknown[] = []
@@ -493,7 +493,7 @@ test.each([
   [{ namesrv: 'a:1', retries: 1.5 }, 'retries'],
   [{ namesrv: 'a:1', group: 'a b' }, 'illegal'],
   [{ namesrv: 'a:1', batch: { maxMessages: 0 } }, 'maxMessages'],
-])('the options %j are refused, naming what is wrong', (options, word) => {
+])('rejects the options %j and names the problem', (options, word) => {
   expect(() => new Producer(options)).toThrow(
     expect.objectContaining({ code: 'CLIENT_OPTION', message: expect.stringContaining(word) }),
   )

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { readSendAnswer } from '../../../src/client/producer/send-response.ts'
+import { readSendResponse } from '../../../src/client/producer/send-response.ts'
 import { SerializeType } from '../../../src/remoting/codes.ts'
 import { decodeCommand } from '../../../src/remoting/command.ts'
 import { encodeFrame } from '../../../src/remoting/frame-writer.ts'
@@ -12,9 +12,9 @@ const header = {
   recallHandle: 'aGFuZGxl',
 }
 
-test.each(Object.entries(SerializeType))('the answer to a send is read in the form %s', (_name, form) => {
+test.each(Object.entries(SerializeType))('parses a send response in %s format', (_name, form) => {
   const frame = encodeFrame({ form, code: 0, language: 0, version: 479, opaque: 5, flag: 1 }, { header })
-  expect(readSendAnswer(decodeCommand(frame, 4))).toEqual({
+  expect(readSendResponse(decodeCommand(frame, 4))).toEqual({
     code: 0,
     remark: undefined,
     offsetMessageId: header.msgId,

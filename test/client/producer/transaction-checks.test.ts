@@ -10,46 +10,48 @@ import { opened } from '../../support/open.ts'
 import { clusterWithTopic, isSend } from '../../support/sending.ts'
 import { until } from '../../support/until.ts'
 
-/** Its broker was told nothing of a transaction, and asks. */
-async function asked(options: Pick<TransactionProducerOptions, 'check' | 'clock'>): Promise<TransactionProducer> {
+/** Leaves a transaction undecided and has the broker send a check for it. */
+async function withPendingCheck(
+  options: Pick<TransactionProducerOptions, 'check' | 'clock'>,
+): Promise<TransactionProducer> {
   const fake = await clusterWithTopic()
   const producer = opened(new TransactionProducer({ namesrv: fake.namesrv, group: 'P', ...options }))
   await producer.start()
   const { queue } = await producer.send({ topic: 'T', body: 'x' }, () => 'unknown')
   const half = fake.topics.get('T')?.queues[queue.queueId]?.[0]
   const header = { tranStateTableOffset: 0, commitLogOffset: 0, bname: 'broker-a' }
-  fake.tellClients(RequestCode.CHECK_TRANSACTION_STATE, header, half)
+  fake.notifyClients(RequestCode.CHECK_TRANSACTION_STATE, header, half)
   return producer
 }
 
-test('a check that fails is a warning of Node where the program has no log', async () => {
+test('a failing check emits a process warning by default', async () => {
   const warnings: string[] = []
   const take = ({ message }: Error): unknown => warnings.push(message)
   process.on('warning', take)
   onTestFinished(() => void process.off('warning', take))
-  await asked({
+  await withPendingCheck({
     check: () => {
       throw new Error('no database')
     },
   })
   const warning = await until('the warning', () => warnings.find((text) => text.includes('no database')))
-  expect(warning).toContain('what became of a transaction is not known to its broker yet')
+  expect(warning).toContain('failed to resolve a transaction; the broker will check it later')
 })
 
-test('a check that never ends does not keep its producer open', async () => {
-  const hasty: Clock = { ...systemClock, after: (ms, run) => systemClock.after(ms === 10_000 ? 10 : ms, run) }
-  let isAsked = false
+test('a hanging check does not block close', async () => {
+  const impatient: Clock = { ...systemClock, after: (ms, run) => systemClock.after(ms === 10_000 ? 10 : ms, run) }
+  let isChecked = false
   const check = (): Promise<'commit'> => {
-    isAsked = true
+    isChecked = true
     return new Promise(() => undefined)
   }
-  const producer = await asked({ check, clock: hasty })
-  await until('the check', () => isAsked)
+  const producer = await withPendingCheck({ check, clock: impatient })
+  await until('the check', () => isChecked)
   await producer.close()
   await producer.close()
 })
 
-test('a close waits for a transaction that the program is at, and its broker is told how it ended', async () => {
+test('close waits for a running transaction and reports its outcome', async () => {
   const fake = await clusterWithTopic()
   const ends = [RequestCode.END_TRANSACTION, RequestCode.UNREGISTER_CLIENT]
   fake.fault = ({ code }) => (code === RequestCode.END_TRANSACTION ? { code: 0 } : undefined)
@@ -73,7 +75,7 @@ test('a close waits for a transaction that the program is at, and its broker is 
   expect(fake.requests.filter((code) => ends.some((end) => end === code))).toEqual(ends)
 })
 
-test('a close that may not take long waits for no transaction', async () => {
+test('aborting close skips the wait for transactions', async () => {
   const never = { cancel: () => undefined }
   const patient: Clock = { ...systemClock, after: (ms, run) => (ms === 10_000 ? never : systemClock.after(ms, run)) }
   const { namesrv } = await clusterWithTopic()
@@ -91,18 +93,19 @@ test('a close that may not take long waits for no transaction', async () => {
   await closing
 })
 
-test('a transaction waits for a name server that is away for a moment, as every send does, and brokers know whom to ask', async () => {
+test('survives a brief name server outage and registers before sending', async () => {
   const fake = await clusterWithTopic()
   fake.fault = ({ code }) => (code === RequestCode.END_TRANSACTION ? { code: 0 } : undefined)
   let dialled = 0
   const sockets: Sockets = {
     ...nodeSockets,
-    connect: (place, connected) => nodeSockets.connect(dialled++ === 0 ? { ...place, port: 1 } : place, connected),
+    connect: (position, connected) =>
+      nodeSockets.connect(dialled++ === 0 ? { ...position, port: 1 } : position, connected),
   }
   const options = { namesrv: fake.namesrv, group: 'P', sockets }
   const producer = opened(new TransactionProducer({ ...options, check: () => 'unknown' }))
   await producer.start()
   expect(await producer.send({ topic: 'T', body: 'x' }, () => 'commit')).toMatchObject({ state: 'commit' })
-  const told = fake.requests.filter((code) => code === RequestCode.HEART_BEAT || isSend(code))
-  expect(told[0]).toBe(RequestCode.HEART_BEAT)
+  const reported = fake.requests.filter((code) => code === RequestCode.HEART_BEAT || isSend(code))
+  expect(reported[0]).toBe(RequestCode.HEART_BEAT)
 })

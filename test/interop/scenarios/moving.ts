@@ -102,10 +102,10 @@ export const moving: readonly Scenario[] = [
           [kind, name, result, detail].join(' | '),
         )
         for (const row of [
-          `topic | ${names.copied} | there already | 4 queues, perm 6`,
-          `topic | ${names.fresh} | made | 3 read, 2 write queues, perm 4, message.type=FIFO`,
-          `group | ${names.group} | made | 5 redeliveries`,
-          ...[0, 1, 2, 3].map((queueId) => `offset | ${names.group} ${names.copied}/${queueId} | made | 3`),
+          `topic | ${names.copied} | unchanged | 4 queues, perm 6`,
+          `topic | ${names.fresh} | created | 3 read, 2 write queues, perm 4, message.type=FIFO`,
+          `group | ${names.group} | created | 5 redeliveries`,
+          ...[0, 1, 2, 3].map((queueId) => `offset | ${names.group} ${names.copied}/${queueId} | created | 3`),
         ]) {
           assert.ok(rows.includes(row), `${row} in\n${rows.join('\n')}`)
         }

@@ -14,7 +14,7 @@ test('resetting the statistics discards completed sends and keeps the full laten
   const [stored, refused, undecided] = waiting.splice(0)
   stored?.(undefined, undefined)
   refused?.(clientErrors.create('CLIENT_BUSY', 'busy'), undefined)
-  undecided?.(clientErrors.create('CLIENT_UNDECIDED', 'no response'), undefined)
+  undecided?.(clientErrors.create('CLIENT_OUTCOME_UNKNOWN', 'no response'), undefined)
   expect(load.report()).toMatchObject({ acknowledged: 1, failed: 1, undecided: 1, longestGapMs: 900 })
 
   clock.advance(1)

@@ -7,9 +7,9 @@ import {
 } from '../../../src/tools/load/stored-once.ts'
 
 const sent = new Map<string, SentMessage>([
-  ['a', { isLasting: true, mayBeTwice: false }],
-  ['b', { isLasting: true, mayBeTwice: true }],
-  ['c', { isLasting: false, mayBeTwice: true }],
+  ['a', { isLasting: true, mayBeDuplicate: false }],
+  ['b', { isLasting: true, mayBeDuplicate: true }],
+  ['c', { isLasting: false, mayBeDuplicate: true }],
 ])
 
 function fault(times: Readonly<Record<string, number>>, but: Partial<StoredOnceDeps> = {}): StoredFault | undefined {

@@ -62,7 +62,7 @@ describe('a workload', () => {
     const random = seededRandom(7)
     const report = await judged((call) => {
       if (!isSend(call.code) || random.next() > 0.04) return undefined
-      return random.next() < 0.5 ? 'cut' : { code: random.next() < 0.5 ? 2 : 1, remark: 'UNKNOWN' }
+      return random.next() < 0.5 ? 'disconnect' : { code: random.next() < 0.5 ? 2 : 1, remark: 'UNKNOWN' }
     })
     expect(report.findings).toEqual([])
     expect(report.acknowledged).toBeGreaterThanOrEqual(400)

@@ -2,7 +2,7 @@ import { getEventListeners } from 'node:events'
 import { setImmediate as turn } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { resolveGroupOptions } from '../../../src/client/consumer/group-options.ts'
-import { HeldQueues } from '../../../src/client/consumer/held-queues.ts'
+import { AssignedQueues } from '../../../src/client/consumer/assigned-queues.ts'
 import { QueueFeed } from '../../../src/client/consumer/queue-feed.ts'
 import { QueueLocks } from '../../../src/client/consumer/queue-locks.ts'
 import { ClientCore } from '../../../src/client/core/client-core.ts'
@@ -23,7 +23,7 @@ import { until } from '../../support/until.ts'
 const queue: MessageQueue = { topic: 'T', brokerName: 'a', queueId: 0 }
 const closing = new AbortController().signal
 
-test('a queue that comes back while its lock is being freed is begun', async () => {
+test('restarts a queue that is reassigned while its lock is being released', async () => {
   const clock = new ManualClock()
   const unlocked = deferred<void>()
   let unlocks = 0
@@ -46,56 +46,56 @@ test('a queue that comes back while its lock is being freed is begun', async () 
     onLost: () => undefined,
     onRegained: () => undefined,
   })
-  const place = deferred<undefined>()
-  let begun = 0
-  const held = new HeldQueues({
+  const position = deferred<undefined>()
+  let started = 0
+  const held = new AssignedQueues({
     group: 'G',
     world: { clock, log: silentLog, closing },
-    handOver: () => Promise.resolve(),
+    commitRevoked: () => Promise.resolve(),
     locks,
     newFeed: () => {
-      begun += 1
-      return place.promise
+      started += 1
+      return position.promise
     },
-    again: () => undefined,
+    rebalanceLater: () => undefined,
   })
   await held.assign('T', { queues: [queue], isShared: true })
-  await until('its place is asked for', () => begun === 1)
+  await until('the feed is starting', () => started === 1)
   await held.assign('T', { queues: [], isShared: true })
-  place.resolve(undefined)
-  await until('its lock is being freed', () => unlocks === 1)
+  position.resolve(undefined)
+  await until('the lock is being released', () => unlocks === 1)
   await held.assign('T', { queues: [queue], isShared: true })
   unlocked.resolve()
-  await until('its place is asked for again', () => {
+  await until('the feed is starting again', () => {
     clock.advance(200)
-    return begun === 2
+    return started === 2
   })
 })
 
-test('a queue that cannot be begun for long is warned of once', async () => {
+test('warns once when a queue persistently fails to start', async () => {
   const clock = new ManualClock()
   const warnings: string[] = []
   const log = { ...silentLog, warn: (_: object, message: string): unknown => warnings.push(message) }
   let failed = 0
-  const held = new HeldQueues({
+  const held = new AssignedQueues({
     group: 'G',
     world: { clock, log, closing },
-    handOver: () => Promise.resolve(),
+    commitRevoked: () => Promise.resolve(),
     locks: undefined,
     newFeed: () => Promise.reject(new Error('the offsets cannot be read')),
-    again: () => (failed += 1),
+    rebalanceLater: () => (failed += 1),
   })
   for (let round = 1; round <= 10; round++) {
     await held.assign('T', { queues: [queue], isShared: false })
-    await until('it failed', () => failed === round)
-    // The turn in which it is known to be over.
+    await until('the start fails', () => failed === round)
+    // Let the failed start finish its cleanup.
     await turn()
     clock.advance(1_000)
   }
-  expect(warnings).toEqual(['beginning queues of a fails, and is tried again'])
+  expect(warnings).toEqual(['failed to start consuming queues of a; retrying'])
 })
 
-test('a queue that was held in order and is given up leaves nothing behind', async () => {
+test('revoking an ordered queue leaves no abort listener', async () => {
   const clock = new ManualClock()
   const { signal } = new AbortController()
   const fake = await clusterWithTopic()
@@ -108,7 +108,7 @@ test('a queue that was held in order and is given up leaves nothing behind', asy
       keepsHandled: false,
     },
     at: { queue, startOffset: 0, subscription: subscriptionOf('T', '*', 0) },
-    isOpen: () => true,
+    isOwned: () => true,
     isPaused: () => true,
     rates: new TopicRates(),
     onMessages: () => undefined,
@@ -127,16 +127,16 @@ test('a queue that was held in order and is given up leaves nothing behind', asy
     onLost: () => undefined,
     onRegained: () => undefined,
   })
-  const held = new HeldQueues({
+  const held = new AssignedQueues({
     group: 'G',
     world: { clock, log: silentLog, closing: signal },
-    handOver: () => Promise.resolve(handedOver.resolve()),
+    commitRevoked: () => Promise.resolve(handedOver.resolve()),
     locks,
     newFeed: () => Promise.resolve(feed),
-    again: () => undefined,
+    rebalanceLater: () => undefined,
   })
   await held.assign('T', { queues: [queue], isShared: true })
-  await until('it is held', () => held.feeds.length === 1)
+  await until('the feed is running', () => held.feeds.length === 1)
   await held.assign('T', { queues: [], isShared: true })
   await handedOver.promise
   await turn()

@@ -1,4 +1,4 @@
-/** What consumers leave behind, and what they survive. */
+/** Consumer cleanup and resilience. */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { getEventListeners } from 'node:events'
 import { setImmediate as turn } from 'node:timers/promises'
@@ -18,7 +18,7 @@ import { until } from '../../support/until.ts'
 
 const isCommit = (code: number): boolean => code === RequestCode.UPDATE_CONSUMER_OFFSET
 
-test.each([PushConsumer, PopConsumer])('a signal that lives on keeps no %o that was closed', async (Consumer) => {
+test.each([PushConsumer, PopConsumer])('a closed %o removes its listener from the run signal', async (Consumer) => {
   const { namesrv } = await clusterWithTopic()
   const { signal } = new AbortController()
   const consumer = opened(new Consumer({ namesrv, group: 'G' }))
@@ -27,7 +27,7 @@ test.each([PushConsumer, PopConsumer])('a signal that lives on keeps no %o that 
   expect(getEventListeners(signal, 'abort')).toEqual([])
 })
 
-test('a pop consumer that is closed while it starts looks for topics no more', async () => {
+test('closing a POP consumer during startup cancels its timers', async () => {
   const timers = new Set<object>()
   const clock: Clock = {
     ...systemClock,
@@ -50,7 +50,7 @@ test('a pop consumer that is closed while it starts looks for topics no more', a
   expect(timers.size).toBe(0)
 })
 
-test('a consumer of more topics than it may have loses its connection, and no promise is left alone', async () => {
+test('a connection loss with maxTopics exceeded causes no unhandled rejection', async () => {
   const rejections: unknown[] = []
   const previous = process.listeners('unhandledRejection')
   process.removeAllListeners('unhandledRejection')
@@ -62,49 +62,51 @@ test('a consumer of more topics than it may have loses its connection, and no pr
   const fake = await clusterWithTopic()
   const consumer = opened(new PushConsumer({ namesrv: fake.namesrv, group: 'G', maxTopics: 1, requestTimeoutMs: 200 }))
   await consumer.subscribe('T').run(() => undefined)
-  await until('its queues', () => consumer.assigned.length === 4)
+  await until('queues are assigned', () => consumer.assigned.length === 4)
   for (const node of fake.nodes) await fake.kill(node)
   for (let turns = 0; turns < 50; turns++) await turn()
   expect(rejections).toEqual([])
 })
 
-test('a consumer whose connection broke says at once that it is back, before others have its queues for long', async () => {
+test('sends a heartbeat immediately after reconnecting', async () => {
   const fake = await clusterWithTopic()
-  const seldom = { heartbeatIntervalMs: 100_000, rebalanceIntervalMs: 3_600_000, routeRefreshMs: 3_600_000 }
-  const consumer = opened(new PushConsumer({ namesrv: fake.namesrv, group: 'G', closeTimeoutMs: 100, ...seldom }))
+  const longIntervals = { heartbeatIntervalMs: 100_000, rebalanceIntervalMs: 3_600_000, routeRefreshMs: 3_600_000 }
+  const consumer = opened(
+    new PushConsumer({ namesrv: fake.namesrv, group: 'G', closeTimeoutMs: 100, ...longIntervals }),
+  )
   await consumer.subscribe('T').run(() => undefined)
-  await until('its queues', () => consumer.assigned.length === 5)
+  await until('queues are assigned', () => consumer.assigned.length === 5)
   fake.clients.clear()
   for (const { server } of fake.nodes) for (const connection of server.connections) connection.close()
   await until('a heartbeat', () => fake.clients.has(consumer.clientId), 5_000)
 })
 
 test.each([new Error('no stock'), 'no stock', { status: 503 }, undefined, Object.create(null)])(
-  'a handler may throw whatever it likes, as %o: that is said, and its message comes again',
+  'logs and redelivers when a handler throws %o',
   async (thrown: unknown) => {
     const fake = await clusterWithTopic()
     for (const body of ['a', 'b']) fake.put('T', 0, body)
     const ends: unknown[] = []
-    const note = (event: unknown): void => void ends.push(field(event, 'error') instanceof Error)
-    subscribe('raftmq:client:consumed', note)
-    onTestFinished(() => void unsubscribe('raftmq:client:consumed', note))
+    const record = (event: unknown): void => void ends.push(field(event, 'error') instanceof Error)
+    subscribe('raftmq:client:consumed', record)
+    onTestFinished(() => void unsubscribe('raftmq:client:consumed', record))
     const log = new RecordedLog()
     const consumer = opened(new PushConsumer({ namesrv: fake.namesrv, group: 'G', from: 'first', log }))
     await consumer.subscribe('T').run(() => {
       throw thrown
     })
-    await until('both come again', () => fake.sentBack.length >= 2)
+    await until('both messages are sent back', () => fake.sentBack.length >= 2)
     await consumer.close()
-    expect(log.texts).toEqual(['a handler failed: its message comes again, or goes to the dead letters'])
+    expect(log.texts).toEqual(['handler failed; the message will be retried or dead-lettered'])
     expect(new Set(ends)).toEqual(new Set([true]))
   },
 )
 
-test('a consumer of many queues has Node warn of no leak, neither while all of them pause nor when it stores their places', async () => {
+test('retry delays and commits on many queues cause no listener leak warning', async () => {
   const warned: string[] = []
-  const note = ({ name }: Error): void => void warned.push(name)
-  process.on('warning', note)
-  onTestFinished(() => void process.off('warning', note))
+  const record = ({ name }: Error): void => void warned.push(name)
+  process.on('warning', record)
+  onTestFinished(() => void process.off('warning', record))
   const fake = opened(await FakeCluster.start())
   fake.createTopic('T', 20)
   for (let queueId = 0; queueId < 20; queueId++) fake.put('T', queueId, 'x')
@@ -125,7 +127,7 @@ test('a consumer of many queues has Node warn of no leak, neither while all of t
   expect(warned).not.toContain('MaxListenersExceededWarning')
 })
 
-test('an iteration that is left while it waits for a message takes none, and the next one has it', async () => {
+test('closing an iterator while it waits does not lose the next message', async () => {
   const fake = await clusterWithTopic()
   const consumer = opened(new PushConsumer({ namesrv: fake.namesrv, group: 'G', from: 'first' }).subscribe('T'))
   await consumer.start()
@@ -140,7 +142,7 @@ test('an iteration that is left while it waits for a message takes none, and the
   }
 })
 
-test('commits do not pile up while a broker does not answer them', async () => {
+test('periodic commits do not accumulate while the broker is unresponsive', async () => {
   const fake = await clusterWithTopic()
   let commit: (() => void) | undefined
   const clock: Clock = {
@@ -153,75 +155,75 @@ test('commits do not pile up while a broker does not answer them', async () => {
   const options = { namesrv: fake.namesrv, group: 'G', from: 'first', requestTimeoutMs: 50, clock } as const
   const consumer = opened(new PushConsumer({ ...options, commitIntervalMs: 4_321 }))
   await consumer.subscribe('T').run(() => undefined)
-  await until('its queues', () => consumer.assigned.length === 5)
+  await until('queues are assigned', () => consumer.assigned.length === 5)
   fake.fault = ({ code }) => (isCommit(code) ? 'silence' : undefined)
   for (let times = 0; times < 50; times++) commit?.()
   await expect(consumer.commit()).rejects.toMatchObject({ code: 'CLIENT_TIMEOUT' })
-  // Of five queues, once by the interval and once by the program.
+  // Five queues, committed by the timer and by the explicit call.
   expect(fake.requests.filter(isCommit).length).toBeLessThanOrEqual(20)
 })
 
-test('queues that are given up together are stored together', async () => {
+test('commits revoked queues concurrently', async () => {
   const fake = await clusterWithTopic()
   const options = { namesrv: fake.namesrv, group: 'G', from: 'first', closeTimeoutMs: 100 } as const
   const consumer = opened(new PushConsumer(options))
   await consumer.subscribe('T').run(() => undefined)
-  await until('its queues', () => consumer.assigned.length === 5)
+  await until('queues are assigned', () => consumer.assigned.length === 5)
   const held: Call[] = []
   fake.fault = (call) => (isCommit(call.code) && held.push(call) > 0 ? 'silence' : undefined)
   consumer.unsubscribe('T')
-  await until('a commit of each', () => held.length === 4, 2_000)
+  await until('a commit for each queue', () => held.length === 4, 2_000)
   fake.fault = undefined
   for (const call of held) call.respond({ code: 0 })
 })
 
-/** A consumer that stores its places often, and warns by a clock that a test sets forward. */
-async function storing(fault?: Fault) {
+/** A consumer that commits frequently, with a clock that the test can advance. */
+async function committingConsumer(fault?: Fault) {
   const fake = await clusterWithTopic()
-  let laterMs = 0
-  const clock: Clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + laterMs }
+  let clockOffsetMs = 0
+  const clock: Clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + clockOffsetMs }
   const log = new RecordedLog()
   fake.fault = fault
   const options = { namesrv: fake.namesrv, group: 'G', from: 'first', commitIntervalMs: 20, clock, log } as const
   const consumer = opened(new PushConsumer(options).subscribe('T'))
   await consumer.run(() => undefined)
   const commits = (): number => fake.requests.filter(isCommit).length
-  const commitsMore = async (times: number): Promise<void> => {
+  const moreCommits = async (times: number): Promise<void> => {
     const before = commits()
     await until('more commits', () => commits() > before + times)
   }
-  return { fake, log, consumer, commitsMore, passLater: (ms: number) => (laterMs += ms) }
+  return { fake, log, consumer, commitsMore: moreCommits, passLater: (ms: number) => (clockOffsetMs += ms) }
 }
 
-const refuseCommits: Fault = ({ code }) => (isCommit(code) ? { code: 1, remark: 'no' } : undefined)
+const rejectCommits: Fault = ({ code }) => (isCommit(code) ? { code: 1, remark: 'no' } : undefined)
 
-test('a consumer that cannot store how far it is for long warns of it, once', async () => {
-  const { log, commitsMore, passLater } = await storing(refuseCommits)
-  await commitsMore(20)
+test('warns once when commits fail persistently', async () => {
+  const { log, commitsMore: moreCommits, passLater: advanceClock } = await committingConsumer(rejectCommits)
+  await moreCommits(20)
   expect(log.texts).toEqual([])
-  passLater(10_000)
+  advanceClock(10_000)
   await until('a warning', () => log.texts.length > 0)
-  await commitsMore(20)
+  await moreCommits(20)
   expect(log.warnings).toEqual([
     {
-      message: 'storing how far queues are consumed fails, and is tried again',
+      message: 'failed to commit offsets; retrying',
       fields: expect.objectContaining({ group: 'G', forSeconds: 10 }),
     },
   ])
 })
 
-test('a consumer that could not store the place of a queue which others have since warns of nothing later', async () => {
-  const { fake, log, consumer, commitsMore, passLater } = await storing()
-  await until('its queues', () => consumer.assigned.length === 5)
+test('resets the commit failure streak when the failing queue is revoked', async () => {
+  const { fake, log, consumer, commitsMore: moreCommits, passLater: advanceClock } = await committingConsumer()
+  await until('queues are assigned', () => consumer.assigned.length === 5)
   await consumer.commit()
-  fake.fault = refuseCommits
+  fake.fault = rejectCommits
   fake.put('T', 0, 'x')
-  await commitsMore(1)
+  await moreCommits(1)
   consumer.unsubscribe('T')
-  await until('nothing of T', () => consumer.assigned.length === 1)
+  await until('T is unassigned', () => consumer.assigned.length === 1)
   await consumer.commit()
-  passLater(10_000)
+  advanceClock(10_000)
   fake.put('%RETRY%G', 0, 'x')
-  await commitsMore(3)
+  await moreCommits(3)
   expect(log.texts).toEqual([])
 })

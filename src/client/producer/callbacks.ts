@@ -1,11 +1,11 @@
-/** Between callbacks and promises. */
+/** Helpers for callbacks, promises and cancellation. */
 import type { Clock } from '../../lib/clock.ts'
 import { toError } from '../../lib/errors.ts'
 import { abortedError, clientErrors } from '../core/errors.ts'
 
 export type Done<Result> = (error: Error | undefined, result: Result | undefined) => void
 
-/** Ends a promise by what a callback was told. */
+/** Settles a promise from callback arguments. */
 export function settle<Result>(
   resolve: (result: Result) => void,
   reject: (error: Error) => void,
@@ -17,8 +17,8 @@ export function settle<Result>(
 }
 
 /**
- * Tells `done` how that ends which `begin` begins, and gives it up by what `begin` returns when the signal fires. It may end
- * before `begin` returns: a signal that lives as long as its program must keep nothing of it.
+ * Runs `begin`, and calls the cancel function that it returns if the signal aborts. The listener is added first and
+ * removed on completion, so that a synchronous completion does not leak it.
  */
 export function unlessAborted<Result>(
   signal: AbortSignal,
@@ -26,16 +26,16 @@ export function unlessAborted<Result>(
   begin: (ended: Done<Result>) => (error: Error) => void,
 ): void {
   if (signal.aborted) return done(abortedError(signal), undefined)
-  let giveUp: (error: Error) => void = nothing
-  const onAbort = (): void => giveUp(abortedError(signal))
+  let cancel: (error: Error) => void = noop
+  const onAbort = (): void => cancel(abortedError(signal))
   signal.addEventListener('abort', onAbort, { once: true })
-  giveUp = begin((error, result) => {
+  cancel = begin((error, result) => {
     signal.removeEventListener('abort', onAbort)
     done(error, result)
   })
 }
 
-/** Resolves when the signal fires. */
+/** Resolves when the signal aborts. */
 export function aborted(signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     if (signal.aborted) resolve()
@@ -44,10 +44,10 @@ export function aborted(signal: AbortSignal): Promise<void> {
 }
 
 /**
- * Calls what may be a program's own callback. What that throws is thrown as if nobody had called it: the same answer may end
- * other sends, whose callbacks would never be called.
+ * Calls an application callback. An exception is rethrown in a microtask, so that other sends completed by the same
+ * response still get their callbacks.
  */
-export function tell<Result>(
+export function callSafely<Result>(
   done: (error: Error | undefined, result: Result) => void,
   error: Error | undefined,
   result: Result,
@@ -61,18 +61,18 @@ export function tell<Result>(
   }
 }
 
-/** Tells `done` why nothing is sent; returns what a send returns to give it up. */
-export function refused(why: unknown, done: Done<never>): (error: Error) => void {
-  tell(done, toError(why), undefined)
-  return nothing
+/** Fails a send before it starts and returns a no-op cancel function. */
+export function failImmediately(why: unknown, done: Done<never>): (error: Error) => void {
+  callSafely(done, toError(why), undefined)
+  return noop
 }
 
 /**
- * Tells `done` at the end of the turn that there is no room: whoever tries again at once, until there is, would keep the answers
- * that make room from being read.
+ * Reports an overload at the end of the turn. Otherwise a caller that retries immediately would starve the socket reads
+ * that free capacity.
  */
-export function refusedLater(clock: Pick<Clock, 'endOfTurn'>, overload: Error, done: Done<never>): undefined {
-  clock.endOfTurn(() => tell(done, overload, undefined))
+export function failLater(clock: Pick<Clock, 'endOfTurn'>, overload: Error, done: Done<never>): undefined {
+  clock.endOfTurn(() => callSafely(done, overload, undefined))
 }
 
-export function nothing(): void {}
+export function noop(): void {}

@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest'
-import { json, Producer, PushConsumer, text, TypedTopic } from '../../../src/client/index.ts'
-import type { Codec, ReceivedMessage } from '../../../src/client/index.ts'
-import { FakeCluster } from '../../support/fake-broker.ts'
-import { until } from '../../support/until.ts'
-import { opened } from '../../support/open.ts'
+import { json, Producer, PushConsumer, text, TypedTopic } from '../../src/client/index.ts'
+import type { Codec, ReceivedMessage } from '../../src/client/index.ts'
+import { FakeCluster } from '../support/fake-broker.ts'
+import { until } from '../support/until.ts'
+import { opened } from '../support/open.ts'
 
 async function started(): Promise<{ fake: FakeCluster; producer: Producer; consumer: PushConsumer }> {
   const fake = opened(await FakeCluster.start())
@@ -24,11 +24,11 @@ function order(value: unknown): Order {
   if (typeof value === 'object' && value !== null && 'id' in value && typeof value.id === 'number') {
     return { id: value.id }
   }
-  throw new Error('an order has an id')
+  throw new Error('id must be a number')
 }
 
-describe('a typed topic', () => {
-  test('carries payloads through a codec, with its content type', async () => {
+describe('TypedTopic', () => {
+  test('round-trips a payload and sets its content type', async () => {
     const { producer, consumer } = await started()
     const orders = new TypedTopic('T', json(order))
     await producer.send(orders.message({ id: 7 }, { tag: 'new', properties: { a: 'b' } }))
@@ -40,7 +40,7 @@ describe('a typed topic', () => {
     expect(seen[0]?.[1].property('a')).toBe('b')
   })
 
-  test('reads what a foreign producer sent without a content type', async () => {
+  test('decodes a message without a content type', async () => {
     const { fake, consumer } = await started()
     fake.put('T', 0, 'plain')
     const notes = new TypedTopic('T', text)
@@ -50,7 +50,7 @@ describe('a typed topic', () => {
     expect(seen).toEqual(['plain'])
   })
 
-  test('reads what names the same content type in other words, as programs of the web do', async () => {
+  test('ignores the case and parameters of the content type', async () => {
     const { fake, consumer } = await started()
     fake.put('T', 0, '{"id":7}', 'content-type\u0001Application/JSON; charset=utf-8\u0002')
     const orders = new TypedTopic('T', json(order))
@@ -60,10 +60,10 @@ describe('a typed topic', () => {
     expect(seen).toEqual([{ id: 7 }])
   })
 
-  test('sends what cannot be read to the dead letters at once, without calling the handler', async () => {
+  test('dead-letters undecodable messages without calling the handler', async () => {
     const { fake, consumer } = await started()
     fake.put('T', 0, '{"id":"seven"}')
-    fake.put('T', 0, 'no json')
+    fake.put('T', 0, 'not json')
     fake.put('T', 0, 'x', 'content-type\u0001application/xml\u0002')
     const orders = new TypedTopic('T', json(order))
     const seen: Order[] = []
@@ -73,7 +73,7 @@ describe('a typed topic', () => {
     expect(fake.sentBack.map(({ delayLevel }) => delayLevel)).toEqual([-1, -1, -1])
   })
 
-  test('takes any codec, and says what it cannot write', () => {
+  test('supports custom codecs and reports encoding errors', () => {
     const numbers: Codec<number> = {
       contentType: 'application/x-number',
       encode: (value) => Buffer.of(value),
@@ -85,7 +85,7 @@ describe('a typed topic', () => {
       properties: { 'content-type': 'application/x-number' },
     })
     expect(() => new TypedTopic('T', json()).message(undefined)).toThrow(
-      expect.objectContaining({ code: 'CLIENT_PAYLOAD', message: 'undefined cannot be written as JSON' }),
+      expect.objectContaining({ code: 'CLIENT_PAYLOAD', message: 'cannot serialize undefined as JSON' }),
     )
     expect(() => new TypedTopic('a b', text)).toThrow(expect.objectContaining({ code: 'CLIENT_MESSAGE_ILLEGAL' }))
   })

@@ -1,4 +1,4 @@
-/** How a pull consumer ends, and what it goes back to. */
+/** Pull consumer cancellation, shutdown and stale seeks. */
 import { expect, test } from 'vitest'
 import { PullConsumer } from '../../../src/client/consumer/pull-consumer.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
@@ -19,7 +19,7 @@ function pullConsumer(fake: FakeCluster): PullConsumer {
   return opened(new PullConsumer({ namesrv: fake.namesrv, group: 'G', from: 'first' }))
 }
 
-test('a poll hears of its signal while the consumer still joins its group', async () => {
+test('a poll can be aborted while the consumer is joining its group', async () => {
   const fake = opened(await FakeCluster.start())
   fake.createTopic('T')
   const controller = new AbortController()
@@ -31,7 +31,7 @@ test('a poll hears of its signal while the consumer still joins its group', asyn
   await expect(polling).rejects.toMatchObject({ code: 'CLIENT_ABORTED' })
 })
 
-test('a consumer that is closed again waits until it has left, too', async () => {
+test('a second close also waits for unregistration', async () => {
   const fake = await clusterWithMessages()
   const consumer = pullConsumer(fake).subscribe('T')
   await consumer.poll()
@@ -39,13 +39,13 @@ test('a consumer that is closed again waits until it has left, too', async () =>
   fake.fault = (call) => (call.code === RequestCode.UNREGISTER_CLIENT && held.push(call) > 0 ? 'silence' : undefined)
   let isAnswered = false
   const closing = [consumer.close(), consumer.close()].map((closed) => closed.then(() => isAnswered))
-  await until('the goodbye', () => held.length === 1)
+  await until('UNREGISTER_CLIENT', () => held.length === 1)
   isAnswered = true
   held[0]?.respond({ code: 0 })
   expect(await Promise.all(closing)).toEqual([true, true])
 })
 
-test('the message that a loop has in hand when its consumer is closed comes again', async () => {
+test('does not commit the message that a loop is processing at close', async () => {
   const fake = await clusterWithMessages()
   const consumer = pullConsumer(fake).assign([{ topic: 'T', brokerName: 'broker-a', queueId: 0 }])
   const seen: string[] = []
@@ -56,18 +56,18 @@ test('the message that a loop has in hand when its consumer is closed comes agai
   expect([seen, fake.committed('G', 'T', 0)]).toEqual([['0', '2'], 1])
 })
 
-test('a place that was sought in a queue of another member is not gone back to when the queue comes later', async () => {
+test('discards a seek on a queue assigned to another member', async () => {
   const fake = await clusterWithMessages()
   const [first, second] = [pullConsumer(fake).subscribe('T'), pullConsumer(fake).subscribe('T')]
   while ((await first.poll({ timeoutMs: 100 })).length > 0);
   await first.commit()
   for (const queue of await second.queues('T')) await second.seekToBegin(queue)
   await second.start()
-  await until('each has a queue', () => first.assigned.length === 1 && second.assigned.length === 1)
+  await until('each member has a queue', () => first.assigned.length === 1 && second.assigned.length === 1)
   const own = second.assigned[0]?.queueId ?? -1
   while ((await second.poll({ timeoutMs: 100 })).length > 0);
   await first.close()
-  await until('the queue of the other', () => second.assigned.length === 2)
+  await until('the other queue is reassigned', () => second.assigned.length === 2)
   fake.put('T', 1 - own, 'new')
   expect((await second.poll()).map(({ body }) => body.toString())).toEqual(['new'])
 })

@@ -1,16 +1,16 @@
 /**
- * Who is there, in the order in which they came: a `Set` for members that each come and go once, mostly within a microsecond.
- * V8's own draws a hash for every new object, and makes a new table whenever its last member has left.
+ * Intrusive doubly linked list for short-lived members. Faster than a `Set`, for which V8 hashes each new object and
+ * reallocates the table whenever it becomes empty.
  */
 import { assert } from '../../lib/assert.ts'
 
-/** A member's neighbours. They are the roster's to set, and undefined while it is on none. */
+/** Links managed by the list; undefined while the member is not in a list. */
 export interface Linked<Member> {
   before: Member | undefined
   behind: Member | undefined
 }
 
-export class Roster<Member extends Linked<Member>> {
+export class IntrusiveList<Member extends Linked<Member>> {
   #first: Member | undefined
   #last: Member | undefined
 
@@ -18,7 +18,7 @@ export class Roster<Member extends Linked<Member>> {
     return this.#first === undefined
   }
 
-  /** A copy: members may leave while it is gone through. */
+  /** Returns a copy, so that members can be deleted during iteration. */
   all(): Member[] {
     const members: Member[] = []
     for (let member = this.#first; member !== undefined; member = member.behind) members.push(member)
@@ -26,21 +26,21 @@ export class Roster<Member extends Linked<Member>> {
   }
 
   add(member: Member): void {
-    assert(!this.#has(member), 'a member comes once')
+    assert(!this.#has(member), 'member is already in the list')
     member.before = this.#last
     if (this.#last === undefined) this.#first = member
     else this.#last.behind = member
     this.#last = member
   }
 
-  /** Does nothing for one that has left already. */
+  /** No-op if the member is not in the list. */
   delete(member: Member): void {
     if (!this.#has(member)) return
-    const { before, behind } = member
-    if (before === undefined) this.#first = behind
-    else before.behind = behind
-    if (behind === undefined) this.#last = before
-    else behind.before = before
+    const { before: previous, behind: next } = member
+    if (previous === undefined) this.#first = next
+    else previous.behind = next
+    if (next === undefined) this.#last = previous
+    else next.before = previous
     member.before = member.behind = undefined
   }
 

@@ -1,14 +1,12 @@
-/** The requests this client makes, one function each: header fields and bodies as RocketMQ names them. */
-import { PullFlag, RequestCode, ResponseCode } from '../../remoting/codes.ts'
+/** Typed wrappers for the remoting requests that the client sends. Header and body fields use RocketMQ's names. */
+import { PullFlag, RequestCode, ResponseCode, responseCodeName } from '../../remoting/codes.ts'
 import type { RemotingCommand } from '../../remoting/command.ts'
 import type { HeaderRecord } from '../../remoting/fields.ts'
-import { clientErrors } from './errors.ts'
-import type { BrokerAnswer, ClientError } from './errors.ts'
+import { clientErrors, type BrokerResponse, type ClientError } from './errors.ts'
 import { field, integerOf, listOf, parseBody, rowsOf, textOf } from './java-json.ts'
 import type { MessageQueue } from './message-queue.ts'
 import type { SubscriptionData } from './subscription.ts'
-import { parseTopicRoute } from './topic-route.ts'
-import type { TopicRoute } from './topic-route.ts'
+import { parseTopicRoute, type TopicRoute } from './topic-route.ts'
 
 export interface Request {
   readonly code: number
@@ -22,7 +20,7 @@ export interface InvokeOptions {
   readonly signal?: AbortSignal | undefined
 }
 
-/** Sends one request to one address. Rejects with `CLIENT_*` errors; a response of any code is an answer. */
+/** Sends one request to one address. Resolves with the response, whatever its code; rejects with `CLIENT_*` errors. */
 export type Invoke = (address: string, request: Request, options?: InvokeOptions) => Promise<RemotingCommand>
 
 export interface HeartbeatData {
@@ -42,12 +40,12 @@ export interface ConsumerData {
 
 export type PullStatus = 'found' | 'nothingNew' | 'noneMatched' | 'offsetMoved'
 
-export interface PullAnswer {
+export interface PullResponse {
   readonly status: PullStatus
   readonly nextOffset: number
   readonly minOffset: number
   readonly maxOffset: number
-  /** Stored records, back to back. */
+  /** Concatenated CommitLog records. */
   readonly body: Buffer
 }
 
@@ -67,7 +65,7 @@ const pullStatuses: ReadonlyMap<number, PullStatus> = new Map([
   [ResponseCode.PULL_OFFSET_MOVED, 'offsetMoved'],
 ])
 
-/** The route of a topic, or undefined when it does not exist. */
+/** Returns the topic's route, or undefined if the topic does not exist. */
 export async function queryRoute(
   invoke: Invoke,
   address: string,
@@ -75,24 +73,24 @@ export async function queryRoute(
   options?: InvokeOptions,
 ): Promise<TopicRoute | undefined> {
   const header = { topic, acceptStandardJsonOnly: true }
-  const answer = await invoke(address, { code: RequestCode.GET_ROUTEINFO_BY_TOPIC, header }, options)
-  if (answer.code === ResponseCode.TOPIC_NOT_EXIST) return undefined
-  return parseTopicRoute(topic, succeeded(answer).body)
+  const response = await invoke(address, { code: RequestCode.GET_ROUTEINFO_BY_TOPIC, header }, options)
+  if (response.code === ResponseCode.TOPIC_NOT_EXIST) return undefined
+  return parseTopicRoute(topic, succeeded(response).body)
 }
 
-/** What an answer to a heartbeat says of the groups of its consumers. Stock brokers and followers say nothing. */
-export interface GroupNews {
-  /** A digest of who is in them: it is the same as long as the members are. */
+/** RaftMQ extensions in a leader's heartbeat response. Stock brokers and followers omit them. */
+export interface GroupStatus {
+  /** Digest of the consumer group's membership. */
   readonly members: string | undefined
-  /** Topics of which other members want something else. */
-  readonly subscribedApart: readonly string[]
+  /** Topics to which other members subscribe differently. */
+  readonly mismatchedTopics: readonly string[]
 }
 
-export async function heartbeat(invoke: Invoke, address: string, data: HeartbeatData): Promise<GroupNews> {
+export async function heartbeat(invoke: Invoke, address: string, data: HeartbeatData): Promise<GroupStatus> {
   const body = Buffer.from(JSON.stringify(data))
   const { fields } = succeeded(await invoke(address, { code: RequestCode.HEART_BEAT, body }))
-  const apart = textOf(fields.get('subscribedApart'))
-  return { members: textOf(fields.get('groupMembers')), subscribedApart: apart?.split(' ') ?? [] }
+  const mismatched = textOf(fields.get('subscribedApart'))
+  return { members: textOf(fields.get('groupMembers')), mismatchedTopics: mismatched?.split(' ') ?? [] }
 }
 
 export interface Unregistration {
@@ -101,13 +99,13 @@ export interface Unregistration {
   readonly consumerGroup?: string | undefined
 }
 
-export async function unregister(invoke: Invoke, address: string, who: Unregistration): Promise<void> {
-  const { clientId, producerGroup, consumerGroup } = who
+export async function unregister(invoke: Invoke, address: string, client: Unregistration): Promise<void> {
+  const { clientId, producerGroup, consumerGroup } = client
   const header = { clientID: clientId, producerGroup, consumerGroup }
   succeeded(await invoke(address, { code: RequestCode.UNREGISTER_CLIENT, header }))
 }
 
-/** The ids of the group's clients, as this broker sees them. */
+/** Returns the client IDs of the group's members that are registered with this broker. */
 export async function consumerIds(
   invoke: Invoke,
   address: string,
@@ -115,8 +113,8 @@ export async function consumerIds(
   options?: InvokeOptions,
 ): Promise<string[]> {
   const header = { consumerGroup: group }
-  const answer = succeeded(await invoke(address, { code: RequestCode.GET_CONSUMER_LIST_BY_GROUP, header }, options))
-  const list = listOf(field(parseBody(answer.body), 'consumerIdList'))
+  const response = succeeded(await invoke(address, { code: RequestCode.GET_CONSUMER_LIST_BY_GROUP, header }, options))
+  const list = listOf(field(parseBody(response.body), 'consumerIdList'))
   return list.flatMap((id) => (typeof id === 'string' ? [id] : []))
 }
 
@@ -126,9 +124,8 @@ export interface GroupQueue {
 }
 
 /**
- * The group's committed offset, or undefined when it never committed one. Without `setZeroIfNotFound: false` RocketMQ
- * answers 0 for a young queue (ConsumerManageProcessor.queryConsumerOffset), and where a new group begins would not be
- * this client's choice.
+ * Returns the committed offset, or undefined if the group has not committed one. Without `setZeroIfNotFound: false`,
+ * RocketMQ returns 0 for a recent queue (ConsumerManageProcessor.queryConsumerOffset), overriding the `from` option.
  */
 export async function queryOffset(
   invoke: Invoke,
@@ -143,20 +140,20 @@ export async function queryOffset(
     setZeroIfNotFound: false,
     bname: queue.brokerName,
   }
-  const answer = await invoke(address, { code: RequestCode.QUERY_CONSUMER_OFFSET, header }, options)
-  if (answer.code === ResponseCode.QUERY_NOT_FOUND) return undefined
-  const offset = offsetOf(succeeded(answer))
+  const response = await invoke(address, { code: RequestCode.QUERY_CONSUMER_OFFSET, header }, options)
+  if (response.code === ResponseCode.QUERY_NOT_FOUND) return undefined
+  const offset = offsetOf(succeeded(response))
   if (offset >= 0) return offset
-  // `UNREADABLE_OFFSET`: stock clients take a refusal for "there is none".
-  throw refusal({ code: ResponseCode.SERVICE_NOT_AVAILABLE, remark: answer.remark })
+  // The broker signals `UNREADABLE_OFFSET` with a negative value because stock clients treat an error as "no offset".
+  throw rejection({ code: ResponseCode.SERVICE_NOT_AVAILABLE, remark: response.remark })
 }
 
-/** What a commit is answered that does not count: its group was sent elsewhere, and has not gone there (RocketMQ). */
+/** RocketMQ's remark for a commit that is ignored because an offset reset is pending. */
 const RESET_REMARK = 'Offset has been previously reset'
 
 /**
- * Commits, and waits until the broker has it: used where the one-way form would hide a loss (close, rebalance). Resolves with whether it
- * counts.
+ * Commits an offset and waits for the response, since a one-way commit could be lost silently. Returns false if the
+ * broker ignored the commit.
  */
 export async function updateOffset(
   invoke: Invoke,
@@ -171,8 +168,8 @@ export async function updateOffset(
     commitOffset: queueOffset,
     bname: queue.brokerName,
   }
-  const answer = succeeded(await invoke(address, { code: RequestCode.UPDATE_CONSUMER_OFFSET, header }, options))
-  return answer.remark !== RESET_REMARK
+  const response = succeeded(await invoke(address, { code: RequestCode.UPDATE_CONSUMER_OFFSET, header }, options))
+  return response.remark !== RESET_REMARK
 }
 
 export async function maxOffset(
@@ -192,11 +189,11 @@ export async function queueEnds(
   topic: string,
   options?: InvokeOptions,
 ): Promise<Map<number, number>> {
-  const answer = succeeded(
+  const response = succeeded(
     await invoke(address, { code: RequestCode.GET_TOPIC_STATS_INFO, header: { topic } }, options),
   )
   const ends = new Map<number, number>()
-  for (const [queue, stats] of rowsOf(field(parseBody(answer.body), 'offsetTable'))) {
+  for (const [queue, stats] of rowsOf(field(parseBody(response.body), 'offsetTable'))) {
     const [queueId, end] = [integerOf(field(queue, 'queueId')), integerOf(field(stats, 'maxOffset'))]
     if (queueId !== undefined && end !== undefined) ends.set(queueId, end)
   }
@@ -213,7 +210,7 @@ export async function minOffset(
   return offsetOf(succeeded(await invoke(address, { code: RequestCode.GET_MIN_OFFSET, header }, options)))
 }
 
-/** The first queueOffset stored at or after `timestampMs`. */
+/** Returns the queue offset of the first message stored at or after `timestampMs`. */
 export async function searchOffset(
   invoke: Invoke,
   address: string,
@@ -224,13 +221,13 @@ export async function searchOffset(
   return offsetOf(succeeded(await invoke(address, { code: RequestCode.SEARCH_OFFSET_BY_TIMESTAMP, header }, options)))
 }
 
-/** Long polling: answered at once when there is something, else after `suspendTimeoutMs` at the latest. */
+/** Long poll: the broker responds as soon as messages are available, or after `suspendTimeoutMs`. */
 export async function pull(
   invoke: Invoke,
   address: string,
   request: PullRequest,
   options?: InvokeOptions,
-): Promise<PullAnswer> {
+): Promise<PullResponse> {
   const { group, queue, subscription } = request
   const header = {
     consumerGroup: group,
@@ -246,87 +243,93 @@ export async function pull(
     expressionType: subscription.expressionType,
     bname: queue.brokerName,
   }
-  const answer = await invoke(address, { code: RequestCode.PULL_MESSAGE, header }, options)
-  const status = pullStatuses.get(answer.code)
-  if (status === undefined) throw refusal(answer)
+  const response = await invoke(address, { code: RequestCode.PULL_MESSAGE, header }, options)
+  const status = pullStatuses.get(response.code)
+  if (status === undefined) throw rejection(response)
   return {
     status,
-    nextOffset: numberField(answer, 'nextBeginOffset'),
-    minOffset: numberField(answer, 'minOffset'),
-    maxOffset: numberField(answer, 'maxOffset'),
-    body: answer.body,
+    nextOffset: numberField(response, 'nextBeginOffset'),
+    minOffset: numberField(response, 'minOffset'),
+    maxOffset: numberField(response, 'maxOffset'),
+    body: response.body,
   }
 }
 
 export interface SendBack {
   readonly group: string
   readonly brokerName: string
-  /** The message's offset in the CommitLog. */
+  /** The message's CommitLog offset. */
   readonly offset: number
   readonly originMessageId: string
   readonly originTopic: string
-  /** 0: the broker chooses by the number of redeliveries; below 0: to the dead-letter topic at once. */
+  /** 0 lets the broker choose by retry count; a negative value dead-letters the message. */
   readonly delayLevel: number
   readonly maxReconsumeTimes: number
 }
 
-/** Asks the broker to deliver a message again later. */
+/** Sends a message back to the broker for later redelivery. */
 export async function sendBack(
   invoke: Invoke,
   address: string,
-  back: SendBack,
+  request: SendBack,
   options?: InvokeOptions,
 ): Promise<void> {
   const header = {
-    group: back.group,
-    offset: back.offset,
-    delayLevel: back.delayLevel,
-    originMsgId: back.originMessageId,
-    originTopic: back.originTopic,
+    group: request.group,
+    offset: request.offset,
+    delayLevel: request.delayLevel,
+    originMsgId: request.originMessageId,
+    originTopic: request.originTopic,
     unitMode: false,
-    maxReconsumeTimes: back.maxReconsumeTimes,
-    bname: back.brokerName,
+    maxReconsumeTimes: request.maxReconsumeTimes,
+    bname: request.brokerName,
   }
   succeeded(await invoke(address, { code: RequestCode.CONSUMER_SEND_MSG_BACK, header }, options))
 }
 
-/** The answer, when its code is SUCCESS. Errors: `CLIENT_REFUSED`. */
-export function succeeded(answer: RemotingCommand): RemotingCommand {
-  if (answer.code === ResponseCode.SUCCESS) return answer
-  throw refusal(answer)
+/**
+ * Returns the response if its code is SUCCESS.
+ * @throws `CLIENT_REJECTED`
+ */
+export function succeeded(response: RemotingCommand): RemotingCommand {
+  if (response.code === ResponseCode.SUCCESS) return response
+  throw rejection(response)
 }
 
-/** A response that is no success, as an error with the answer as its cause. */
-export function refusal(answer: { readonly code: number; readonly remark: string | undefined }): ClientError {
-  const remark = answer.remark ?? ''
-  const cause: BrokerAnswer = { responseCode: answer.code, remark }
+/** Creates a `CLIENT_REJECTED` error with the response as its cause. */
+export function rejection(response: { readonly code: number; readonly remark: string | undefined }): ClientError {
+  const remark = response.remark ?? ''
+  const cause: BrokerResponse = { responseCode: response.code, remark }
   const isUnauthenticated = UNAUTHENTICATED.test(remark)
   return clientErrors.create(
-    'CLIENT_REFUSED',
-    `refused with code ${answer.code}${remark === '' ? '' : `: ${remark}`}${isUnauthenticated ? CREDENTIALS_HINT : ''}`,
+    'CLIENT_REJECTED',
+    `request rejected with ${responseCodeName(response.code)}${remark === '' ? '' : `: ${remark}`}${isUnauthenticated ? CREDENTIALS_HINT : ''}`,
     cause,
   )
 }
 
-/** What RaftMQ and RocketMQ (ACL 1.0 and 2.0) say of missing or wrong credentials. */
+/** Matches the remarks of RaftMQ and RocketMQ (ACL 1.0 and 2.0) for missing or invalid credentials. */
 const UNAUTHENTICATED =
   /username cannot be null|No accessKey is configured|No acl config for|check signature failed|User:.* not found|needs admin credentials/i
 const CREDENTIALS_HINT =
-  ' (supply valid credentials: the client options accessKey and secretKey, or for the raftmq command RAFTMQ_ACCESS_KEY with' +
+  ' (supply valid credentials with the accessKey and secretKey client options or, for the raftmq CLI, RAFTMQ_ACCESS_KEY and' +
   ' RAFTMQ_SECRET_KEY or RAFTMQ_SECRET_KEY_FILE)'
 
-/** An integer of the response's header. Errors: `CLIENT_PROTOCOL`. */
-export function numberField(answer: RemotingCommand, name: string): number {
-  const value = integerOf(answer.fields.get(name))
+/**
+ * Reads an integer header field.
+ * @throws `CLIENT_PROTOCOL`
+ */
+export function numberField(response: RemotingCommand, name: string): number {
+  const value = integerOf(response.fields.get(name))
   if (value === undefined) {
     throw clientErrors.create(
       'CLIENT_PROTOCOL',
-      `the answer has no integer ${name}: ${textOf(answer.fields.get(name)) ?? 'nothing'}`,
+      `response field ${name} must be an integer, got ${textOf(response.fields.get(name)) ?? 'nothing'}`,
     )
   }
   return value
 }
 
-function offsetOf(answer: RemotingCommand): number {
-  return numberField(answer, 'offset')
+function offsetOf(response: RemotingCommand): number {
+  return numberField(response, 'offset')
 }
