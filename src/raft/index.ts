@@ -1,6 +1,6 @@
 /**
- * Raft for whoever wants one. `Replica` is the driver over the ports of `ports.ts`: give it a log store, a stable store,
- * a transport and a clock. `RaftCore` is the pure core, for who drives it otherwise.
+ * A standalone Raft library. `Replica` drives the core through the interfaces in `ports.ts`: a log store, a stable
+ * store, a transport and a clock. `RaftCore` is the pure state machine, for use with a custom driver.
  */
 export { defaultRaftConfig, raftConfig, type RaftConfig } from './protocol/config.ts'
 export { RaftCore, type CoreInit, type ProposeRefusal, type Ready } from './core/core.ts'

@@ -1,11 +1,12 @@
 /**
- * How a group begins: once, when every configured node answers and is empty. The voter with the lowest id asks; nobody
- * else can. Being a voter is what is given here, nothing more: the cluster's id comes with the first entry of the log.
+ * Cluster bootstrap. Runs once, when every configured node is reachable and empty, and is coordinated by the voter with
+ * the lowest id. It only makes nodes voters; the cluster id is assigned by the first log entry.
  *
- *   1. formAsk to all; each answers whether it is empty, with the number of its start.
- *   2. All empty: this node becomes a voter, and once that is saved tells the others, naming the start that answered.
- *   3. A node that restarted in between (perhaps with another disk) has another number and does not obey.
- * A crash in between leaves voters that hold nothing and never voted; they still answer "empty", and 1 begins again.
+ * 1. The coordinator sends `formAsk` to all nodes. Each replies with its incarnation and whether it is empty.
+ * 2. If all are empty, the coordinator becomes a voter, persists that, and sends `form` with each node's incarnation.
+ * 3. A node that restarted in between (possibly with another disk) has a new incarnation and ignores `form`.
+ *
+ * A crash in between leaves voters with an empty log that never voted. They still report "empty", so step 1 repeats.
  */
 import type { Random } from '../../lib/prng.ts'
 import type { Form, FormAnswer, FormAsk } from '../protocol/message.ts'
@@ -35,8 +36,8 @@ export class Bootstrap {
   }
 
   /**
-   * Asks until the group is formed. Soon again at first: a node whose process is there may not listen to Raft yet. Then
-   * less often, or answers from far away would always be late for their round.
+   * Retries until the cluster is bootstrapped. Retries start fast, because a running peer may not be listening yet, and
+   * back off so that replies over high-latency links arrive within their round.
    */
   tick(): void {
     const { nowMs, config } = this.#node
@@ -46,7 +47,7 @@ export class Bootstrap {
     this.#ask()
   }
 
-  /** A process of a peer is there that was not. */
+  /** Resets the backoff when a peer connects with a new incarnation. */
   peerStarted(): void {
     const { nowMs, config } = this.#node
     this.#pauseMs = config.heartbeatMs
@@ -54,7 +55,7 @@ export class Bootstrap {
     this.#ask()
   }
 
-  /** A new round: all answers come from now on. */
+  /** Starts a new round and discards earlier replies. */
   #ask(): void {
     if (!this.#isAsker) return
     const { id, membership } = this.#node
@@ -74,7 +75,7 @@ export class Bootstrap {
     this.#answer(message, isVirgin && alike && [...membership.voters].sort()[0] === message.from)
   }
 
-  /** Returns true when enough voters confirmed that they are: time for an election. */
+  /** Returns true once a quorum of voters has confirmed, so that an election can start. */
   answered(message: FormAnswer): boolean {
     if (!this.#isAsker || message.round !== this.#round) return false
     if (message.filled && message.empty) this.#confirmed.add(message.from)
@@ -84,7 +85,7 @@ export class Bootstrap {
     return filled && hasQuorum(membership, (voter) => voter === id || this.#confirmed.has(voter))
   }
 
-  /** The group forms. */
+  /** Handles the coordinator's `form` message. */
   formed(message: Form): void {
     const { id, isVirgin, start, membership } = this.#node
     if (!isVirgin || message.start !== start) return
@@ -116,16 +117,19 @@ export class Bootstrap {
   }
 }
 
-/** What a group is told apart by, in its first entry: 128 bits, in hex. */
+/** Generates a random 128-bit cluster id, in hex. */
 export function drawClusterId(random: Random): string {
   let id = ''
   for (let word = 0; word < 4; word++) id += random.integer(0, 0xffffffff).toString(16).padStart(8, '0')
   return id
 }
 
-/** Refuses a log of another cluster than the hard state's (`RAFT_OTHER_CLUSTER`). */
+/** Throws `RAFT_OTHER_CLUSTER` if the log and the hard state have different cluster ids. */
 export function refuseOtherCluster(clusterId: string | null, state: LogState): void {
   const named = state.memberships.at(-1)?.membership.clusterId
   if (clusterId === null || named === undefined || named === clusterId) return
-  throw raftErrors.create('RAFT_OTHER_CLUSTER', `the log belongs to cluster ${named}, the hard state to ${clusterId}`)
+  throw raftErrors.create(
+    'RAFT_OTHER_CLUSTER',
+    `cluster id mismatch: the log belongs to cluster ${named}, the hard state to ${clusterId}`,
+  )
 }

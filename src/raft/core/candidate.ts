@@ -1,4 +1,4 @@
-/** A candidate: first asks whether it could win, which changes nothing (thesis §9.6), then stands (Raft §5.2). */
+/** The candidate role: a side-effect-free PreVote phase (thesis §9.6), then the election proper (Raft §5.2). */
 import { drawDeadline } from './follower.ts'
 import { isVoter, membersOf } from '../membership/memberships.ts'
 import type { Message, PreVoteReply, VoteReply } from '../protocol/message.ts'
@@ -10,18 +10,18 @@ export class Candidate {
   readonly role: 'preCandidate' | 'candidate'
   readonly #node: NodeState
   readonly #votes = new Map<NodeId, boolean>()
-  /** Voters whose logs are in doubt, with the numbers of their starts. */
+  /** Voters with an untrusted log, mapped to their incarnation. */
   readonly #doubts = new Map<NodeId, number>()
-  /** Voters whose logs have more than this one, and can be led with. */
+  /** Voters that are able to lead and have a more up-to-date log than this node. */
   readonly #richer = new Set<NodeId>()
   /**
-   * Of who asks whether to stand again: how it stood in this term. A disk may take longer to save a vote than it has waited, and
-   * what the peer is asked now it answers behind that. Were such votes forgotten, nobody would be elected while disks are slow.
+   * For a pre-candidate, its earlier candidacy in the current term. A slow disk can take longer than the election
+   * timeout to persist a vote; if such late votes were discarded, no leader could be elected while disks are slow.
    */
   readonly #stood: Candidate | undefined
   #deadlineMs: number
 
-  /** `before`: what it was until now. */
+  /** `previous` is the role that this candidate replaces. */
   constructor(node: NodeState, role: 'preCandidate' | 'candidate', before?: Candidate) {
     this.role = role
     this.#node = node
@@ -30,7 +30,7 @@ export class Candidate {
     this.#deadlineMs = drawDeadline(node)
   }
 
-  /** Asks everybody. `transfer`: at the leader's own wish. */
+  /** Requests votes from all voters. `transfer` marks an election requested by the leader. */
   campaign(transfer: boolean): void {
     const node = this.#node
     const { index: lastIndex, term: lastTerm } = node.log.last
@@ -58,7 +58,7 @@ export class Candidate {
     this.#deadlineMs += gapMs
   }
 
-  /** Returns whose votes `message` may have decided: its own, or those of before. */
+  /** Records a reply. Returns the candidacy that it may have decided: this one or the earlier one. */
   step(message: Message): Candidate {
     const replied = this.role === 'preCandidate' ? 'preVoteReply' : 'voteReply'
     if (message.type === replied) this.#answered(message)
@@ -67,7 +67,7 @@ export class Candidate {
   }
 
   #answered(message: PreVoteReply | VoteReply): void {
-    // An answer to an earlier question in the same term is an answer all the same.
+    // A reply to an earlier request in the same term still counts.
     if (message.granted && message.type === 'preVoteReply' && message.term !== this.#node.term + 1) return
     this.#votes.set(message.from, message.granted)
     if (message.doubt === undefined) this.#doubts.delete(message.from)
@@ -76,7 +76,7 @@ export class Candidate {
     else this.#richer.delete(message.from)
   }
 
-  /** The peer is another process now: what the old one promised is asked for again. */
+  /** Discards the vote of a peer that restarted. */
   forget(peer: NodeId): void {
     this.#stood?.forget(peer)
     this.#votes.delete(peer)
@@ -84,15 +84,15 @@ export class Candidate {
     this.#richer.delete(peer)
   }
 
-  /** Voters in doubt that this election stands on; empty where a quorum of others is enough. */
+  /** The untrusted voters that this election depends on. Empty if the trusted voters form a quorum. */
   get doubts(): ReadonlyMap<NodeId, number> {
     return this.#trusted === 'won' && !this.#doubts.has(this.#node.id) ? new Map() : this.#doubts
   }
 
   /**
-   * A majority of votes that are in no doubt decides, for a candidate that is in none. Otherwise everybody must have
-   * voted: then nothing that anybody still has is passed over. A node in doubt leaves it to the others if they are enough.
-   * Safe beside Raft §5.4.1: of a unanimous election every quorum of before is part.
+   * The election result. A trusted candidate wins with a majority of trusted votes. Otherwise the vote must be
+   * unanimous, so that no surviving entry is overlooked: a unanimous election includes every earlier quorum (Raft
+   * §5.4.1). An untrusted candidate defers to the trusted voters if they form a quorum.
    */
   get standing(): Tally {
     const { id, acceptsDoubt } = this.#node
@@ -104,8 +104,9 @@ export class Candidate {
   }
 
   /**
-   * An operator gives up what the absent voters have, not what the `accepted` ones have. A majority can form without the best of
-   * these logs (in a group of five, or when an absent voter returns), so each of them must say that it has no more.
+   * The result under forced recovery. The operator gave up the entries of absent voters, but not those of the
+   * `accepted` ones. A majority can form without the best of these logs (in a group of five, or when an absent voter
+   * returns), so each accepted voter must confirm that its log is not more up to date.
    */
   #among(accepted: ReadonlySet<NodeId>): Tally {
     const { membership } = this.#node
@@ -117,7 +118,6 @@ export class Candidate {
     return this.tick() || this.#everyVote((vote) => vote !== undefined) ? 'won' : 'pending'
   }
 
-  /** Whether `holds` of the vote of every voter. */
   #everyVote(holds: (vote: boolean | undefined) => boolean): boolean {
     const { membership } = this.#node
     return membersOf(membership).every((voter) => !isVoter(membership, voter) || holds(this.#votes.get(voter)))

@@ -1,9 +1,9 @@
 /**
- * The Raft core: messages, time and proposals go in; messages, hard state, log changes and commit come out. Synchronous
- * and deterministic: the same start and the same input give the same output. It holds no entry's bytes.
+ * The Raft core: a synchronous, deterministic state machine. Its inputs are messages, time and proposals; its outputs
+ * are messages, hard state, log changes and the commit index. It never handles entry payloads.
  *
- * This file is the part of figure 2 that holds for all roles: terms, votes, and who becomes what. The roles are files of
- * their own, and their state ends with them.
+ * This file implements the rules for all servers in Raft figure 2: terms, votes and role transitions. Each role is a
+ * separate class whose state is discarded on a transition.
  */
 import { assert } from '../../lib/assert.ts'
 import { raftErrors } from '../protocol/errors.ts'
@@ -29,12 +29,12 @@ import type {
 } from '../protocol/types.ts'
 import { LogRuns } from '../state/log-runs.ts'
 
-/** What must be done, in this order: save `hardState`, then `messages`; once the log is stable, too, `afterStable`. */
+/** Output of the core. Persist `hardState`, then send `messages`; send `afterStable` once the log is stable as well. */
 export interface Ready {
   readonly hardState: HardState | undefined
   readonly messages: readonly Message[]
   readonly afterStable: readonly Message[]
-  /** What will be stable once everything appended so far is. */
+  /** The stable index once all entries appended so far are stable. */
   readonly lastIndex: Index
 }
 
@@ -48,7 +48,7 @@ const refusalCodes: Readonly<Record<ProposeRefusal, ChangeRefusal>> = {
 }
 
 export interface CoreInit extends Omit<NodeStateInit, 'log' | 'memberships'> {
-  /** Counts until the log brings a membership. */
+  /** The initial membership, used until the log contains one. */
   readonly configured: Membership
   readonly logState: LogState
 }
@@ -92,14 +92,14 @@ export class RaftCore {
     return this.#role instanceof Leader ? this.#role : undefined
   }
 
-  /** Begins: a lone empty voter forms its group at once and leads. */
+  /** Starts the core. A single voter bootstraps its cluster and campaigns immediately. */
   begin(): void {
     this.#formation.tick()
     const { voters, outgoing } = this.#node.membership
     if (voters.length === 1 && outgoing.length === 0 && this.#node.mayCampaign) this.#campaign('candidate')
   }
 
-  /** Monotonic milliseconds. Whatever is due by then happens. */
+  /** Advances the monotonic clock and runs expired timers. */
   tick(nowMs: number): void {
     const node = this.#node
     this.at(nowMs)
@@ -109,15 +109,16 @@ export class RaftCore {
       if (!this.#role.tick()) this.#becomeFollower(null)
     } else if (this.#role.tick()) {
       if (!node.mayCampaign) this.#becomeFollower(null)
-      // Who did not answer in its time is not there (`Candidate.standing`).
+      // Voters that did not reply before the timeout are treated as absent (see `Candidate.result`).
       else if (this.#role instanceof Candidate && this.#role.standing === 'won') this.#count(this.#role)
       else this.#campaign('preCandidate')
     }
   }
 
   /**
-   * The clock, also between ticks: what was sent to this node while it stood still lies in its sockets, and is read before
-   * anybody is called silent. Some of it may be read before a tick comes; that was heard now, and is not moved by the gap.
+   * Advances the clock, also between ticks. After a process pause, timeouts are extended by the gap so that buffered
+   * messages are read before any peer is considered unreachable. Doing this before each message keeps contact times
+   * recorded after the pause from being extended too.
    */
   at(nowMs: number): void {
     const node = this.#node
@@ -130,7 +131,7 @@ export class RaftCore {
 
   step(message: Message): void {
     const node = this.#node
-    // Who is out for good has nothing to say here, neither for its own disk nor for another one under its id.
+    // Ignore removed nodes, including another disk that reuses a removed id.
     if (message.to !== node.id || node.isOut(message.from)) return
     if (this.#formationStep(message)) return
     if (message.term > node.term && !this.#followTerm(message)) return
@@ -140,7 +141,7 @@ export class RaftCore {
     this.#roleStep(message)
   }
 
-  /** The peer runs in a new process: nothing that the old one said or had holds. */
+  /** Discards all state about a peer that restarted. */
   peerStarted(peer: NodeId): void {
     const role = this.#role
     if (role instanceof Leader) role.peerStarted(peer)
@@ -149,7 +150,9 @@ export class RaftCore {
     this.#formation.peerStarted()
   }
 
-  /** The connection to the peer broke: if it led, it probably died, and the election need not wait for silence. */
+  /**
+   * Handles a lost connection. If the peer was the leader it probably crashed, so the election timeout is shortened.
+   */
   peerLost(peer: NodeId): void {
     const role = this.#role
     if (role instanceof Leader) role.peerLost(peer)
@@ -165,21 +168,24 @@ export class RaftCore {
     return log.lastIndex - commit >= config.maxUncommittedEntries ? 'busy' : undefined
   }
 
-  /** Takes the next index for one entry. Only when `proposeRefusal()` is undefined. */
+  /** Assigns the next index to a new entry. Requires `proposalRejection()` to be undefined. */
   propose(): EntryId {
-    assert(this.#role instanceof Leader, 'only a leader proposes')
+    assert(this.#role instanceof Leader, 'only a leader can propose')
     return this.#role.propose()
   }
 
-  /** Begins a change of who takes part (thesis §4.3): the index of its first entry, or why not. */
+  /** Starts a membership change (thesis §4.3). Returns the index of the joint entry, or an error code. */
   changeMembership(target: MembershipTarget): Index | ChangeRefusal {
     const refusal = this.proposeRefusal()
     if (refusal !== undefined) return refusalCodes[refusal]
-    assert(this.#role instanceof Leader, 'only a leader proposes')
+    assert(this.#role instanceof Leader, 'only a leader can propose')
     return this.#role.changeMembership(target)
   }
 
-  /** A leader with damaged entries hands over, or just stops; no such node campaigns. For a full disk see `Leader.isReadOnly`. */
+  /**
+   * Updates this node's health. A node with corrupt entries does not campaign; if it is the leader, it transfers
+   * leadership or steps down. For a full disk, see `Leader.isReadOnly`.
+   */
   setFitness(change: Partial<Fitness>): void {
     const wasSound = this.#node.isSound
     this.#node.fitness = { ...this.#node.fitness, ...change }
@@ -193,8 +199,8 @@ export class RaftCore {
   }
 
   /**
-   * An operator's word: from now on votes of `ids` count also where these are in doubt, until a leader is heard or found. Those
-   * of a node that comes back meanwhile do not: nobody weighed what it lacks.
+   * Forced recovery: counts the votes of `ids` even if their logs are untrusted, until there is a leader. Untrusted
+   * nodes that return later are not counted, because the operator has not assessed their logs.
    */
   acceptDoubt(ids: readonly NodeId[]): void {
     if (!(this.#role instanceof Leader)) this.#node.acceptsDoubt = new Set(ids)
@@ -204,24 +210,24 @@ export class RaftCore {
     this.#node.replacing = replacing
   }
 
-  /** Everything up to `index` is stable, and up to `durable` on the medium. */
+  /** Marks the log stable up to `index` and durable up to `durable`. */
   stabilized(index: Index, durable: Index): void {
     this.#node.stableTo(index)
     this.#node.durableTo(durable)
   }
 
-  /** Everything up to `index` is on this node's medium. */
+  /** Marks the log durable (fsynced) up to `index`. */
   durableTo(index: Index): void {
     this.#node.durableTo(index)
   }
 
-  /** Entries up to `start` are no longer kept here. */
+  /** Records that entries up to `start` were compacted. */
   logStartMoved(start: EntryId): void {
     this.#node.log.moveStart(start)
     this.#node.memberships.moveStart(start.index)
   }
 
-  /** How far the driver got with a reset that `message` is a piece of. */
+  /** Acknowledges the bytes below `position` of the snapshot that `message` belongs to. */
   resetTaken(message: ResetChunk, position: number): void {
     const node = this.#node
     if (message.term !== node.term) return
@@ -241,12 +247,12 @@ export class RaftCore {
     })
   }
 
-  /** The log was replaced, durably: it holds what `state` says. */
+  /** Records that a snapshot was installed durably; `state` describes the new log. */
   restored(state: LogState): void {
     this.#node.replaceLog(state)
   }
 
-  /** Takes what is to be done since the last call. */
+  /** Returns and clears the output accumulated since the last call. */
   ready(): Ready {
     const node = this.#node
     if (this.#role instanceof Leader) this.#role.acknowledgeOwn()
@@ -258,7 +264,7 @@ export class RaftCore {
     }
   }
 
-  /** Formation is before any term. Returns whether `message` was about it. */
+  /** Handles bootstrap messages, which have no term. Returns false for any other message. */
   #formationStep(message: Message): boolean {
     if (message.type === 'formAsk') this.#formation.asked(message)
     else if (message.type === 'form') this.#formation.formed(message)
@@ -268,7 +274,7 @@ export class RaftCore {
     return true
   }
 
-  /** A higher term ends whatever this node was (Raft §5.1). Returns false when the message is to be ignored. */
+  /** Steps down on a higher term (Raft §5.1). Returns false if the message needs no further handling. */
   #followTerm(message: Message): boolean {
     if (message.type === 'preVote' || (message.type === 'preVoteReply' && message.granted)) {
       if (message.type === 'preVote') this.#preVote(message)
@@ -281,7 +287,7 @@ export class RaftCore {
     return true
   }
 
-  /** What comes from a term that is over changes nothing; who leads or stands in it is told. */
+  /** Replies to a stale leader or candidate with the current term. */
   #answerStale(message: Message): void {
     const node = this.#node
     const base = { from: node.id, to: message.from, term: node.term }
@@ -294,7 +300,7 @@ export class RaftCore {
     const node = this.#node
     const isUpToDate = node.isUpToDate({ index: message.lastIndex, term: message.lastTerm })
     const granted = node.filled && message.term > node.term && !this.#leaderAlive && isUpToDate
-    // Who asks hears a refusal, too, that comes from a lower term than its own.
+    // The rejection must not carry a term below the sender's, or the sender would discard it as stale.
     const term = granted ? message.term : Math.max(node.term, message.term - 1)
     const more: Pick<PreVoteReply, 'hasMore'> = isUpToDate || !node.canGive ? {} : { hasMore: true }
     node.send({ type: 'preVoteReply', from: node.id, to: message.from, term, granted, ...node.doubt, ...more })
@@ -302,7 +308,7 @@ export class RaftCore {
       this.#campaign('preCandidate')
   }
 
-  /** One vote a term, first come first served, and never for a log that lacks what this one has (Raft §5.2, §5.4.1). */
+  /** Grants at most one vote per term, and only to a log that is at least as up to date (Raft §5.2, §5.4.1). */
   #vote(message: Vote): void {
     const node = this.#node
     const last = { index: message.lastIndex, term: message.lastTerm }
@@ -317,7 +323,7 @@ export class RaftCore {
 
   #roleStep(message: Message): void {
     if (isFromLeader(message)) {
-      assert(!(this.#role instanceof Leader), 'one leader in term %: % and this node', this.term, message.from)
+      assert(!(this.#role instanceof Leader), 'two leaders in term %: % and this node', this.term, message.from)
       if (this.#role instanceof Candidate) this.#becomeFollower(message.from)
       if (this.#role instanceof Follower && this.#role.step(message)) this.#campaign('candidate', true)
       return

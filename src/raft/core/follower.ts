@@ -1,4 +1,4 @@
-/** A follower: takes what its leader sends, and watches whether there is one (Raft §5.2, §5.3). */
+/** The follower role: accepts entries from the leader and runs the election timer (Raft §5.2, §5.3). */
 import { assert } from '../../lib/assert.ts'
 import type { Append, Commit, Filled, Heartbeat, Message, ResetChunk, TimeoutNow } from '../protocol/message.ts'
 import type { NodeState } from '../state/node-state.ts'
@@ -25,13 +25,13 @@ export class Follower {
     return this.#leader
   }
 
-  /** While true this node votes for nobody else (thesis §4.2.3). */
+  /** While true, this node rejects vote requests (leader stickiness, thesis §4.2.3). */
   get leaderAlive(): boolean {
     const { nowMs, config } = this.#node
     return this.#leader !== null && nowMs - this.#leaderContactMs < config.electionTimeoutMinMs
   }
 
-  /** Returns true when it is time to ask for an election. */
+  /** Returns true when the election timeout has elapsed and this node may campaign. */
   tick(): boolean {
     if (this.#node.nowMs < this.#deadlineMs) return false
     if (this.#node.mayCampaign) return true
@@ -40,7 +40,7 @@ export class Follower {
     return false
   }
 
-  /** This node itself stood still for `gapMs`: its leader was not silent, it was not heard. */
+  /** Extends the timers by the `gapMs` for which this process was paused. */
   stalled(gapMs: number): void {
     this.#deadlineMs += gapMs
     this.#leaderContactMs += gapMs
@@ -50,13 +50,13 @@ export class Follower {
     this.#deadlineMs = drawDeadline(this.#node)
   }
 
-  /** The election comes within `withinMs` unless a leader speaks before. */
+  /** Shortens the election timeout to a random delay of at most `withinMs`. */
   hasten(withinMs: number): void {
     const { nowMs, random } = this.#node
     this.#deadlineMs = Math.min(this.#deadlineMs, nowMs + random.integer(0, withinMs))
   }
 
-  /** The leader's process ended: nothing is owed to it any more. */
+  /** Forgets a leader that restarted or disconnected. */
   leaderLost(): void {
     this.#leader = null
     this.#leaderContactMs = -Infinity
@@ -64,8 +64,9 @@ export class Follower {
   }
 
   /**
-   * `peer` asked whether it could win, and lacks what this node has, as a spare voter mostly does. Returns true when this node is
-   * to ask in its place, now: it misses the leader, too, and the two are a quorum. Of more, several would ask at once and split the vote.
+   * Whether to campaign immediately after rejecting the PreVote of `peer`, whose log is behind (typical of a spare
+   * voter). Requires that this node has lost the leader too and that the two form a quorum. In larger groups several
+   * nodes would campaign together and split the vote.
    */
   standsInFor(peer: NodeId): boolean {
     const { id, nowMs, config, membership, mayCampaign } = this.#node
@@ -73,7 +74,7 @@ export class Follower {
     return hasQuorum(membership, (voter) => voter === id || voter === peer)
   }
 
-  /** A message of this term's leader. Returns true when it asks this node to campaign at once. */
+  /** Handles a message from the current leader. Returns true if this node must campaign now (TimeoutNow). */
   step(message: FromLeader): boolean {
     this.#heard(message.from)
     if (message.type === 'timeoutNow') return this.#node.mayCampaign && this.#node.trusted && this.#node.isFit
@@ -97,7 +98,7 @@ export class Follower {
   }
 
   #heard(leader: NodeId): void {
-    assert(this.#leader === null || this.#leader === leader, 'one leader in term %', this.#node.term)
+    assert(this.#leader === null || this.#leader === leader, 'two leaders in term %', this.#node.term)
     this.#leader = leader
     this.#leaderContactMs = this.#node.nowMs
     this.#deadlineMs = drawDeadline(this.#node)
@@ -108,7 +109,7 @@ export class Follower {
     const node = this.#node
     const { log } = node
     node.askDurable(message.durable)
-    // Before the start everything is committed and shared by every leader: the answer moves the leader past it.
+    // Compacted entries are committed and match every leader's log, so acknowledge up to the log start.
     if (message.prevIndex < log.start.index) return this.#ack(message, log.start.index)
     if (log.termAt(message.prevIndex) !== message.prevTerm) return this.#reject(message)
 
@@ -116,9 +117,10 @@ export class Follower {
     const divergence = message.runs.length === 0 ? last + 1 : log.divergence(message.runs)
     let match = Math.min(divergence - 1, last)
     if (divergence <= last) {
-      // Where that is refused it is as if the append were lost: the leader finds out by its next heartbeat, and asks again.
+      // If truncation is not possible yet, drop the append. The leader detects the loss on its next heartbeat and
+      // retries.
       if (divergence <= log.lastIndex && !node.truncateAfter(divergence - 1)) return
-      // Frames are taken whole or not at all: after a partial overlap the leader sends what is missing.
+      // Frames are appended all or nothing. After a partial overlap the leader resends the missing entries.
       if (divergence === message.prevIndex + 1) {
         if (!node.sink.appendFrames(message)) return
         log.append(message.runs)
@@ -131,7 +133,7 @@ export class Follower {
     this.#ack(message, match)
   }
 
-  /** The ack leaves once everything appended so far is stable. */
+  /** The acknowledgement is sent once all entries appended so far are stable. */
   #ack(message: Append, match: Index): void {
     const node = this.#node
     node.sendStable({
@@ -142,7 +144,7 @@ export class Follower {
       session: message.session,
       match,
       end: message.runs.at(-1)?.last ?? message.prevIndex,
-      // The outbox lowers it to what is true when the ack leaves.
+      // The outbox lowers this to the actual durable index when it sends the reply.
       durable: match,
       filling: node.filling,
     })
@@ -151,7 +153,7 @@ export class Follower {
   #reject(message: Append): void {
     const node = this.#node
     const hint = node.log.sharedAtMost(Math.min(message.prevIndex, node.log.lastIndex), message.prevTerm)
-    // What is committed here is in every leader's log.
+    // Committed entries are in every leader's log.
     const committed = { index: node.commit, term: node.log.termAt(node.commit) ?? 0 }
     const best = hint === undefined || hint.index < committed.index ? committed : hint
     node.send({
@@ -196,9 +198,9 @@ export class Follower {
     const node = this.#node
     const { start } = message.meta
     const isHere = start.index <= node.commit || node.log.has(start)
-    // One that was begun is ended, also where a peer gave what was missing meanwhile: no append is taken before.
+    // Finish a snapshot that is in progress even if the gap was repaired meanwhile: appends are blocked until it ends.
     if (!isHere || node.replacing || node.isHelpedBy(start)) return node.sink.resetChunk(message)
-    // Here already: an earlier answer was lost, or appends were faster.
+    // The log already covers the snapshot: an earlier reply was lost, or appends overtook it.
     node.verified = Math.max(node.verified, start.index)
     node.commitTo(start.index)
     node.sendStable({
@@ -218,7 +220,7 @@ export class Follower {
 
 export function drawDeadline(node: NodeState): number {
   const { electionTimeoutMinMs, electionTimeoutMaxMs } = node.config
-  // A node with a full disk lets those that have room campaign first.
+  // A node with a full disk waits longer, so that nodes with free space campaign first.
   const delayMs = node.fitness.diskFull ? electionTimeoutMaxMs : 0
   return node.nowMs + delayMs + node.random.integer(electionTimeoutMinMs, electionTimeoutMaxMs)
 }

@@ -1,4 +1,7 @@
-/** A leader: what it proposes, commit by counting, its quorum, and how it goes (Raft §5.4; thesis §3.10, §4.3, §6.2). */
+/**
+ * The leader role: proposals, commit index, CheckQuorum, membership changes and leadership transfer (Raft §5.4; thesis
+ * §3.10, §4.3, §6.2).
+ */
 import { canSpareOne, type FlushDemand, FlushRule } from '../replication/flush-rule.ts'
 import { ProgressTracker } from '../replication/progress-tracker.ts'
 import { drawClusterId } from './bootstrap.ts'
@@ -23,19 +26,19 @@ export class Leader {
   #heartbeatDueMs: number
   #quorumCheckMs: number
   #transfer: Transfer | undefined
-  /** First entry of this leader's own term: nothing is committed before it is (Raft §5.4.2). */
+  /** The first entry of this term. The commit index advances only once this entry is replicated (Raft §5.4.2). */
   #firstIndex: Index = 0
-  /** What an unfinished change of the flush mode wants is not known before the own first entry is applied. */
+  /** Starts as `durable`: the configured flush mode is unknown until the first entry of this term is applied. */
   readonly #flushing: FlushRule
-  /** True once own entries were added that were not answered for through the outbox yet. */
+  /** True if the leader has appended entries that it has not yet acknowledged to itself through the outbox. */
   #ownAppended = false
   /**
-   * What an election in doubt may have lost is not in the log yet. Until it is nobody's doubt ends: should this leader die
-   * now, the next election stands on logs in doubt again, and whoever wins it knows that there is something to say.
+   * True after an unclean election until the possible data loss is recorded in the log. No node becomes trusted before
+   * that, so if this leader crashes, the next election is unclean too and its winner reports the loss.
    */
   #owesWord: boolean
 
-  /** `doubts`: voters in doubt that its election stands on (`Candidate.standing`), itself perhaps among them. */
+  /** `untrustedVoters`: the untrusted voters that the election depended on, possibly including this node. */
   constructor(node: NodeState, doubts: ReadonlyMap<NodeId, number> = new Map()) {
     this.#node = node
     this.#doubts = doubts
@@ -50,7 +53,7 @@ export class Leader {
     node.askDurable(true)
   }
 
-  /** The empty entry of the term (Raft §8); in an empty log the first entry, which names the cluster. */
+  /** Appends the no-op entry of the term (Raft §8) or, in an empty log, the membership that assigns the cluster id. */
   begin(): void {
     const node = this.#node
     if (node.log.lastIndex > 0) {
@@ -64,12 +67,12 @@ export class Leader {
     this.#replication.probeAll()
   }
 
-  /** Whether its election stands on logs that may lack what was acknowledged: then something may be lost. */
+  /** Whether the election was unclean: it depended on untrusted logs, so acknowledged entries may be lost. */
   get isInDoubt(): boolean {
     return this.#doubts.size > 0
   }
 
-  /** The owner has in the log, for good, what the election may have lost, or knows that it is nothing. */
+  /** Called once the loss report of an unclean election is committed, or nothing was lost. */
   lossTold(): void {
     if (!this.#owesWord) return
     this.#owesWord = false
@@ -88,7 +91,7 @@ export class Leader {
     return this.#transfer?.to
   }
 
-  /** The next index for an entry of the driver, taken. */
+  /** Assigns the next index to a new entry. */
   propose(): EntryId {
     const { log, term } = this.#node
     const index = log.appendOne(term)
@@ -96,7 +99,7 @@ export class Leader {
     return { index, term }
   }
 
-  /** The own ack, through the same outbox as everybody's: it counts once it comes back. */
+  /** Queues the leader's acknowledgement of its own entries. Like a follower's, it counts once the log is stable. */
   acknowledgeOwn(): void {
     if (!this.#ownAppended) return
     this.#ownAppended = false
@@ -105,8 +108,8 @@ export class Leader {
   }
 
   /**
-   * What the owner wants of what is committed from here on; a new leader begins with `durable`. Going to `durable`, the
-   * next entry and all after it need the media of a quorum, which covers what stands before; going to `written` is at once.
+   * Sets the flush policy for new entries; a new leader starts with `durable`. Switching to `durable` applies from the
+   * next entry, whose fsync also covers all earlier ones. Switching to `written` applies immediately.
    */
   demand(demand: FlushDemand): void {
     this.#flushing.demand(demand)
@@ -117,7 +120,7 @@ export class Leader {
     return this.#flushing.isDurable
   }
 
-  /** Starts a change of who takes part, or says why not. */
+  /** Starts a membership change. Returns the index of the joint entry, or an error code. */
   changeMembership(target: MembershipTarget): Index | ChangeRefusal {
     const { membership, memberships, commit, nowMs, config } = this.#node
     const sinceMs = nowMs - config.electionTimeoutMaxMs
@@ -133,7 +136,7 @@ export class Leader {
     return refusal ?? this.#appendMembership(enterJoint(membership, target))
   }
 
-  /** Returns false when this node must stop leading. */
+  /** Returns false if this node must step down. */
   tick(): boolean {
     const { nowMs, config } = this.#node
     if (this.#transfer?.isOver(nowMs) === true) {
@@ -151,14 +154,14 @@ export class Leader {
   }
 
   /**
-   * No quorum has room for another entry. No other leader could do better, so this one stays: it refuses proposals and goes
-   * on confirming reads, which need heartbeats only.
+   * True if no quorum has disk space for another entry. Another leader would do no better, so this one stays: it
+   * rejects proposals and keeps confirming reads, which need only heartbeats.
    */
   get isReadOnly(): boolean {
     return this.#followers.isQuorumFull
   }
 
-  /** Hands leadership over if the own disk is full and the others can go on without it. */
+  /** Transfers leadership if the local disk is full and the other voters can commit without it. */
   yieldIfFull(): void {
     if (this.#transfer !== undefined || !this.#shouldYield) return
     const successor = this.bestSuccessor()
@@ -169,7 +172,7 @@ export class Leader {
     return this.#node.fitness.diskFull && !this.isReadOnly
   }
 
-  /** Heartbeats to everybody, now. */
+  /** Broadcasts a heartbeat. */
   heartbeat(): void {
     const { nowMs, config } = this.#node
     this.#heartbeatDueMs = nowMs + config.heartbeatMs
@@ -188,21 +191,21 @@ export class Leader {
     this.#replication.probe(progress)
   }
 
-  /** The connection to the peer broke. Counts against nothing but the trust in unflushed copies. */
+  /** Handles a lost connection, which may require entries to be fsynced before they commit. */
   peerLost(peer: NodeId): void {
     const progress = this.#followers.get(peer)
     if (progress !== undefined) progress.isLost = true
     this.#applyFlush()
   }
 
-  /** Offers leadership to `to`. Bounded by an election timeout; proposals wait meanwhile. */
+  /** Starts a leadership transfer. Proposals are rejected until it completes or an election timeout elapses. */
   transferTo(to: NodeId): void {
     const { nowMs, config } = this.#node
     this.#transfer = new Transfer(to, nowMs + config.electionTimeoutMinMs)
     this.#continueTransfer()
   }
 
-  /** The voter that would lose least time in taking over, if any answers. */
+  /** The reachable voter that can take over fastest, if any. */
   bestSuccessor(): NodeId | undefined {
     return this.#successor?.id
   }
@@ -212,7 +215,7 @@ export class Leader {
     return this.#followers.get(to)?.filling === 0 && this.#isDispensable
   }
 
-  // What peers are sent beside heartbeats and probes: `Replication` says it, to whoever drives the node that leads.
+  // Used by the driver to send entries, snapshots and commit notifications. See `Replication`.
 
   wants(peer: NodeId): Wanted | undefined {
     return this.#replication.wants(peer)
@@ -234,7 +237,7 @@ export class Leader {
     return this.#replication.hasUntoldCommit
   }
 
-  /** An answer of this term. */
+  /** Handles a follower's reply in the current term. */
   step(message: Message): void {
     if (!isAnswer(message)) return
     const progress = this.#followers.get(message.from)
@@ -250,13 +253,13 @@ export class Leader {
     this.#continueTransfer()
   }
 
-  /** Confirms read-index rounds; the driver asks after every step. */
+  /** Completes the ReadIndex round if a quorum has acknowledged it. */
   confirmReads(): void {
     if (!this.reads.isAsking || this.#node.commit < this.#firstIndex) return
     this.reads.confirm(this.#followers.quorumRound)
   }
 
-  /** Starts a round for reads that wait, unless one is under way: many waiters, one exchange (thesis §6.4). */
+  /** Starts one ReadIndex round for all queued reads, unless a round is in flight (thesis §6.4). */
   startReads(): void {
     const { commit } = this.#node
     if (commit < this.#firstIndex || !this.reads.startRound(commit)) return
@@ -265,8 +268,8 @@ export class Leader {
   }
 
   /**
-   * A follower says that it is being filled, or no longer. A start not met before is another process: the session is
-   * over, and an entry is proposed that only the others' quorum can commit (`Progress.fillIndex` says why).
+   * Handles a change in a follower's initial sync state. An unknown incarnation starts a new session and appends a
+   * barrier entry that must commit without this follower (see `Progress.syncBarrierIndex`).
    */
   #refilling(progress: Progress, filling: number): boolean {
     if (filling === 0) {
@@ -280,7 +283,7 @@ export class Leader {
     return false
   }
 
-  /** What a quorum holds now is what there is: neither this log is in doubt any more, nor one that has the same. */
+  /** Completes the initial sync of this node and of each follower that has caught up with the committed log. */
   #endDoubts(): void {
     const node = this.#node
     if (!this.#owesWord && node.commit >= this.#firstIndex) node.becomeFilled()
@@ -293,7 +296,7 @@ export class Leader {
     this.#node.send({ ...saidTo(this.#node, progress), type: 'filled', filling })
   }
 
-  /** Only entries of the own term are committed by counting; older ones with them (Raft §5.4.2, figure 8). */
+  /** Only entries of the current term are committed by counting replicas (Raft §5.4.2, figure 8). */
   #advanceCommit(): void {
     const node = this.#node
     const match = this.#flushing.committed(this.#followers.quorumMatch, () => this.#followers.quorumDurable)
@@ -302,20 +305,20 @@ export class Leader {
     this.#finishChange()
   }
 
-  /** A joint membership that is committed is left at once; who is not in the new one stops leading (thesis §4.3). */
+  /** Leaves the joint configuration as soon as it is committed (thesis §4.3). */
   #finishChange(): void {
     const { membership, memberships, commit } = this.#node
     if (membership.outgoing.length === 0 || memberships.currentIndex > commit) return
     this.#appendMembership(leaveJoint(membership))
   }
 
-  /** Whether this node is out of the membership that is committed, and the others can do without it. */
+  /** Whether this node's removal is committed and the remaining voters can elect a leader. */
   get isDone(): boolean {
     const { membership, memberships, commit, id } = this.#node
     return memberships.currentIndex <= commit && !isVoter(membership, id) && this.#isDispensable
   }
 
-  /** Leaves to the voter that would lose least time: nobody has to notice by silence that this node leads no more. */
+  /** Sends TimeoutNow to the best successor, so that the group need not wait for an election timeout. */
   leave(): void {
     const successor = this.#successor
     if (successor !== undefined) this.#node.send({ ...saidTo(this.#node, successor), type: 'timeoutNow' })
@@ -333,7 +336,9 @@ export class Leader {
     return this.#isDispensable ? this.#followers.successor : undefined
   }
 
-  /** Whom logs in doubt elected does not go before the others can elect another: they would wait for an operator again. */
+  /**
+   * An uncleanly elected leader stays until the others can elect a leader; otherwise they would need an operator again.
+   */
   get #isDispensable(): boolean {
     return !this.isInDoubt || this.#followers.canElect
   }
@@ -353,7 +358,7 @@ export class Leader {
     return id.index
   }
 
-  /** Looks who is up, and lets what follows from it take effect: here, and on the others with what they are sent next. */
+  /** Re-evaluates the flush policy for the voters that are up. Followers get the result with the next message. */
   #applyFlush(): void {
     const { id, membership, memberships, commit, nowMs, config, log, durable } = this.#node
     const changingAt = memberships.currentIndex > commit ? memberships.currentIndex : undefined

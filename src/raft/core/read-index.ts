@@ -1,6 +1,6 @@
 /**
- * Linearizable reads without a log entry (thesis §6.4): a leader notes its commit, proves with one exchange that it
- * still leads, and then serves. Many waiters share one round.
+ * ReadIndex: linearizable reads without a log entry (thesis §6.4). The leader records its commit index and confirms its
+ * leadership with one heartbeat round, shared by all queued reads.
  */
 import type { Index } from '../protocol/types.ts'
 
@@ -11,9 +11,9 @@ interface Waiter {
 
 export class ReadRounds {
   readonly #maxWaiters: number
-  /** Of the round under way; empty between rounds. */
+  /** Reads covered by the round in flight. Empty between rounds. */
   #asking: Waiter[] = []
-  /** Came while a round was under way, or before the leader may read: a round that began before them proves nothing. */
+  /** Reads queued for the next round. A round that started before a read arrived cannot confirm it. */
   #waiting: Waiter[] = []
   #index: Index = 0
   #round = 0
@@ -22,12 +22,11 @@ export class ReadRounds {
     this.#maxWaiters = maxWaiters
   }
 
-  /** Number of the last round begun. */
+  /** The number of the latest round. */
   get round(): number {
     return this.#round
   }
 
-  /** A round is under way. */
   get isAsking(): boolean {
     return this.#asking.length > 0
   }
@@ -36,14 +35,14 @@ export class ReadRounds {
     return this.#waiting.length > 0
   }
 
-  /** False when too many wait. */
+  /** Returns false if the queue is full. */
   add(waiter: Waiter): boolean {
     if (this.#asking.length + this.#waiting.length >= this.#maxWaiters) return false
     this.#waiting.push(waiter)
     return true
   }
 
-  /** Begins a round at `commit` if somebody waits and none is under way. */
+  /** Starts a round at `commit` if reads are queued and no round is in flight. */
   startRound(commit: Index): boolean {
     if (this.#asking.length > 0 || this.#waiting.length === 0) return false
     this.#asking = this.#waiting
@@ -53,7 +52,7 @@ export class ReadRounds {
     return true
   }
 
-  /** A quorum confirmed everything up to `round`. */
+  /** Resolves the reads in flight if `round`, confirmed by a quorum, covers them. */
   confirm(round: number): void {
     if (this.#asking.length === 0 || round < this.#round) return
     const confirmed = this.#asking

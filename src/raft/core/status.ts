@@ -1,20 +1,20 @@
-/** What a replica tells of itself, for people and for `raftmq status`. */
+/** A replica's state, as shown by `raftmq status`. */
 import type { RaftCore } from './core.ts'
 import type { ProgressState } from '../replication/progress.ts'
 import type { Index, Membership, NodeId, Role, Term } from '../protocol/types.ts'
 
 export interface FollowerStatus {
-  /** Highest entry known to be stable there. */
+  /** The highest index known to be stable on the follower. */
   readonly match: Index
   readonly next: Index
   readonly state: ProgressState
-  /** False while its disk is being filled and its acks do not count. */
+  /** False during initial sync, when its acknowledgements do not count toward a quorum. */
   readonly filled: boolean
   readonly lagEntries: number
   readonly lastContactMs: number
-  /** The connection to it broke, and it was not heard since. */
+  /** The connection broke and no message has arrived since. */
   readonly isLost: boolean
-  /** It has said to this leader that its disk is neither slow nor full nor damaged, nor it late, and nothing else since. */
+  /** Its last heartbeat reply reported no slow, full or corrupt disk and no apply lag. */
   readonly isDiskGood: boolean
 }
 
@@ -27,22 +27,22 @@ export interface ReplicaStatus {
   readonly lastIndex: Index
   readonly commitIndex: Index
   readonly stableIndex: Index
-  /** Of it, what is on the medium. */
+  /** The highest fsynced index. */
   readonly durableIndex: Index
-  /** On a leader: whether what it appends now must be durable on a quorum before it is committed. */
+  /** Leader only: whether new entries must be fsynced on a quorum before they commit. */
   readonly isFlushing: boolean
   readonly appliedIndex: Index
-  /** Whether this node is a full voter. */
+  /** Whether initial sync is complete. */
   readonly filled: boolean
-  /** False while its log may lack what it acknowledged before its machine went down. */
+  /** False while the log may lack entries that were acknowledged before a power loss. */
   readonly trusted: boolean
-  /** On a leader: its election stood on logs in doubt, so something acknowledged may be lost. */
+  /** Leader only: the election was unclean, so acknowledged entries may be lost. */
   readonly electedInDoubt: boolean
   readonly clusterId: string | null
   readonly members: Membership
-  /** On a leader: every other member. `lastContactMs`: milliseconds since it was last heard. */
+  /** Leader only: every other member. `lastContactMs` is the time since its last reply. */
   readonly progress: Readonly<Record<NodeId, FollowerStatus>>
-  /** Who was not heard for longer may be gone. */
+  /** A member without contact for longer than this is considered unreachable. */
   readonly heardWithinMs: number
 }
 

@@ -1,4 +1,4 @@
-/** Leadership on its way to another voter, which is asked to stand once it has the whole log (thesis §3.10). */
+/** A leadership transfer in progress. The target is sent TimeoutNow once its log has caught up (thesis §3.10). */
 import type { Progress } from '../replication/progress.ts'
 import type { Index, NodeId } from '../protocol/types.ts'
 
@@ -12,12 +12,11 @@ export class Transfer {
     this.#deadlineMs = deadlineMs
   }
 
-  /** The target did not take over in time: its leader goes on. */
   isOver(nowMs: number): boolean {
     return nowMs >= this.#deadlineMs
   }
 
-  /** Whether the target, as far as `progress`, is to be asked now. True once. */
+  /** Returns true once, when the target has caught up to `lastIndex`. */
   asks(progress: Progress, lastIndex: Index): boolean {
     if (this.#isAsked || progress.match !== lastIndex) return false
     this.#isAsked = true

@@ -1,16 +1,15 @@
 /**
- * What a leader's driver sends to each peer beside the core's own messages: entries, read from the store as each
- * window takes them, and resets.
+ * Sends entries and snapshots from the leader's store to each follower, within its in-flight window.
  *
- * An append costs both ends, and the follower's disk, as much as dozens of messages in it do. So each begins a *pause*, unless
- * there is one, and what no commit waits for leaves at its end: entries for spare voters (docs/internals/decisions/0025), and a commit that
- * no entries carried. Every `commitDelayMs` it is looked whether the pause can go on.
+ * An append costs as much CPU and disk time as dozens of the messages in it. Each append therefore opens a batching
+ * delay, unless one is open. Traffic that no commit depends on is sent when the delay ends: entries for spare voters
+ * (docs/internals/decisions/0025) and commit notifications. Every `commitDelayMs` a check extends or ends the delay.
  *
  *   entries      1   2   3   4   5   6   7   8   9
- *   follower b   1   2   3   4   5   6   7   8   9   (hesitates with 8)
+ *   follower b   1   2   3   4   5   6   7   8   9   (slow to acknowledge 8)
  *   follower c   1                   2-6                 7-9
- *   looks        |---------|---------|---------|---------|
- *               spareDelayMs is over ^                   ^ nothing was committed since the last look
+ *   checks       |---------|---------|---------|---------|
+ *               spareDelayMs elapsed ^                   ^ nothing committed since the last check
  */
 import { Loan } from '../../lib/buffer-pool.ts'
 import type { Clock, Timer } from '../../lib/clock.ts'
@@ -34,7 +33,7 @@ export interface EntrySenderDeps {
   readonly clock: Clock
   readonly log: Log
   readonly send: (message: Message, payload: readonly Uint8Array[], loan?: Loan) => void
-  /** Does `work` in a turn of its own. */
+  /** Runs `work`, then processes the core's output. */
   readonly later: (work: () => void) => void
 }
 
@@ -43,10 +42,10 @@ export class EntrySender {
   readonly #senders = new Map<NodeId, SnapshotSender>()
   readonly #reading = new Set<NodeId>()
   #unreadable: NodeId[] = []
-  /** Why something could not be read for a peer last: it is tried again and again, for days perhaps, and said once. */
+  /** The last read error per peer. A read may be retried for days, so each error is logged only once. */
   readonly #told = new Map<NodeId, string>()
   #pause: Timer | undefined
-  /** The log's last entry when the pause began: who has not been sent that is catching up, and does not wait. */
+  /** The last index when the delay started. A follower behind it is catching up and is not delayed. */
   #pausedAt: Index = 0
   #resets = 0
   #stopped = false
@@ -55,7 +54,7 @@ export class EntrySender {
     this.#deps = deps
   }
 
-  /** Sends every peer of `leader` what it may be sent now. */
+  /** Sends each follower the entries or the snapshot that it can receive now. */
   ship(leader: Leader): void {
     const isPausing = this.#pause !== undefined
     for (const [peer, progress] of leader.progress) {
@@ -75,7 +74,7 @@ export class EntrySender {
     this.#unreadable = []
   }
 
-  /** Ends resets that nobody waits for any more. */
+  /** Closes snapshot transfers that are no longer needed. */
   tidy(): void {
     for (const [peer, sender] of this.#senders) {
       const progress = this.#deps.core.leading?.progress.get(peer)
@@ -91,11 +90,11 @@ export class EntrySender {
     for (const sender of this.#senders.values()) sender.close()
   }
 
-  /** Whether there are entries for the follower, and they can wait until the pause ends. */
+  /** Whether the follower has pending entries that can wait until the delay ends. */
   #canWait(leader: Leader, progress: Progress): boolean {
     const { core, store, config } = this.#deps
     const { id, log, membership } = core.node
-    // What is committed without a flush is the safer for each copy that there is soon.
+    // Without fsync, durability depends on replicating to every follower quickly.
     if (config.spareDelayMs === 0 || !leader.isFlushing) return false
     if (progress.id === id || progress.id === leader.transferTarget) return false
     if (progress.state !== 'replicate' || progress.next <= this.#pausedAt || progress.next > log.lastIndex) return false
@@ -116,7 +115,9 @@ export class EntrySender {
     this.#pause = clock.after(config.commitDelayMs, () => later(() => this.#look(commit, endMs)))
   }
 
-  /** A pause goes on, until `endMs`, while entries wait and the others have committed more than `commit` without them. */
+  /**
+   * Extends the delay, up to `endMs`, while entries are held back and the commit index keeps advancing without them.
+   */
   #look(commit: Index, endMs: number): void {
     this.#pause = undefined
     const { core, clock } = this.#deps
@@ -125,12 +126,12 @@ export class EntrySender {
     const goesOn = core.node.commit > commit && clock.monotonicMs() < endMs
     const waits = (progress: Progress): boolean => this.#canWait(leader, progress)
     if (goesOn && [...leader.progress.values()].some(waits)) return this.#lookLater(endMs)
-    // Entries first: they carry the commit.
+    // Send entries first, because they carry the commit index.
     for (const peer of leader.progress.keys()) this.#pump(leader, peer)
     leader.tellCommit()
   }
 
-  /** One read a peer at a time, so that appends leave in order. */
+  /** Allows one read per peer at a time, so that appends are sent in order. */
   #pump(leader: Leader, peer: NodeId): void {
     if (this.#reading.has(peer)) return
     const { store, config, later } = this.#deps
@@ -150,16 +151,16 @@ export class EntrySender {
           later(() => this.#append(leader, peer, wanted, entries, loan))
         },
         (error: unknown) => {
-          // Tried again with the next tick, not in every turn.
+          // Retry on the next tick to avoid a busy loop.
           this.#unreadable.push(peer)
-          this.#tell(peer, error, 'entries could not be read for a peer')
+          this.#tell(peer, error, 'failed to read entries for a follower')
         },
       )
       return
     }
   }
 
-  /** A range is void once its term is over: bytes read for a leadership that ended are not sent. */
+  /** Discards entries that were read under an earlier leadership. */
   #append(leader: Leader, peer: NodeId, want: Wanted, entries: EntryBytes | undefined, loan: Loan): boolean {
     const { core, store, send } = this.#deps
     if (this.#stopped || core.leading !== leader) return false
@@ -182,7 +183,7 @@ export class EntrySender {
     running?.close()
     const { core, store, config, log, send } = this.#deps
     const reset = ++this.#resets
-    log.info({ peer }, 'a follower needs what was before the start of the log, and is reset')
+    log.info({ peer }, 'follower needs compacted entries; sending a snapshot')
     const sender = new SnapshotSender({
       session,
       reset,
@@ -195,7 +196,7 @@ export class EntrySender {
         if (message !== undefined) send(message, payload)
         return message !== undefined
       },
-      failed: (error) => this.#tell(peer, error, 'a reset could not be read'),
+      failed: (error) => this.#tell(peer, error, 'failed to read a snapshot for a follower'),
     })
     this.#senders.set(peer, sender)
   }

@@ -1,4 +1,4 @@
-/** Tells a replica's owner what changed: once, in an order that it can rely on, and never from within its own call. */
+/** Emits `ReplicaEvents`: each change once, in a fixed order, and never re-entrantly. */
 import type { RaftCore } from '../core/core.ts'
 import type { LogState, ReplicaEvents, RoleState } from '../protocol/ports.ts'
 import type { Index } from '../protocol/types.ts'
@@ -11,10 +11,9 @@ export class EventDispatcher {
   #stable: Index
   #truncatedTo: Index | undefined
   #reset: LogState | undefined
-  /** Indexes of the memberships told last: the current one, and the committed one. */
   #isReadOnly = false
   #members: readonly [current: Index, committed: Index] = [-1, -1]
-  /** What each learner held when it was told last; -1 of one whose connection broke. */
+  /** The last reported match index of each learner; -1 if it is disconnected. */
   #learners: readonly Index[] = []
 
   constructor(core: RaftCore, events: ReplicaEvents) {
@@ -33,7 +32,7 @@ export class EventDispatcher {
     this.#reset = state
   }
 
-  /** Cuts and resets first: what follows speaks of the log after them. */
+  /** Emits truncations and snapshots first, because the other events refer to the resulting log. */
   tell(): void {
     const { node } = this.#core
     if (this.#truncatedTo !== undefined) {

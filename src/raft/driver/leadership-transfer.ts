@@ -1,4 +1,4 @@
-/** Leadership on its way to another member, one at a time, for who waits for it: how it ends, as this node sees it. */
+/** Tracks one leadership transfer at a time and settles the caller's promise with its outcome. */
 import type { Clock } from '../../lib/clock.ts'
 import { deferred, type Deferred } from '../../lib/deferred.ts'
 import type { RaftConfig } from '../protocol/config.ts'
@@ -27,7 +27,7 @@ export class LeadershipTransfer {
     this.#deps = deps
   }
 
-  /** `leader`: of this node, if it leads and runs. See `Replica.transferLeadership`. */
+  /** `leader` is undefined unless this node is a running leader. See `Replica.transferLeadership`. */
   begin(leader: Leader | undefined, to: NodeId): Promise<void> {
     const refusal = this.#refusal(leader, to)
     if (leader === undefined || refusal !== undefined) return Promise.reject(refusal)
@@ -39,7 +39,7 @@ export class LeadershipTransfer {
     return done.promise
   }
 
-  /** Ends it where it has come to its end, one way or the other. */
+  /** Settles the transfer if it has succeeded, failed or timed out. */
   look(): void {
     if (this.#underWay === undefined) return
     const { to, deadlineMs, done } = this.#underWay
@@ -48,7 +48,7 @@ export class LeadershipTransfer {
     else {
       const isInTime = leader === null && this.#deps.clock.monotonicMs() < deadlineMs
       if (leading === undefined ? isInTime : leading.transferTarget === to) return
-      done.reject(raftErrors.create('RAFT_TRANSFER_FAILED', `${to} did not take over in time`))
+      done.reject(raftErrors.create('RAFT_TRANSFER_FAILED', `leadership transfer to ${to} timed out`))
     }
     this.#underWay = undefined
   }
@@ -59,14 +59,14 @@ export class LeadershipTransfer {
   }
 
   #refusal(leader: Leader | undefined, to: NodeId): Error | undefined {
-    if (leader === undefined) return raftErrors.create('RAFT_NOT_LEADER', 'this node does not lead')
+    if (leader === undefined) return raftErrors.create('RAFT_NOT_LEADER', 'this node is not the leader')
     if (this.#underWay !== undefined || leader.transferTarget !== undefined) {
-      return raftErrors.create('RAFT_TRANSFERRING', 'leadership is being handed over already')
+      return raftErrors.create('RAFT_TRANSFERRING', 'a leadership transfer is already in progress')
     }
     if (leader.canTransferTo(to)) return undefined
     return raftErrors.create(
       'RAFT_BAD_TARGET',
-      `${to} is no other voter that is filled, or the group could not elect it yet`,
+      `cannot transfer leadership to ${to}: it is not another fully synced voter, or the group cannot hold an election yet`,
     )
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Carries out at once what the core decides about the log. The core sees no entry's bytes: those that came with the
- * message it is taking are held here meanwhile.
+ * Applies the core's log operations to the store synchronously. The core never sees payloads, so the payload of the
+ * message being processed is held here.
  */
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
@@ -12,7 +12,7 @@ import type { EntryId, Index, Membership } from '../protocol/types.ts'
 export interface LogWriterDeps<Draft> {
   readonly store: LogStore<Draft>
   readonly log: Log
-  /** Entries after `index` are gone. */
+  /** Called after the entries following `index` were truncated. */
   readonly truncated: (index: Index) => void
   readonly resetChunk: (message: ResetChunk, payload: readonly Uint8Array[]) => void
   readonly resetReply: (message: ResetReply) => void
@@ -29,21 +29,21 @@ export class LogWriter<Draft> implements LogSink {
     this.#deps = deps
   }
 
-  /** Holds `payload` while the core takes the message that it came with. */
+  /** Makes `payload` available while `step` passes its message to the core. */
   holding(payload: readonly Uint8Array[], step: () => void): void {
     this.#payload = payload
     step()
     this.#payload = nothing
   }
 
-  /** Whether the log changed since this was asked last: then a sync is due. */
+  /** Returns whether the log has changed since the last call and needs a sync. */
   takeChange(): boolean {
     const hasChanged = this.#hasChanged
     this.#hasChanged = false
     return hasChanged
   }
 
-  /** An entry of the owner's, under the id that the core took for it. */
+  /** Appends an application entry under the id assigned by the core. */
   append(id: EntryId, draft: Draft): void {
     this.#deps.store.append(id, draft)
     this.#hasChanged = true
@@ -67,9 +67,12 @@ export class LogWriter<Draft> implements LogSink {
     } catch (error) {
       const code = errorCode(error)
       if (code !== 'RAFT_BAD_ENTRIES' && code !== 'RAFT_LOG_FULL') throw error
-      // A full disk is told of once, by who writes to it.
+      // The store already logs a full disk.
       if (code === 'RAFT_BAD_ENTRIES')
-        this.#deps.log.warn({ from: message.from, reason: errorMessage(error) }, 'entries were refused')
+        this.#deps.log.warn(
+          { from: message.from, reason: errorMessage(error) },
+          'rejected invalid entries from the leader',
+        )
       return false
     }
     this.#hasChanged = true

@@ -1,7 +1,7 @@
 /**
- * What leaves a node, and when. Batches go in with what they stand on; their messages come out in order once the hard
- * state is saved, and the rest once the log is stable, too. One save and one sync are under way at a time; what is
- * asked for meanwhile shares the next.
+ * Holds outgoing messages until the state they depend on is persisted. Batches are released in order: `messages` once
+ * the hard state is saved, `afterStable` once the log is stable as well. At most one save and one sync are in flight;
+ * requests made meanwhile share the next one.
  */
 import type { Ready } from '../core/core.ts'
 import { addLeaving, type Message } from '../protocol/message.ts'
@@ -18,23 +18,23 @@ interface Batch {
 
 export interface OutboxDeps {
   readonly stableStore: StableStore
-  /** Undefined: there is nothing to wait for. */
+  /** Returns undefined if the log is already stable. */
   readonly syncLog: () => Promise<void> | undefined
   readonly send: (message: Message) => void
-  /** Everything up to `lastIndex` is stable. Called before the messages that stand on it are sent. */
+  /** The log is stable up to `lastIndex`. Called before the dependent messages are sent. */
   readonly stable: (lastIndex: Index) => void
-  /** Something was released in a turn of its own. */
+  /** Called after an asynchronous save or sync has released messages. */
   readonly released: () => void
   readonly fatal: (error: unknown) => void
 }
 
-/** Batches that wait for the hard state. Each heartbeat is answered by one, and a disk that hangs may save nothing for days. */
+/** Limit on batches waiting for the hard state. Each heartbeat adds one, and a hung disk may block for days. */
 const UNSPOKEN_MAX = 1_000
 
 export class Outbox {
   readonly #deps: OutboxDeps
   #batches: Batch[] = []
-  /** Batches at the front whose `messages` left already. */
+  /** The number of leading batches whose `messages` were already sent. */
   #spoken = 0
   #hardAsked = 0
   #hardDone = 0
@@ -67,12 +67,12 @@ export class Outbox {
     this.#release()
   }
 
-  /** Entries after `index` were cut off: syncs under way no longer speak of them (rabbitmq/ra 637). */
+  /** Keeps in-flight syncs from reporting truncated entries as stable (rabbitmq/ra issue 637). */
   truncateAfter(index: Index): void {
     for (const batch of this.#batches) batch.lastIndex = Math.min(batch.lastIndex, index)
   }
 
-  /** Nothing leaves any more. Resolves when no save and no sync is under way. */
+  /** Drops all pending messages. Resolves when no save or sync is in flight. */
   close(): Promise<void> {
     this.#closed = true
     this.#batches = []
@@ -103,7 +103,7 @@ export class Outbox {
     this.#spoken -= taken
   }
 
-  /** What has waited longest to be said is as if it were lost on the way; what stands on the log leaves with the next batch. */
+  /** Drops the oldest unsent `messages`, as the network might. Their `afterStable` messages move to the next batch. */
   #forgetOldest(): void {
     const [oldest, next] = this.#batches.slice(this.#spoken, this.#spoken + 2)
     if (oldest === undefined || next === undefined) return
@@ -112,11 +112,11 @@ export class Outbox {
   }
 
   /**
-   * A batch that has spoken, and waits for no more of the log than the one before, becomes part of that: while a disk is full
-   * there are ten a second, for days.
+   * Merges the last sent batch into its predecessor if both wait for the same sync. This bounds memory on a full disk,
+   * where ten batches per second can accumulate for days.
    */
   #fold(): void {
-    // A place below 0 would be looked up by its name, in the runtime.
+    // A negative array index would take V8's slow property lookup path.
     if (this.#spoken < 2) return
     const before = this.#batches[this.#spoken - 2]
     const last = this.#batches[this.#spoken - 1]
@@ -153,7 +153,7 @@ export class Outbox {
     this.#syncing = true
     const work = this.#deps.syncLog()
     if (work === undefined) {
-      // Whoever asked releases what stands on it.
+      // The caller releases the dependent messages.
       this.#syncing = false
       this.#logDone = sequence
       return
@@ -172,7 +172,7 @@ export class Outbox {
     )
   }
 
-  /** What failed is over, too: whoever closes waits for it. */
+  /** A failed operation is no longer in flight, so `close` must stop waiting for it. */
   #failed(error: unknown): void {
     this.#deps.fatal(error)
     this.#tellIdle()

@@ -1,9 +1,9 @@
 /**
- * The driver: gives the core time, messages and proposals, and carries out what it says. Entries' bytes pass here,
- * between store and peers; nothing else looks at them.
+ * The Raft driver: feeds time, messages and proposals to the core and executes its output. Entry payloads pass between
+ * the store and the transport here.
  *
- * One pass (`#run`) at the end of a turn of the event loop: appends to peers leave first, the log's sync begins beside
- * them (thesis §10.2.1), messages leave as what they stand on becomes durable, and the owner is told last.
+ * `#run` makes one pass at the end of an event loop turn. It sends appends to followers, syncs the log in parallel
+ * (thesis §10.2.1), releases messages as their state becomes durable, and finally emits events.
  */
 import type { Loan } from '../../lib/buffer-pool.ts'
 import { oncePerTurn, type Timer } from '../../lib/clock.ts'
@@ -27,7 +27,9 @@ import { EntrySender } from './entry-sender.ts'
 import { statusOf, type ReplicaStatus } from '../core/status.ts'
 import type { EntryId, Fitness, Index, MembershipTarget, NodeId } from '../protocol/types.ts'
 
-/** A snapshot transfer without a piece for this many election timeouts is abandoned: meanwhile the node can neither lead nor append. */
+/**
+ * An incoming snapshot is aborted after this many election timeouts without a chunk: it blocks appends and campaigns.
+ */
 const RESET_IDLE_TIMEOUTS = 10
 
 export class Replica<Draft> {
@@ -48,7 +50,7 @@ export class Replica<Draft> {
   #ticker: Timer | undefined
   #applied: Index
 
-  /** Reads hard state and log; a log of another cluster than the hard state says is refused (`RAFT_OTHER_CLUSTER`). */
+  /** Loads the hard state and the log. Throws `RAFT_OTHER_CLUSTER` if their cluster ids differ. */
   constructor(deps: ReplicaDeps<Draft>) {
     this.#deps = deps
     const { id, config, random, store, stableStore, clock } = deps
@@ -111,13 +113,14 @@ export class Replica<Draft> {
       done: (state, last) => this.#restored(state, last),
       refused: (error, isNews) => {
         this.#core.setReplacing(false)
-        if (isNews) deps.log.warn({ reason: errorMessage(error) }, 'a reset did not end; the leader begins again')
+        if (isNews)
+          deps.log.warn({ reason: errorMessage(error) }, 'snapshot installation failed; the leader will retry')
       },
       fatal: (error) => this.#fatal(error),
     })
   }
 
-  /** The cluster this node belongs to; null until the entry that names it is committed. */
+  /** The cluster id; null until the first entry is committed. */
   get clusterId(): string | null {
     return this.#core.node.clusterId
   }
@@ -131,13 +134,15 @@ export class Replica<Draft> {
     this.#schedule()
   }
 
-  /** A message of a peer that passed `isMessage`. Never throws: what cannot be is dropped, what is our bug is `events.fatal`. */
+  /**
+   * Handles a message that passed `isMessage`. Never throws: invalid messages are dropped, bugs raise `events.fatal`.
+   */
   receive(from: NodeId, envelope: Envelope): void {
     const { message } = envelope
     if (this.#state !== 'running' || message.from !== from) return
     const reason = messageFault(this.#core, message, this.#wallMs)
     if (reason !== undefined) return this.#drop(message, reason)
-    // The log is being replaced: entries would fall between the old one and the new.
+    // Appends are dropped while a snapshot is replacing the log.
     if (message.type === 'append' && this.#receiver.isActive) return this.#receiver.overtakenBy(message)
     this.#guard(() => {
       if (message.type === 'append' && !this.#mayOverwrite(message, envelope.payload)) return
@@ -148,7 +153,7 @@ export class Replica<Draft> {
     })
   }
 
-  /** The transport met a new process of `peer`. Told before that process's first message is delivered. */
+  /** Reports a new incarnation of `peer`. Must be called before its first message is delivered. */
   peerStarted(peer: NodeId): void {
     if (this.#state !== 'running') return
     this.#guard(() => {
@@ -157,22 +162,22 @@ export class Replica<Draft> {
     })
   }
 
-  /** The transport lost its connection to `peer`. A hint that may be left out: it makes elections faster. */
+  /** Reports a lost connection. This hint is optional and speeds up elections. */
   peerLost(peer: NodeId): void {
     if (this.#state !== 'running') return
     this.#core.peerLost(peer)
     if (this.#core.leading !== undefined) this.#schedule()
   }
 
-  /** On a leader: what must be true of entries from here on before they are committed (`Leader.demand`). */
+  /** Leader only: sets the durability that new entries need before they commit (`Leader.setFlushPolicy`). */
   demand(demand: FlushDemand): void {
     this.#core.leading?.demand(demand)
     this.#schedule()
   }
 
   /**
-   * On a leader that logs in doubt elected (`status().electedInDoubt`): what that may have lost is committed, or is nothing.
-   * Until this is said, no node's doubt ends.
+   * After an unclean election, reports that the possible data loss is recorded in a committed entry, or that there is
+   * none. No node becomes trusted until this is called.
    */
   lossTold(): void {
     this.#core.leading?.lossTold()
@@ -180,8 +185,8 @@ export class Replica<Draft> {
   }
 
   /**
-   * Appends an entry made from `draft` to the leader's log. Undefined when `proposeRefusal()` says why not. That it is
-   * committed is told by `events.committed`; an entry of another term at its index means it never will be.
+   * Appends an entry built from `draft`. Returns undefined if `proposalRejection()` gives a reason. `events.committed`
+   * reports the commit; if the entry at that index then has another term, the proposal was lost.
    */
   propose(draft: Draft): EntryId | undefined {
     if (this.proposeRefusal() !== undefined) return undefined
@@ -191,7 +196,7 @@ export class Replica<Draft> {
     return id
   }
 
-  /** Carries out what this turn asked for, now. For who proposes at the end of a turn and need not wait for another. */
+  /** Processes pending output immediately instead of at the end of the event loop turn. */
   flush(): void {
     this.#run()
   }
@@ -207,23 +212,24 @@ export class Replica<Draft> {
   }
 
   /**
-   * An index such that everything committed anywhere before this call is at or below it (thesis §6.4). Rejects with
-   * `RAFT_NOT_LEADER`, `RAFT_BUSY` or `RAFT_STOPPED`; decided within an election timeout, as a leader without a quorum
-   * steps down.
+   * Resolves with an index that covers every entry committed before this call (ReadIndex, thesis §6.4). Rejects with
+   * `RAFT_NOT_LEADER`, `RAFT_BUSY` or `RAFT_STOPPED`. Settles within an election timeout, because a leader without a
+   * quorum steps down.
    */
   readIndex(): Promise<Index> {
     const leader = this.#core.leading
     if (this.#state !== 'running') return Promise.reject(stopped())
-    if (leader === undefined) return Promise.reject(raftErrors.create('RAFT_NOT_LEADER', 'this node does not lead'))
+    if (leader === undefined) return Promise.reject(raftErrors.create('RAFT_NOT_LEADER', 'this node is not the leader'))
     return new Promise((resolve, reject) => {
-      if (!leader.reads.add({ resolve, reject })) reject(raftErrors.create('RAFT_BUSY', 'too many reads wait'))
+      if (!leader.reads.add({ resolve, reject }))
+        reject(raftErrors.create('RAFT_BUSY', 'too many pending reads; retry later'))
       this.#schedule()
     })
   }
 
   /**
-   * Hands leadership to `to`. Resolves when this node knows that `to` leads; rejects with `RAFT_NOT_LEADER`,
-   * `RAFT_BAD_TARGET`, `RAFT_TRANSFERRING` or `RAFT_TRANSFER_FAILED`, at the latest after two election timeouts.
+   * Transfers leadership. Resolves once this node sees `to` as the leader. Rejects with `RAFT_NOT_LEADER`,
+   * `RAFT_BAD_TARGET`, `RAFT_TRANSFERRING` or `RAFT_TRANSFER_FAILED` within two election timeouts.
    */
   transferLeadership(to: NodeId): Promise<void> {
     const ended = this.#handover.begin(this.#leading, to)
@@ -232,8 +238,8 @@ export class Replica<Draft> {
   }
 
   /**
-   * Changes who takes part, through a joint membership (thesis §4.3). Gives the index of the entry that begins it, or
-   * the code of the reason why it is not begun. That it is over is told by `events.members`.
+   * Changes the membership by joint consensus (thesis §4.3). Returns the index of the joint entry, or an error code.
+   * `events.members` reports completion.
    */
   changeMembership(target: MembershipTarget): Index | ChangeRefusal {
     const index = this.#core.changeMembership(target)
@@ -241,17 +247,20 @@ export class Replica<Draft> {
     return index
   }
 
-  /** The state machine applied everything up to `index`. */
+  /** Records that the state machine has applied all entries up to `index`. */
   applied(index: Index): void {
     this.#applied = Math.max(this.#applied, index)
   }
 
-  /** The store dropped entries from the front of its log. */
+  /** Records that the store has compacted its log. */
   logStartMoved(): void {
     this.#core.logStartMoved(this.#deps.store.state().start)
   }
 
-  /** An operator takes the loss: votes of `ids` count as any until somebody leads, in doubt or not. All of them must answer. */
+  /**
+   * Forced recovery, accepting data loss: counts the votes of `ids` even if untrusted, until there is a leader. All of
+   * them must reply.
+   */
   acceptDoubt(ids: readonly NodeId[]): void {
     this.#core.acceptDoubt(ids)
   }
@@ -266,13 +275,13 @@ export class Replica<Draft> {
     return statusOf(this.#core, this.#applied, this.#deps.clock.monotonicMs())
   }
 
-  /** Hands leadership over if somebody can take it. One that does not come is an election for the others. */
+  /** Tries to transfer leadership before a shutdown. If that fails, the other nodes hold a normal election. */
   async leave(): Promise<void> {
     const successor = this.#leading?.bestSuccessor()
     if (successor !== undefined) await this.transferLeadership(successor).catch(() => undefined)
   }
 
-  /** Stops as it is. Resolves when nothing of it touches the disk any more. */
+  /** Stops without transferring leadership. Resolves when no disk operation is in flight. */
   async stop(): Promise<void> {
     const before = this.#state
     this.#state = 'stopped'
@@ -304,7 +313,10 @@ export class Replica<Draft> {
     this.#warnings.warn({ from, type, reason }, INVALID_MESSAGE)
   }
 
-  /** False if the append conflicts with this log and must not truncate it. Truncation cannot be undone, so its entries are verified first. */
+  /**
+   * Returns false if a conflicting append must be dropped. Truncation is irreversible, so the entries are verified
+   * first.
+   */
   #mayOverwrite(message: Append, bytes: readonly Uint8Array[]): boolean {
     const { log, commit, term } = this.#core.node
     const { prevIndex, prevTerm, runs, memberships } = message
@@ -316,7 +328,7 @@ export class Replica<Draft> {
     const reason = store.framesFault({ first: prevIndex + 1, last, bytes }, runs, memberships)
     if (reason === undefined && conflict > commit) return true
     if (reason === undefined) store.conflictsWithCommitted?.(conflict - 1)
-    this.#drop(message, reason ?? `it conflicts with the committed entry ${conflict}`)
+    this.#drop(message, reason ?? `conflicts with committed entry ${conflict}`)
     return false
   }
 
@@ -350,7 +362,7 @@ export class Replica<Draft> {
       this.#core.restored(state)
       this.#outbox.truncateAfter(this.#core.node.log.lastIndex)
       this.#announcer.reset(state)
-      // The piece that ended it is answered now: what it brings is here.
+      // Replay the last chunk: the log now covers the snapshot, so the core acknowledges it.
       this.#core.step(last)
     })
     this.#run()
@@ -358,7 +370,7 @@ export class Replica<Draft> {
 
   #send(message: Message, payload: readonly Uint8Array[], loan?: Loan): void {
     if (message.to === this.#deps.id) return this.#core.step(message)
-    // Said under a term that is over: whoever it was meant for has moved on, or will. Pre-votes are about a term to come.
+    // Drop messages queued in an earlier term. PreVote and bootstrap messages are not tied to the current term.
     if (message.term < this.#core.term && !isBeforeTerms(message)) return
     this.#deps.transport.send(message.to, { message, payload, loan })
   }
@@ -371,7 +383,7 @@ export class Replica<Draft> {
     }
   }
 
-  /** The disk or an invariant failed: nothing leaves any more. */
+  /** Stops the replica after a disk failure or a violated invariant. */
   #fatal(thrown: unknown): void {
     if (this.#state === 'stopped') return
     const error = toError(thrown)
@@ -380,4 +392,4 @@ export class Replica<Draft> {
   }
 }
 
-const stopped = (): Error => raftErrors.create('RAFT_STOPPED', 'this replica is stopped')
+const stopped = (): Error => raftErrors.create('RAFT_STOPPED', 'the replica is stopped')

@@ -1,22 +1,22 @@
-/** What an operator asks of a group's members, and the membership it leads to. Pure. */
+/** Translates an operator's membership request into a target membership. */
 import { raftErrors } from '../protocol/errors.ts'
 import { isRemoved } from './memberships.ts'
 import type { Membership, MembershipTarget, NodeId } from '../protocol/types.ts'
 
 export type MemberChange =
-  /** A new learner, which its peers reach at `place`. */
+  /** Adds a learner with the peer address `place`. */
   | { readonly kind: 'add'; readonly id: NodeId; readonly place: string }
-  /** A member is reached at another place from now on. */
+  /** Changes a member's peer address. */
   | { readonly kind: 'move'; readonly id: NodeId; readonly place: string }
-  /** A learner becomes a voter. */
+  /** Promotes a learner to voter. */
   | { readonly kind: 'promote'; readonly id: NodeId }
   | { readonly kind: 'remove'; readonly id: NodeId }
-  /** `id` leaves and the learner `by` gets its vote, in one change. */
+  /** Removes `id` and promotes the learner `by` in a single change. */
   | { readonly kind: 'replace'; readonly id: NodeId; readonly by: NodeId }
 
 /**
- * Where `change` leads from `membership`; undefined when it is there already, so that asking again is no mistake.
- * Throws `RAFT_ID_USED` or `RAFT_UNKNOWN_MEMBER`.
+ * Returns the membership that `change` leads to, or undefined if it is already in effect, which makes requests
+ * idempotent. Throws `RAFT_ID_USED` or `RAFT_UNKNOWN_MEMBER`.
  */
 export function targetOf(membership: Membership, change: MemberChange): MembershipTarget | undefined {
   const now = { voters: membership.voters, learners: [...membership.learners, ...(membership.learnersNext ?? [])] }
@@ -33,8 +33,9 @@ export function targetOf(membership: Membership, change: MemberChange): Membersh
   const replaced = withVote(membership, now, change.by)
   if (isOut && replaced === undefined) return undefined
   known(membership, now, id)
-  // The group would have a voter less, and nobody asked for that.
-  if (replaced === undefined) throw raftErrors.create('RAFT_ID_USED', `${change.by} votes already, and not for ${id}`)
+  // Proceeding would silently shrink the group by one voter.
+  if (replaced === undefined)
+    throw raftErrors.create('RAFT_ID_USED', `${change.by} is already a voter and cannot replace ${id}`)
   return without(replaced, id)
 }
 
@@ -46,7 +47,7 @@ function withNew(
   if (leaves(membership, now, id)) known(membership, now, id)
   if (!isIn(now, id)) return { voters: now.voters, learners: [...now.learners, id], places: { [id]: place } }
   if (places?.[id] === place) return undefined
-  throw raftErrors.create('RAFT_ID_USED', `${id} is a member already, at ${places?.[id] ?? '?'}`)
+  throw raftErrors.create('RAFT_ID_USED', `${id} is already a member, at ${places?.[id] ?? '?'}`)
 }
 
 function withPlace(
@@ -72,7 +73,7 @@ function known(membership: Membership, now: MembershipTarget, id: NodeId): void 
   if (!isIn(now, id)) throw raftErrors.create('RAFT_UNKNOWN_MEMBER', `the group has no member ${id}`)
 }
 
-/** Out for good, or about to be by a change that is under way. */
+/** Whether `id` was removed or is being removed by the change in progress. */
 const leaves = (membership: Membership, now: MembershipTarget, id: NodeId): boolean =>
   isRemoved(membership, id) || (membership.outgoing.includes(id) && !isIn(now, id))
 

@@ -1,13 +1,10 @@
-/**
- * Which changes of a membership a leader begins (thesis §4, etcd's strict reconfiguration check). Pure: what the leader
- * knows goes in, a reason to refuse comes out.
- */
+/** Validates membership changes before the leader proposes them (thesis §4; etcd's strict reconfiguration check). */
 import { isRemoved, membersOf } from './memberships.ts'
 import { hasQuorum } from './quorum.ts'
 import { withIds } from './removed-ids.ts'
 import type { Membership, MembershipTarget, NodeId } from '../protocol/types.ts'
 
-/** Codes of `raftErrors` that a change is refused with. */
+/** The `raftErrors` codes that a change can be rejected with. */
 export type ChangeRefusal =
   | 'RAFT_NOT_LEADER'
   | 'RAFT_TRANSFERRING'
@@ -20,17 +17,17 @@ export type ChangeRefusal =
 
 export interface ChangeView {
   readonly membership: Membership
-  /** An entry of the leader's own term is committed, and so is the membership in force. */
+  /** An entry of the leader's term and the current membership are both committed. */
   readonly isSettled: boolean
-  /** A full voter's disk that answered lately; before it told this leader what it holds it is only taken to be full. */
+  /** The node has completed initial sync, has replied recently and has reported a match index to this leader. */
   readonly isHeard: (id: NodeId) => boolean
-  /** It lacks so little that a quorum which needs it does not stand still (thesis §4.2.1). */
+  /** The node's lag is small enough not to stall a quorum that includes it (thesis §4.2.1). */
   readonly isCaughtUp: (id: NodeId) => boolean
 }
 
-/** A membership travels in the head of a message, and has 4 KiB where the log starts: it must stay small. */
+/** A membership must fit in a message header and in the 4 KiB reserved for it in the log start file. */
 const MAX_MEMBERS = 15
-/** Of ids one after the other. Between those that left are members, and ids that nobody ever had. */
+/** Limit on ranges of consecutive removed ids. Current members and unused ids split the ranges. */
 const MAX_STRETCHES = 200
 
 type Rule = readonly [refuses: (view: ChangeView, target: MembershipTarget) => boolean, refusal: ChangeRefusal]
@@ -46,7 +43,7 @@ const rules: readonly Rule[] = [
     ({ membership }, { voters, learners }) => [...voters, ...learners].some((id) => isRemoved(membership, id)),
     'RAFT_ID_USED',
   ],
-  // A quorum that needs votes of empty disks decides nothing: only filled learners become voters.
+  // Only learners that have completed initial sync may become voters: empty nodes cannot contribute to a quorum.
   [
     ({ membership, isHeard, isCaughtUp }, { voters }) =>
       voters.some(
@@ -61,7 +58,7 @@ const rules: readonly Rule[] = [
   ],
 ]
 
-/** Whether there is no room to remember who leaves. Who takes nobody out, as one that moves, asks for none. */
+/** Whether the removed ids would exceed the range limit. A change that removes no node never does. */
 function forgets({ removed = [], ...membership }: Membership, { voters, learners }: MembershipTarget): boolean {
   const leaving = membersOf(membership).filter((id) => !voters.includes(id) && !learners.includes(id))
   return withIds(removed, leaving).length > Math.max(MAX_STRETCHES, removed.length)
@@ -69,7 +66,7 @@ function forgets({ removed = [], ...membership }: Membership, { voters, learners
 
 const isKnown = (membership: Membership, id: NodeId): boolean => membersOf(membership).includes(id)
 
-/** Why `target` is not begun now, or undefined if it may be. */
+/** Returns the reason to reject the change to `target`, or undefined if it is allowed. */
 export function changeRefusal(view: ChangeView, target: MembershipTarget): ChangeRefusal | undefined {
   return rules.find(([refuses]) => refuses(view, target))?.[1]
 }

@@ -1,6 +1,6 @@
 /**
- * Memberships in the log. The last one counts from the moment it is appended, committed or not (thesis §4.1), and the
- * one before it counts again when it is cut off.
+ * The membership entries of the log. The latest takes effect when appended, committed or not (thesis §4.1). If it is
+ * truncated, the previous one applies again.
  */
 import { assert } from '../../lib/assert.ts'
 import { hasId, withIds, withoutId } from './removed-ids.ts'
@@ -9,7 +9,7 @@ import type { Index, Membership, MembershipEntry, MembershipTarget, NodeId } fro
 export class Memberships {
   #entries: MembershipEntry[]
 
-  /** `configured` counts until the log brings one, and again if that one is cut off. */
+  /** `configured` applies while the log contains no membership entry. */
   constructor(configured: Membership, fromLog: readonly MembershipEntry[], startIndex: Index) {
     const first = fromLog[0]
     const isBased = first !== undefined && first.index <= startIndex
@@ -20,7 +20,7 @@ export class Memberships {
     return this.#last.membership
   }
 
-  /** The membership before the current one, if it is kept. */
+  /** The previous membership, unless it was compacted. */
   get previous(): Membership | undefined {
     return this.#entries.at(-2)?.membership
   }
@@ -41,44 +41,44 @@ export class Memberships {
     return this.#entries.length !== before
   }
 
-  /** Forgets what no truncation can bring back: everything before the one in force at `index`. */
+  /** Drops the memberships before the one in effect at `index`; no truncation can restore them. */
   moveStart(index: Index): void {
     while ((this.#entries[1]?.index ?? Infinity) <= index) this.#entries.shift()
   }
 
-  /** Memberships within `first..last`. */
+  /** The membership entries in `first..last`. */
   within(first: Index, last: Index): readonly MembershipEntry[] {
     if (this.currentIndex < first) return none
     return this.#entries.filter((entry) => entry.index >= first && entry.index <= last)
   }
 
-  /** How far entries from `first` on, at most up to `last`, go with no more than `count` memberships among them. */
+  /** The highest index up to `last` for which the range from `first` contains at most `count` membership entries. */
   reach(first: Index, last: Index, count: number): Index {
     const beyond = this.within(first, last)[count]
     return beyond === undefined ? last : beyond.index - 1
   }
 
-  /** The membership in force at `index`. */
+  /** The membership in effect at `index`. */
   at(index: Index): MembershipEntry {
     return this.#entries.findLast((entry) => entry.index <= index) ?? this.#first
   }
 
   get #first(): MembershipEntry {
     const first = this.#entries[0]
-    assert(first !== undefined, 'there is always a membership')
+    assert(first !== undefined, 'the membership list must not be empty')
     return first
   }
 
   get #last(): MembershipEntry {
     const last = this.#entries.at(-1)
-    assert(last !== undefined, 'there is always a membership')
+    assert(last !== undefined, 'the membership list must not be empty')
     return last
   }
 }
 
 const none: readonly MembershipEntry[] = []
 
-/** Everybody who takes part, each once, in a stable order. */
+/** All voters and learners, deduplicated and sorted. */
 export function membersOf(membership: Membership): readonly NodeId[] {
   return [...new Set([...membership.voters, ...membership.outgoing, ...membership.learners])].sort()
 }
@@ -91,31 +91,31 @@ export function isOnlyVoter({ voters, outgoing }: Membership, id: NodeId): boole
   return outgoing.length === 0 && voters.every((voter) => voter === id)
 }
 
-/** Whether a membership says that `id` is out for good. */
+/** Whether `id` was permanently removed. */
 export function isRemoved(membership: Membership, id: NodeId): boolean {
   return membership.removed !== undefined && hasId(membership.removed, id)
 }
 
-/** First step of a change: decisions need the old majority and the new one (thesis §4.3). */
+/** Enters the joint configuration, in which decisions need both the old and the new majority (thesis §4.3). */
 export function enterJoint(current: Membership, target: MembershipTarget): Membership {
-  assert(current.outgoing.length === 0, 'one change at a time')
-  // A voter that becomes a learner keeps its vote until the change is over.
+  assert(current.outgoing.length === 0, 'a membership change is already in progress')
+  // A demoted voter keeps its vote until the change completes.
   const learnersNext = target.learners.filter((id) => current.voters.includes(id))
   const learners = target.learners.filter((id) => !learnersNext.includes(id))
   const joint = { ...current, voters: target.voters, outgoing: current.voters, learners, learnersNext }
   return tidied({ ...joint, places: { ...current.places, ...target.places } }, current)
 }
 
-/** Second step, once the first is committed: only the new majority counts. */
+/** Leaves the committed joint configuration; only the new majority counts from then on. */
 export function leaveJoint(joint: Membership): Membership {
-  assert(joint.outgoing.length > 0, 'a joint membership is left')
+  assert(joint.outgoing.length > 0, 'the membership is not joint')
   const learners = [...joint.learners, ...(joint.learnersNext ?? [])]
   return tidied({ ...joint, outgoing: [], learners, learnersNext: [] }, joint)
 }
 
 /**
- * No change that a leader begins: an operator goes on with the disk of `id`, and without all others, for good. Where it is reached,
- * its file says: it may be in another machine by now.
+ * Forced single-node recovery: makes `id` the only voter and permanently removes all other members. Stored addresses
+ * are cleared because the disk may have moved to another machine. A leader never proposes this.
  */
 export function leftAlone(current: Membership, id: NodeId): Membership {
   const removed = withoutId(current.removed ?? [], id)
@@ -125,7 +125,7 @@ export function leftAlone(current: Membership, id: NodeId): Membership {
   )
 }
 
-/** Who was in `before` and takes no part any more is out for good; what is empty is left out. */
+/** Marks the members of `before` that are no longer present as removed, and normalizes the result. */
 function tidied(membership: Membership, before: Membership): Membership {
   const members = membersOf(membership)
   const gone = membersOf(before).filter((id) => !members.includes(id))
@@ -134,7 +134,7 @@ function tidied(membership: Membership, before: Membership): Membership {
   return withoutEmpty({ ...membership, removed, places: Object.fromEntries(kept) })
 }
 
-/** The same membership in the one form in which it is kept: what is empty is left out. */
+/** Returns the canonical form of a membership, which omits empty optional fields. */
 export function withoutEmpty({
   voters,
   outgoing,

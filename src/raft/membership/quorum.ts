@@ -1,4 +1,4 @@
-/** Arithmetic of majorities, joint ones included (thesis §4.3). Pure. */
+/** Majority arithmetic for simple and joint configurations (thesis §4.3). */
 import type { Membership, NodeId } from '../protocol/types.ts'
 
 export type Tally = 'won' | 'lost' | 'pending'
@@ -7,12 +7,12 @@ export function majority(voters: number): number {
   return (voters >>> 1) + 1
 }
 
-/** The highest value that a majority of `voters` has reached; Infinity for no voters. */
+/** The highest value reached by a majority of `voters`; Infinity if there are no voters. */
 function reached(voters: readonly NodeId[], valueOf: (id: NodeId) => number): number {
   const [first, second, third] = voters
   if (first === undefined) return Infinity
   if (second === undefined) return valueOf(first)
-  // The usual size, asked after every ack: the middle one of three, without a list.
+  // Hot path, run after every acknowledgement: the median of three needs no allocation.
   if (third !== undefined && voters.length === 3) return middle(valueOf(first), valueOf(second), valueOf(third))
   const values: number[] = []
   for (const voter of voters) values.push(valueOf(voter))
@@ -24,13 +24,13 @@ function middle(a: number, b: number, c: number): number {
   return Math.max(Math.min(a, b), Math.min(Math.max(a, b), c))
 }
 
-/** The highest value that the quorum has reached: during a joint change, both majorities. */
+/** The highest value reached by a quorum. A joint configuration needs both majorities. */
 export function quorumValue(membership: Membership, valueOf: (id: NodeId) => number): number {
   const value = reached(membership.voters, valueOf)
   return membership.outgoing.length === 0 ? value : Math.min(value, reached(membership.outgoing, valueOf))
 }
 
-/** Whether the quorum says yes. */
+/** Whether `predicate` holds for a quorum. */
 export function hasQuorum(membership: Membership, says: (id: NodeId) => boolean): boolean {
   return quorumValue(membership, (id) => (says(id) ? 1 : 0)) >= 1
 }
@@ -49,7 +49,7 @@ function tallyOf(voters: readonly NodeId[], voteOf: (id: NodeId) => boolean | un
   return voters.length - refused < needed ? 'lost' : 'pending'
 }
 
-/** How an election stands. A vote that has not come is undefined. Only members' votes are asked for. */
+/** Tallies an election. `voteOf` is called only for voters and returns undefined for a missing vote. */
 export function tally(membership: Membership, voteOf: (id: NodeId) => boolean | undefined): Tally {
   const incoming = tallyOf(membership.voters, voteOf)
   const outgoing = tallyOf(membership.outgoing, voteOf)

@@ -1,10 +1,10 @@
 /**
- * Ids that are out for good. All of them are remembered, however many: slaves without a disk that stays, as in containers, get
- * a new one with each of their starts, for years. Ids are given one after the other, so that these are few stretches.
+ * The set of permanently removed node ids. It is never pruned, and slaves on ephemeral disks get a new id on every
+ * start. Ids are assigned sequentially, so the set is stored compactly as ranges.
  */
 import type { NodeId, RemovedIds } from '../protocol/types.ts'
 
-/** Of `n7` it is 7; of an id that is written otherwise, as `n007`, NaN. */
+/** Returns 7 for `n7`, and NaN for a non-canonical id such as `n007`. */
 function numberOf(id: NodeId): number {
   const number = Number(id.slice(1))
   return id === `n${number}` ? number : Number.NaN
@@ -15,7 +15,7 @@ export function hasId(ids: RemovedIds, id: NodeId): boolean {
   return ids.some((some) => (typeof some === 'string' ? some === id : number >= some[0] && number <= some[1]))
 }
 
-/** Those and `more`, in as few stretches as they are. */
+/** Adds `added` to the set and merges adjacent ranges. */
 export function withIds(ids: RemovedIds, more: readonly NodeId[]): RemovedIds {
   const others = new Set<NodeId>()
   const stretches: (readonly [first: number, last: number])[] = []
@@ -43,7 +43,7 @@ export function withoutId(ids: RemovedIds, id: NodeId): RemovedIds {
   })
 }
 
-/** One by one, at most the last `count`. */
+/** Expands the last `count` ids of the set. */
 export function lastIds(ids: RemovedIds, count: number): readonly NodeId[] {
   const last: NodeId[] = []
   for (const some of ids.toReversed()) {
@@ -53,7 +53,7 @@ export function lastIds(ids: RemovedIds, count: number): readonly NodeId[] {
   return last.slice(0, count).toReversed()
 }
 
-/** The highest number that any of them has; -1 of none. */
+/** The highest id number in the set; -1 if it is empty. */
 export function highestNumber(ids: RemovedIds): number {
   return Math.max(-1, ...ids.map((some) => (typeof some === 'string' ? Number(some.slice(1)) : some[1])))
 }

@@ -1,42 +1,48 @@
-/** Options of one replica. All of them belong to the process: nodes of one group may differ. */
+/** Options of one replica. They are local to the process and may differ between the nodes of a group. */
 import { raftErrors } from './errors.ts'
 
 export interface RaftConfig {
-  /** How often a leader speaks when it has nothing to say. Must be well below the election timeout. */
+  /** Heartbeat interval. Must be well below the election timeout. */
   readonly heartbeatMs: number
   /**
-   * A follower that heard no leader for a time drawn between these two asks for an election. Within the lower one it
-   * refuses to vote against a leader it hears. Must be above the heartbeat, a round trip and an fsync together.
+   * The election timeout is chosen at random between these two bounds. A follower rejects vote requests within the
+   * minimum after contact with its leader. The minimum must exceed a heartbeat interval plus a round trip and an fsync.
    */
   readonly electionTimeoutMinMs: number
   readonly electionTimeoutMaxMs: number
-  /** How often time is looked at. The resolution of everything above. */
+  /** Tick interval: the resolution of the timeouts above. */
   readonly tickMs: number
-  /** A gap between two looks above this means that this node itself stood still: then no timeout ends before it has read. */
+  /** A longer gap between ticks is treated as a pause of this process, and timeouts are extended by the gap. */
   readonly stallMs: number
-  /** How long a follower may wait for a commit that no append carries; twice that where entries wait for a spare one. */
+  /**
+   * How long a commit notification may wait for an append to carry it; twice as long if entries are held for a spare
+   * voter.
+   */
   readonly commitDelayMs: number
-  /** How long entries may wait for a voter that commits do without (`Shipper`), rounded up to `commitDelayMs`. 0: none wait. */
+  /**
+   * How long entries may be batched for a spare voter (see `EntrySender`), rounded up to `commitDelayMs`. 0 disables
+   * spare voters.
+   */
   readonly spareDelayMs: number
-  /** So many bytes of them do not wait. */
+  /** Entries batched for a spare voter are sent once they reach this size. */
   readonly maxSpareBytes: number
-  /** Bytes of one append, about; one entry always goes, however large. */
+  /** Approximate size limit of an append. An append always carries at least one entry. */
   readonly maxAppendBytes: number
-  /** Term runs of one append: bounds its head where leaders changed often. */
+  /** Maximum term runs per append. Bounds the header size after many leader changes. */
   readonly maxAppendRuns: number
-  /** Memberships among the entries of one append, for the same reason. */
+  /** Maximum membership entries per append. Bounds the header size. */
   readonly maxAppendMemberships: number
-  /** Appends on the way to one follower, in messages and in bytes. A follower that does not answer holds no more. */
+  /** Limits on unacknowledged appends per follower, in messages and in bytes. */
   readonly maxInflightMessages: number
   readonly maxInflightBytes: number
-  /** Entries of a leader that are not committed: above it proposals are refused as busy. */
+  /** Limits on the leader's uncommitted entries. Further proposals are rejected as busy. */
   readonly maxUncommittedEntries: number
   readonly maxUncommittedBytes: number
-  /** Bytes of one piece of a reset. */
+  /** Size of a snapshot chunk. */
   readonly resetChunkBytes: number
-  /** Entries that a learner may lack when it becomes a voter. */
+  /** Maximum lag of a learner at promotion. */
   readonly promotionLagEntries: number
-  /** Waiting read-index requests; more are refused. */
+  /** Maximum pending ReadIndex requests; further ones are rejected. */
   readonly maxReadWaiters: number
 }
 
@@ -67,39 +73,39 @@ type Rule = readonly [holds: (config: RaftConfig) => boolean, text: string]
 
 const rules: readonly Rule[] = [
   [(c) => c.electionTimeoutMinMs >= 2 * c.heartbeatMs, 'electionTimeoutMinMs must be at least twice heartbeatMs'],
-  [(c) => c.tickMs <= c.heartbeatMs, 'tickMs must not be above heartbeatMs'],
+  [(c) => c.tickMs <= c.heartbeatMs, 'tickMs must not exceed heartbeatMs'],
   [
-    // Deadlines that fall together make elections that nobody wins, again and again (Raft §5.2).
+    // Too little randomization causes repeated split votes (Raft §5.2).
     (c) => c.electionTimeoutMaxMs - c.electionTimeoutMinMs >= 2 * c.tickMs,
-    'electionTimeoutMaxMs must be above electionTimeoutMinMs by at least twice tickMs',
+    'electionTimeoutMaxMs must exceed electionTimeoutMinMs by at least twice tickMs',
   ],
   [(c) => c.stallMs > c.tickMs, 'stallMs must be above tickMs'],
   [(c) => c.stallMs < c.electionTimeoutMinMs, 'stallMs must be below electionTimeoutMinMs'],
-  [(c) => c.maxInflightBytes >= c.maxAppendBytes, 'maxInflightBytes must not be below maxAppendBytes'],
-  [(c) => c.maxUncommittedBytes >= c.maxAppendBytes, 'maxUncommittedBytes must not be below maxAppendBytes'],
+  [(c) => c.maxInflightBytes >= c.maxAppendBytes, 'maxInflightBytes must be at least maxAppendBytes'],
+  [(c) => c.maxUncommittedBytes >= c.maxAppendBytes, 'maxUncommittedBytes must be at least maxAppendBytes'],
 ]
 
 /**
- * The defaults with `options` over them, checked.
- * @throws `RAFT_BAD_CONFIG` with the rule that is broken, names and values in it.
+ * Merges `options` into the defaults and validates the result.
+ * @throws `RAFT_BAD_CONFIG`, naming the violated rule and the values.
  */
 export function raftConfig(options: Partial<RaftConfig> = {}): RaftConfig {
   const config = { ...defaultRaftConfig, ...options }
   for (const [name, value] of Object.entries(config)) {
     if (name === 'spareDelayMs' && value === 0) continue
-    if (!Number.isFinite(value) || value <= 0) throw bad(`${name} must be a number above 0, not ${value}`)
+    if (!Number.isFinite(value) || value <= 0) throw bad(`${name} must be a positive number, got ${value}`)
   }
   const broken = rules.find(([holds]) => !holds(config))
   if (broken !== undefined) throw bad(`${broken[1]}: ${JSON.stringify(config)}`)
   return config
 }
 
-/** However seldom anybody is to speak: how late a time may be noticed to be over. */
+/** Upper bound on the tick interval, and so on how late a timeout can fire. */
 const SLOWEST_TICK_MS = 50
 
 /**
- * How time is watched that the other times allow: the longest `tickMs`, as a node to which nothing happens wakes for its
- * ticks before all, and the default `stallMs` where elections are no faster than it.
+ * Derives `tickMs` and `stallMs` from the other timeouts. The tick is as long as possible, because ticks dominate the
+ * CPU use of an idle node.
  */
 export function watchTimes(
   times: Pick<RaftConfig, 'heartbeatMs' | 'electionTimeoutMinMs' | 'electionTimeoutMaxMs'>,
@@ -107,7 +113,7 @@ export function watchTimes(
   const { heartbeatMs, electionTimeoutMinMs, electionTimeoutMaxMs } = times
   return {
     tickMs: Math.min(SLOWEST_TICK_MS, heartbeatMs / 2, (electionTimeoutMaxMs - electionTimeoutMinMs) / 2),
-    // Above every tick: a tick is at most half a heartbeat, and that half an election.
+    // Always above tickMs: a tick is at most half a heartbeat, which is at most half an election timeout.
     stallMs: Math.min(defaultRaftConfig.stallMs, electionTimeoutMinMs / 2),
   }
 }

@@ -1,4 +1,4 @@
-/** The types and ranges of Raft messages, for what a transport has decoded. `message-rules.ts` checks what they say. */
+/** Type and range checks for decoded Raft messages. Semantic checks are in `message-rules.ts`. */
 import {
   arrayOf,
   between,
@@ -22,7 +22,7 @@ import type { EntryId, Membership, MembershipEntry, NodeId, TermRun } from './ty
 export const isNodeId: Guard<NodeId> = (value): value is NodeId =>
   isString(value) && value.length > 0 && value.length <= 255 && !(value in Object.prototype)
 
-/** Half of the safe integers: a log that starts at this index still cannot overflow. */
+/** Half the safe integer range, so that a log starting at this index cannot overflow. */
 const isIndex = between(0, 2 ** 52)
 const isIds = arrayOf(isNodeId, 64)
 const isTrue = maybe(literal(true))

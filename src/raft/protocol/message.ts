@@ -1,9 +1,14 @@
 /**
- * What nodes of a group say to each other: one type per message, told apart by `type`. Entries' bytes are not here; the
- * driver attaches them (`Envelope` in `ports.ts`).
+ * Raft messages, discriminated by `type`. The driver attaches entry payloads separately (`Envelope` in `ports.ts`).
  *
- * Every message carries the sender's term. Requests of a leader carry a `session`, echoed by the answer: a leader draws
- * a new one whenever it learns that the peer restarted, so an answer of the process that is gone counts for nothing.
+ * Every message carries the sender's term. A leader's requests also carry a `session`, which replies echo. The leader
+ * starts a new session when a peer restarts, so that replies from the old process are ignored.
+ *
+ * Type tags and field names are part of the peer wire format. These differ from the usual terms:
+ * - `resetChunk`, `resetReply`, `reset`: InstallSnapshot, its reply, and the id of the snapshot transfer.
+ * - `formAsk`, `formAnswer`, `form`: cluster bootstrap.
+ * - `filling`, `filled`: initial sync in progress, and complete.
+ * - `doubt`: the sender's log is untrusted.
  */
 import type { ResetMeta } from './ports.ts'
 import type { Index, MembershipEntry, NodeId, Term, TermRun } from './types.ts'
@@ -14,20 +19,20 @@ interface Base {
   readonly term: Term
 }
 
-/** Would you vote for me in `term` (one above mine)? Changes nothing at either end (thesis §9.6). */
+/** Asks whether the receiver would grant its vote in `term`, the sender's next term. Changes no state (thesis §9.6). */
 export interface PreVote extends Base {
   readonly type: 'preVote'
   readonly lastIndex: Index
   readonly lastTerm: Term
 }
 
-/** Granted: `term` is the term asked for. Refused: `term` is that of who refuses, or of who asked where that is higher. */
+/** If granted, `term` is the requested term. Otherwise it is the higher of the two nodes' current terms. */
 export interface PreVoteReply extends Base {
   readonly type: 'preVoteReply'
   readonly granted: boolean
-  /** Only from a node whose log is in doubt: the number of its start. */
+  /** The sender's incarnation. Present only if its log is untrusted. */
   readonly doubt?: number
-  /** Refused by a log that has more than the asker's, and can be led with. */
+  /** Set on a rejection if the sender is able to lead and has a more up-to-date log. */
   readonly hasMore?: true
 }
 
@@ -36,7 +41,7 @@ export interface Vote extends Base {
   readonly type: 'vote'
   readonly lastIndex: Index
   readonly lastTerm: Term
-  /** The leader asked for this election: no voter refuses because that leader is alive (thesis §3.10). */
+  /** Set for a leadership transfer: voters ignore leader stickiness (thesis §3.10). */
   readonly transfer: boolean
 }
 
@@ -47,40 +52,40 @@ export interface VoteReply extends Base {
   readonly doubt?: number
 }
 
-/** AppendEntries (Raft figure 2). Without runs: a probe whether the entry (prevIndex, prevTerm) is there. */
+/** AppendEntries (Raft figure 2). With no runs, it probes for the entry (prevIndex, prevTerm). */
 export interface Append extends Base {
   readonly type: 'append'
   readonly session: number
   readonly prevIndex: Index
   readonly prevTerm: Term
-  /** The entries' terms, from `prevIndex + 1` without gaps. */
+  /** The terms of the entries, contiguous from `prevIndex + 1`. */
   readonly runs: readonly TermRun[]
-  /** Memberships among the entries: the only content that Raft reads. */
+  /** The membership entries in this append, the only entry content that Raft interprets. */
   readonly memberships: readonly MembershipEntry[]
   readonly commit: Index
-  /** Stable means on the medium; otherwise written is enough. What the receiver does from here on. */
+  /** Whether the receiver must fsync entries before acknowledging them from now on; otherwise a write suffices. */
   readonly durable: boolean
 }
 
-/** Everything up to `match` is the leader's and stable here. */
+/** The follower's log matches the leader's and is stable up to `match`. */
 export interface AppendReply extends Base {
   readonly type: 'appendReply'
   readonly session: number
   readonly match: Index
-  /** Last index that the append spoke of: when it is above `match`, the rest must be sent again. */
+  /** The last index of the append. If it exceeds `match`, the remainder must be resent. */
   readonly end: Index
-  /** Of `match`, what is on the medium: not above it, and equal to it where stable means durable. */
+  /** The highest fsynced index. At most `match`, and equal to it under sync flush. */
   readonly durable: Index
-  /** 0 from a full voter; otherwise this start's number of a node that is being filled, or whose log is in doubt. */
+  /** The sender's incarnation while it is in initial sync or untrusted; otherwise 0. */
   readonly filling: number
 }
 
-/** The entry (prevIndex, prevTerm) is not here. The hint skips whole terms (Raft §5.3, last paragraphs). */
+/** The follower lacks the entry (prevIndex, prevTerm). The hint skips whole terms (end of Raft §5.3). */
 export interface AppendReject extends Base {
   readonly type: 'appendReject'
   readonly session: number
   readonly prevIndex: Index
-  /** The highest entry here that may be in the leader's log: not above `prevIndex`, its term not above `prevTerm`. */
+  /** The follower's highest entry that may match: its index is at most `prevIndex` and its term at most `prevTerm`. */
   readonly hintIndex: Index
   readonly hintTerm: Term
   readonly filling: number
@@ -89,11 +94,11 @@ export interface AppendReject extends Base {
 export interface Heartbeat extends Base {
   readonly type: 'heartbeat'
   readonly session: number
-  /** Number of the read-index round this confirms (thesis §6.4). */
+  /** The ReadIndex round that the reply will confirm (thesis §6.4). */
   readonly round: number
-  /** Last index handed to the transport for this peer in this session. */
+  /** The last index sent to this follower in this session. */
   readonly sent: Index
-  /** Not above what the peer is known to hold. */
+  /** Capped at the follower's match index. */
   readonly commit: Index
   /** As in `Append`. */
   readonly durable: boolean
@@ -104,51 +109,51 @@ export interface HeartbeatReply extends Base {
   readonly session: number
   readonly round: number
   readonly sent: Index
-  /** Entries known to be the leader's, stable or not: below `sent` something was lost on the way. */
+  /** The last index known to match the leader, stable or not. A value below `sent` means that appends were lost. */
   readonly received: Index
-  /** As in `AppendReply`: makes up for lost ones. */
+  /** As in `AppendReply`; compensates for lost replies. */
   readonly match: Index
   readonly durable: Index
   readonly filling: number
-  /** Only from a node that should not be given leadership: its disk is slow, full or damaged, or it is late (`Fitness`). */
+  /** The sender should not become leader: its disk is slow, full or corrupt, or it has apply lag (`NodeHealth`). */
   readonly diskBad?: true
-  /** Only from a node that cannot store entries now (`Fitness.diskFull`). */
+  /** The sender cannot store entries (`NodeHealth.diskFull`). */
   readonly diskFull?: true
-  /** Only from a node that can never apply this entry by itself (`Fitness.stuckAt`). */
+  /** A corrupt entry that the sender can neither apply nor repair (`NodeHealth.stuckAt`). */
   readonly stuckAt?: Index
 }
 
-/** How far the log is committed, when no append says it soon. Not answered. */
+/** Announces the commit index when no append is due to carry it. Has no reply. */
 export interface Commit extends Base {
   readonly type: 'commit'
   readonly session: number
   readonly commit: Index
 }
 
-/** To a leader whose term is over: there is a higher one. */
+/** Informs a stale leader of a higher term. */
 export interface Stale extends Base {
   readonly type: 'stale'
 }
 
-/** Take over: campaign at once (thesis §3.10). */
+/** Makes the target of a leadership transfer campaign immediately (thesis §3.10). */
 export interface TimeoutNow extends Base {
   readonly type: 'timeoutNow'
 }
 
-/** A piece of the state that replaces a log which ends before the leader's starts. */
+/** InstallSnapshot (Raft §7): one chunk of a snapshot, for a follower that needs compacted entries. */
 export interface ResetChunk extends Base {
   readonly type: 'resetChunk'
   readonly session: number
-  /** Which reset of this session. */
+  /** Identifies the snapshot transfer within the session. */
   readonly reset: number
   readonly meta: ResetMeta
   readonly position: number
 }
 
-/** Of a reset, without who says it to whom. */
+/** The fields of a snapshot chunk without the message header. */
 export type ResetPiece = Pick<ResetChunk, 'session' | 'reset' | 'meta' | 'position'>
 
-/** Bytes below `position` are taken; `done`: the log now starts after `meta.start`, durably. */
+/** Acknowledges the bytes below `position`. `done` means that the snapshot is installed durably. */
 export interface ResetReply extends Base {
   readonly type: 'resetReply'
   readonly session: number
@@ -159,14 +164,14 @@ export interface ResetReply extends Base {
   readonly filling: number
 }
 
-/** To a node that is being filled: you hold everything that was committed. */
+/** Completes a follower's initial sync: it now holds every committed entry. */
 export interface Filled extends Base {
   readonly type: 'filled'
-  /** The number the node gave; another start of it (perhaps with another disk) is not meant. */
+  /** The incarnation that the follower reported. A later one, possibly with another disk, ignores the message. */
   readonly filling: number
 }
 
-/** Formation, from the voter with the lowest id: are you empty, and configured as I am? */
+/** Bootstrap query from the voter with the lowest id: is the receiver empty and configured with the same members? */
 export interface FormAsk extends Base {
   readonly type: 'formAsk'
   readonly round: number
@@ -178,15 +183,15 @@ export interface FormAnswer extends Base {
   readonly round: number
   readonly empty: boolean
   readonly filled: boolean
-  /** This start's number. */
+  /** The sender's incarnation. */
   readonly start: number
 }
 
-/** All configured nodes answered and are empty: be a voter of the new group. */
+/** Makes the receiver a voter of the new cluster, once all configured nodes have reported that they are empty. */
 export interface Form extends Base {
   readonly type: 'form'
   readonly round: number
-  /** The number given in the answer. */
+  /** The incarnation from the receiver's reply. */
   readonly start: number
 }
 
@@ -210,7 +215,7 @@ export type Message =
   | FormAnswer
   | Form
 
-/** Pre-votes are about a term to come, and formation is before any: they count whatever the sender's term is. */
+/** Whether the message is valid regardless of the sender's current term, as PreVote and bootstrap messages are. */
 export function isBeforeTerms(message: Message): boolean {
   return beforeTerms.has(message.type)
 }
@@ -223,13 +228,13 @@ const beforeTerms: ReadonlySet<Message['type']> = new Set<Message['type']>([
   'form',
 ])
 
-/** An ack claims of durability what is true when it leaves: not above `durable`. */
+/** Caps the durable index of an acknowledgement at `durable`, its value at send time. */
 export function asDurable(message: Message, durable: Index): Message {
   if (message.type !== 'appendReply') return message
   return message.durable <= durable ? message : { ...message, durable }
 }
 
-/** Adds a message to those that leave together. Acks are cumulative: of those that follow each other only the last is needed. */
+/** Queues a message. Acknowledgements are cumulative, so a new one replaces the one directly before it. */
 export function addLeaving(messages: Message[], message: Message): void {
   const last = messages.at(-1)
   if (
@@ -245,7 +250,7 @@ export function addLeaving(messages: Message[], message: Message): void {
   messages.push(message)
 }
 
-/** What followers answer to a leader. */
+/** A follower's reply to the leader. */
 export type Answer = AppendReply | AppendReject | HeartbeatReply | ResetReply
 
 export function isAnswer(message: Message): message is Answer {

@@ -1,10 +1,10 @@
-/** The words of the Raft paper, as types. The core holds no entry's bytes: it knows (index, term) only. */
+/** Basic Raft types. The core identifies entries by (index, term) and never holds their payloads. */
 
-/** A node's name in its group (`n0`). Never reused for another disk. */
+/** A node's id within its group, such as `n0`. Never reused for another disk. */
 export type NodeId = string
-/** Place of an entry in the log, from 1. 0 is "before the first entry". */
+/** The position of an entry in the log, starting at 1. 0 means "before the first entry". */
 export type Index = number
-/** Raft's logical time, from 1. 0 is "no term yet". */
+/** A Raft term, starting at 1. 0 means "no term yet". */
 export type Term = number
 
 export interface EntryId {
@@ -12,95 +12,95 @@ export interface EntryId {
   readonly term: Term
 }
 
-/** All entries of one term that stand together: a log of a billion entries under twenty leaders is twenty of these. */
+/** A run of consecutive entries with the same term. A log needs one run per leader, whatever its length. */
 export interface TermRun {
   readonly term: Term
   readonly first: Index
-  /** Included. Invariant: first <= last. */
+  /** Inclusive. Invariant: first <= last. */
   readonly last: Index
 }
 
-/** What must be on disk before any answer that stands on it leaves (Raft figure 2, "persistent state"). */
+/** State that must be persisted before any reply that depends on it is sent (Raft figure 2, "persistent state"). */
 export interface HardState {
   readonly term: Term
-  /** Whom this node voted for in `term`. */
+  /** The candidate that this node voted for in `term`. */
   readonly vote: NodeId | null
   /**
-   * Whether this node is a full voter. False on an empty disk: until the group is formed, or a leader says that this
-   * node holds everything that was committed, it neither votes nor campaigns and its acks count for nothing. A wiped
-   * disk under an old id can therefore never vote for a shorter log.
+   * Whether initial sync is complete. False on an empty disk until the cluster is bootstrapped or a leader confirms
+   * that the node holds all committed entries. Until then the node neither votes nor campaigns, and its
+   * acknowledgements do not count. A wiped disk under an old id therefore cannot vote for a shorter log.
    */
   readonly filled: boolean
   /**
-   * False on a disk that may have lost entries which this node acknowledged: it ran in async flush, and its machine went
-   * down (`store/directory/trust-file.ts`). Until a leader says that it holds everything that was committed its acks count for
-   * nothing, and its vote completes no quorum unless every voter has voted.
+   * False if the log may have lost acknowledged entries in a power loss under async flush
+   * (`store/directory/trust-file.ts`). Until a leader confirms that the node holds all committed entries, its
+   * acknowledgements do not count, and its vote counts only in a unanimous election.
    */
   readonly trusted: boolean
-  /** The cluster that this disk belongs to, once the entry that names it is committed; null before. */
+  /** The cluster id; null until the first entry is committed. */
   readonly clusterId: string | null
   /**
-   * An operator went on with this disk alone, after its group: it may lack anything that others had acknowledged. Only on one
-   * that is not trusted, and until that is told.
+   * Set by forced single-node recovery: the log may lack any entry that other nodes acknowledged. Only present on an
+   * untrusted node, until the loss is reported.
    */
   readonly survivor?: true
 }
 
-/** The hard state of a disk that nothing was ever written to. */
+/** The hard state of an empty disk. */
 export const emptyHardState: HardState = { term: 0, vote: null, filled: false, trusted: true, clusterId: null }
 
 /**
- * Who votes. Outside a change `outgoing` is empty; during a joint change (thesis §4.3) a decision needs a majority of
- * `voters` and a majority of `outgoing`. Travels as data in the log, so that changing it online needs no new format.
+ * A cluster configuration, stored in the log. During joint consensus (thesis §4.3) a decision needs a majority of both
+ * `voters` and `outgoing`; otherwise `outgoing` is empty.
  */
 export interface Membership {
   readonly voters: readonly NodeId[]
   readonly outgoing: readonly NodeId[]
   readonly learners: readonly NodeId[]
-  /** Voters in `outgoing` that become learners when the change is over (etcd ConfState.LearnersNext). */
+  /** Voters in `outgoing` that become learners when the change completes (etcd ConfState.LearnersNext). */
   readonly learnersNext?: readonly NodeId[]
-  /** Ids that took part once and are out for good: no disk is ever a member under them again. */
+  /** Permanently removed ids, which can never rejoin. */
   readonly removed?: RemovedIds
-  /** Where the members reach each other; opaque to Raft. A member without one is where each node's file says. */
+  /** Peer addresses, opaque to Raft. For a member without one, each node uses its configuration file. */
   readonly places?: Readonly<Record<NodeId, string>>
-  /** Drawn by the group's first leader and part of its first entry; absent only in a configuration not formed yet. */
+  /** Generated by the first leader and stored in the first entry. Absent only before bootstrap. */
   readonly clusterId?: string
 }
 
-/** Each by itself, or where one followed on the other, as `n3`, `n4` and `n5`, the first number and the last: `[3, 5]`. */
+/** Single ids and inclusive ranges: `[3, 5]` stands for `n3`, `n4` and `n5`. */
 export type RemovedIds = readonly (NodeId | readonly [first: number, last: number])[]
 
-/** Who shall take part once a change is over. */
+/** The desired membership after a change. */
 export interface MembershipTarget {
   readonly voters: readonly NodeId[]
   readonly learners: readonly NodeId[]
-  /** Places that are new or change. */
+  /** New or changed peer addresses. */
   readonly places?: Readonly<Record<NodeId, string>>
 }
 
-/** A membership and the index of the entry that brought it (0: the configuration the group was formed with). */
+/** A membership and the index of its entry (0 for the initial configuration). */
 export interface MembershipEntry {
   readonly index: Index
   readonly membership: Membership
 }
 
-/** Why a node should not lead now. */
+/** Conditions that make a node unsuitable as leader. */
 export interface Fitness {
-  /** Its disk takes no writes. It leads only while no quorum has room, and then read-only (`Leader.isReadOnly`). */
+  /** The disk is full. The node leads only while no quorum has free space, and then read-only (`Leader.isReadOnly`). */
   readonly diskFull: boolean
   /**
-   * From here on entries behind the commit are damaged, and no peer gives them again. Who leads with that can bring nobody
-   * up to it: its log counts as ending before, and in doubt, for it may have acknowledged them.
+   * The first corrupt entry after the commit index that no peer can repair. The node could not replicate it, so
+   * elections treat the log as ending before it, and as untrusted because the entry may have been acknowledged.
    */
   readonly damagedFrom: Index | undefined
   /**
-   * The first committed entry that it has yet to apply, is damaged, and is given again by no peer now: it would never be
-   * ready. Said to the leader, whose state helps it on where that begins behind the entry.
+   * The first committed but unapplied entry that is corrupt and that no peer can repair. It is reported to the leader,
+   * which sends a snapshot if it has one that covers the entry.
    */
   readonly stuckAt: Index | undefined
-  /** Its disk is slow, or all but full. It leads while nobody better can: said to the leader, and no reason to stop by itself. */
+  /** The disk is slow or nearly full. Reported to the leader; the node still leads if no healthier voter can. */
   readonly diskSlow: boolean
-  /** It applies what is committed later than clients wait for. As with a slow disk, it leads while nobody better can. */
+  /** The apply lag exceeds client timeouts. Treated like a slow disk. */
   readonly isLate: boolean
 }
 

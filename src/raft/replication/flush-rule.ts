@@ -1,20 +1,21 @@
 /**
- * Which entries count once they are written, and which only on the medium. Acks of an entry are cumulative: one that says
- * "durable up to i" covers everything before i, whenever it was written.
+ * Decides whether an entry must be fsynced or only written before it commits. Acknowledgements are cumulative: "durable
+ * up to i" covers all earlier entries, whatever policy they were written under.
  */
 import { majority } from '../membership/quorum.ts'
 import type { Index, Membership, NodeId } from '../protocol/types.ts'
 
 /**
- * `durable`: on the media of a quorum (sync flush). `written`: written by a quorum (async flush). `writtenWhileWhole`: the
- * same while a voter can be spared; otherwise durable (SAUCR, OSDI 2018: buffer while many are up, flush when failures
- * appear).
+ * - `durable`: fsynced by a quorum (sync flush).
+ * - `written`: written by a quorum (async flush).
+ * - `writtenWhileHealthy`: `written` while the group can tolerate another failure, otherwise `durable` (SAUCR, OSDI
+ *   2018).
  */
 export type FlushDemand = 'durable' | 'written' | 'writtenWhileWhole'
 
 export class FlushRule {
   #demand: FlushDemand = 'durable'
-  /** Entries from here on must be durable; Infinity: none. */
+  /** Entries from this index on must be durable; Infinity if none must. */
   #durableFrom: Index
 
   constructor(durableFrom: Index) {
@@ -30,9 +31,9 @@ export class FlushRule {
   }
 
   /**
-   * Puts the demand into effect; `lastIndex` is the log's. What is in the log already keeps the rule it came under, but for a
-   * membership that is not committed yet, at `changingAt`: it outlives a loss of power in every mode. A group that forgets who
-   * left waits for them, and who joined is a stranger.
+   * Applies the policy to entries after `lastIndex`; existing entries keep their requirement. An uncommitted membership
+   * entry, at `pendingChangeIndex`, must always be durable: after losing it, the group would wait for removed members
+   * and reject new ones.
    */
   look(lastIndex: Index, changingAt: Index | undefined, canSpare: () => boolean): void {
     const isDurable = this.#demand === 'durable' || (this.#demand === 'writtenWhileWhole' && !canSpare())
@@ -41,14 +42,14 @@ export class FlushRule {
     else if (this.#durableFrom === Infinity) this.#durableFrom = lastIndex + 1
   }
 
-  /** What may be committed when a quorum has written everything up to `written`. `durable` is asked only if it matters. */
+  /** The highest committable index, given that a quorum has written up to `written`. `durable` is evaluated lazily. */
   committed(written: Index, durable: () => Index): Index {
     if (written < this.#durableFrom) return written
     return Math.max(this.#durableFrom - 1, durable())
   }
 }
 
-/** Whether everybody is up, or so many that one more may fail and a majority is left. */
+/** Whether all voters are up, or enough that a majority remains after one more failure. */
 export function canSpareOne({ voters, outgoing }: Membership, isUp: (id: NodeId) => boolean): boolean {
   return [voters, outgoing].every((group) => {
     const up = group.filter(isUp).length

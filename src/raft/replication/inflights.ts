@@ -1,4 +1,4 @@
-/** Appends on their way to one follower, oldest first: how many, how many bytes, and whether more may follow. */
+/** Flow control: the unacknowledged appends to one follower, oldest first (etcd tracker.Inflights). */
 import type { Index } from '../protocol/types.ts'
 
 export interface Window {
@@ -8,7 +8,7 @@ export interface Window {
 
 export class Inflights {
   readonly #window: Window
-  /** Last entry and size of each append; those before `#head` were acknowledged. */
+  /** The last index and size of each append. Those before `#head` are acknowledged. */
   #last: Index[] = []
   #size: number[] = []
   #head = 0
@@ -36,13 +36,13 @@ export class Inflights {
     this.#bytes += bytes
   }
 
-  /** Every append that ends at or below `index` has arrived. */
+  /** Frees every append that ends at or below `index`. */
   freeTo(index: Index): void {
     while (this.#head < this.#last.length && (this.#last[this.#head] ?? 0) <= index) {
       this.#bytes -= this.#size[this.#head] ?? 0
       this.#head++
     }
-    // The arrays are used as a queue: cut off what was taken once it is most of them.
+    // Compact the queue once most of it is consumed.
     if (this.#head > 64 && this.#head * 2 > this.#last.length) {
       this.#last = this.#last.slice(this.#head)
       this.#size = this.#size.slice(this.#head)

@@ -1,6 +1,6 @@
 /**
- * Whom a leader leads: what it knows of each, and what they say together. The leader is among them: what is stable in its
- * own log counts like what is stable in any other (thesis §10.2.1).
+ * Tracks the progress of all members and computes quorum values. The leader is included: its stable entries count like
+ * any follower's (thesis §10.2.1).
  */
 import { membersOf } from '../membership/memberships.ts'
 import type { NodeState } from '../state/node-state.ts'
@@ -26,7 +26,7 @@ export class ProgressTracker {
     return this.#progress.get(id)
   }
 
-  /** Takes in who is new in the membership, with nothing known, and forgets who is gone. */
+  /** Adds progress for new members and drops that of removed ones. */
   meet(): void {
     const { id, membership, log, nowMs, config } = this.#node
     const members = membersOf(membership)
@@ -38,7 +38,7 @@ export class ProgressTracker {
     }
   }
 
-  /** The follower is another process now: a session of its own. */
+  /** Starts a new session for a follower that restarted. */
   restart(progress: Progress): void {
     progress.restart(++this.#session)
   }
@@ -47,7 +47,7 @@ export class ProgressTracker {
     for (const progress of this.#progress.values()) progress.lastContactMs += gapMs
   }
 
-  /** Heard after `sinceMs`, and not as an empty disk. */
+  /** Whether the node has replied since `sinceMs` and counts toward a quorum. */
   isHeard(id: NodeId, sinceMs: number): boolean {
     if (id === this.#node.id) return true
     const progress = this.#progress.get(id)
@@ -55,17 +55,17 @@ export class ProgressTracker {
     return progress.filling === 0 || progress.absolvedAt > 0
   }
 
-  /** Heard, and its connection did not break since. */
+  /** Whether the node is active and still connected. */
   isUp(id: NodeId, sinceMs: number): boolean {
     return id === this.#node.id || (this.isHeard(id, sinceMs) && this.#progress.get(id)?.isLost === false)
   }
 
-  /** Whether its leader is one still (thesis §6.2). */
+  /** CheckQuorum (thesis §6.2). */
   isQuorumHeard(sinceMs: number): boolean {
     return hasQuorum(this.#node.membership, (id) => this.isHeard(id, sinceMs))
   }
 
-  /** Whether voters that said of late that they are filled, and in no doubt, are enough to elect another leader. */
+  /** Whether the recently active, fully synced and trusted voters could elect another leader. */
   get canElect(): boolean {
     const { id, membership, filled, doubt } = this.#node
     const sinceMs = this.#recentlyMs
@@ -82,10 +82,7 @@ export class ProgressTracker {
     return match > 0 && log.lastIndex - match <= config.promotionLagEntries
   }
 
-  /**
-   * The voter that would lose least time in taking over, if any was heard of late. One whose disk is full or damaged does
-   * not take over at all: it is asked only where no other is left.
-   */
+  /** The recently active voter that can take over fastest. Healthy voters are preferred, then those with free space. */
   get successor(): Progress | undefined {
     const { membership, id } = this.#node
     const sinceMs = this.#recentlyMs
@@ -95,7 +92,7 @@ export class ProgressTracker {
     return furthest(filled.filter(({ isDiskGood }) => isDiskGood)) ?? furthest(withRoom) ?? furthest(filled)
   }
 
-  /** Whether full disks keep the voters that are up from storing an entry on a quorum. */
+  /** Whether full disks prevent the active voters from storing an entry on a quorum. */
   get isQuorumFull(): boolean {
     const { id, membership, fitness } = this.#node
     let isAnyFull = fitness.diskFull
@@ -106,22 +103,22 @@ export class ProgressTracker {
     return !hasQuorum(membership, (voter) => hasRoom(voter) && this.isHeard(voter, this.#recentlyMs))
   }
 
-  /** Who was not heard since then may be gone. */
+  /** Nodes without contact since this time are considered unreachable. */
   get #recentlyMs(): number {
     return this.#node.nowMs - this.#node.config.electionTimeoutMinMs
   }
 
-  /** What a quorum holds. */
+  /** The highest index that is stable on a quorum. */
   get quorumMatch(): Index {
     return quorumValue(this.#node.membership, (id) => this.#progress.get(id)?.countedMatch ?? 0)
   }
 
-  /** What a quorum has on its media. */
+  /** The highest index that is fsynced on a quorum. */
   get quorumDurable(): Index {
     return quorumValue(this.#node.membership, (id) => this.#progress.get(id)?.countedDurable ?? 0)
   }
 
-  /** The last read-index round that a quorum confirmed; a leader needs no proof from itself. */
+  /** The latest ReadIndex round confirmed by a quorum. The leader always counts as confirmed. */
   get quorumRound(): number {
     const { membership, id } = this.#node
     return quorumValue(membership, (voter) => {
@@ -132,7 +129,7 @@ export class ProgressTracker {
   }
 }
 
-/** Who is furthest of those that hold anything. */
+/** The follower with the highest non-zero match index. */
 function furthest(all: readonly Progress[]): Progress | undefined {
   let best: Progress | undefined
   for (const progress of all) if (progress.match > (best?.match ?? 0)) best = progress

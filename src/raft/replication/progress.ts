@@ -1,12 +1,13 @@
 /**
- * What a leader knows of one follower, as a small state machine.
+ * The leader's view of one follower, as a state machine (etcd tracker.Progress).
  *
- *   probe      one question at a time: where do our logs meet?
- *   replicate  appends stream ahead of their answers, within a window
- *   reset      the follower needs what was before the log's start; a reset is under way
+ *   probe      one append at a time, to find where the logs match
+ *   replicate  appends are pipelined within the in-flight window
+ *   snapshot   the follower needs compacted entries and is being sent a snapshot
  *
- *   probe --ok--> replicate --reject, loss--> probe        probe --hint before the start--> reset --done--> probe
- *   any --the peer restarted--> probe, with a new session and nothing known
+ *   probe --ack--> replicate --rejection, loss--> probe
+ *   probe --hint before the log start--> snapshot --done--> probe
+ *   any --peer restarted--> probe, in a new session
  */
 import { assert } from '../../lib/assert.ts'
 import { Inflights, type Window } from './inflights.ts'
@@ -16,41 +17,44 @@ export type ProgressState = 'probe' | 'replicate' | 'reset'
 
 export class Progress {
   readonly id: NodeId
-  /** Highest entry known to be the follower's and stable there. Invariant: match < next. */
+  /** The highest index known to match and be stable on the follower. Invariant: match < next. */
   match: Index = 0
-  /** When `match` rose last, monotonic. */
+  /** Monotonic time at which `match` last increased. */
   matchedMs = 0
-  /** Of `match`, what is known to be on its medium. Invariant: durable <= match. */
+  /** The highest index known to be fsynced on the follower. Invariant: durable <= match. */
   durable: Index = 0
-  /** The next entry to send. Entries between match and next are on the way. */
+  /** The next index to send. Entries between `match` and `next` are in flight. */
   next: Index
   state: ProgressState = 'probe'
-  /** Echoed by every answer; an answer of another session says nothing about this one. */
+  /** Echoed by every reply. Replies from other sessions are ignored. */
   session: number
-  /** A probe is on the way; another leaves with the next heartbeat. */
+  /** A probe is in flight. It is repeated with the next heartbeat. */
   probing = false
   lastContactMs: number
-  /** The connection to it broke and it was not heard since. */
+  /** The connection broke and no reply has arrived since. */
   isLost = false
-  /** It has said to this leader that its disk is neither slow nor full nor damaged, nor it late, and nothing else since. */
+  /** The last heartbeat reply reported no slow, full or corrupt disk and no apply lag. */
   isDiskGood = false
-  /** Its last heartbeat reply said that it cannot store entries. */
+  /** The last heartbeat reply reported a full disk. */
   isDiskFull = false
-  /** It said that it can never apply an entry by itself, and is sent the state until it says that it has it. */
+  /**
+   * The follower reported a corrupt entry that it cannot apply, and is sent a snapshot until it confirms installation.
+   */
   isHelped = false
-  /** Highest commit told to the follower. */
+  /** The highest commit index sent to the follower. */
   toldCommit: Index = 0
-  /** Highest read-index round the follower confirmed. */
+  /** The highest ReadIndex round confirmed by the follower. */
   round = 0
-  /** 0 for a full voter; otherwise the number of a start that is being filled. */
+  /** The follower's incarnation while it is in initial sync or untrusted; otherwise 0. */
   filling = 0
-  /** Of a node in doubt whose vote elected this leader: the leader's first entry. 0 otherwise. */
+  /** For an untrusted follower that voted for this leader, the leader's first index; otherwise 0. */
   absolvedAt: Index = 0
   /**
-   * Entry proposed after `filling` was first seen. Once it is committed, by the others' quorum alone, and there, every
-   * decision that the old disk took part in is in the leader's log or can no longer be completed:
-   *   1. the others' quorum that committed it shares a node with any quorum the old disk was part of;
-   *   2. that node refuses a candidate whose log lacks the entry, and a vote of the old disk was for such a log.
+   * The barrier entry proposed when the follower's initial sync was first seen. Once the other voters have committed it
+   * and the follower has it, every decision involving the follower's old disk is in the leader's log or can no longer
+   * complete:
+   * 1. The quorum that committed the barrier intersects every quorum that included the old disk.
+   * 2. The common node rejects candidates that lack the barrier, and the old disk only voted for such candidates.
    */
   fillIndex: Index = 0
 
@@ -64,17 +68,17 @@ export class Progress {
     this.#inflights = new Inflights(init.window)
   }
 
-  /** What this follower's acks are worth to a quorum: nothing while it is being filled. */
+  /** The match index for quorum purposes: 0 during initial sync. */
   get countedMatch(): Index {
     return this.#counts ? this.match : 0
   }
 
-  /** The same of what is on its medium. */
+  /** The durable index for quorum purposes. */
   get countedDurable(): Index {
     return this.#counts ? this.durable : 0
   }
 
-  /** Of a node in doubt that voted for this leader nothing is missing any more once it has all that the leader began with. */
+  /** An untrusted follower that voted for this leader counts once it has the leader's first entry. */
   get #counts(): boolean {
     return this.filling === 0 || (this.absolvedAt > 0 && this.match >= this.absolvedAt)
   }
@@ -83,15 +87,15 @@ export class Progress {
     return this.#inflights.isOpen
   }
 
-  /** Entries up to `last` leave now. Only in `replicate`. */
+  /** Records an append of the entries up to `last`. Only valid in the `replicate` state. */
   sent(last: Index, bytes: number): void {
-    assert(this.state === 'replicate', 'entries are sent to a follower whose log is known')
-    assert(last >= this.next, 'entries up to % were sent before %', last, this.next)
+    assert(this.state === 'replicate', 'entries can only be sent in the replicate state')
+    assert(last >= this.next, 'last index % is below next index %', last, this.next)
     this.next = last + 1
     this.#inflights.add(last, bytes)
   }
 
-  /** The follower holds everything up to `match`, up to `durable` on its medium. */
+  /** Records an acknowledgement: stable up to `match`, fsynced up to `durable`. */
   acked(match: Index, durable: Index, nowMs: number): void {
     if (match > this.match) this.matchedMs = nowMs
     this.#inflights.freeTo(match)
@@ -121,7 +125,7 @@ export class Progress {
     this.#inflights.clear()
   }
 
-  /** The peer is another process now: what the old one had matched, had on the way and had confirmed is forgotten. */
+  /** Resets all progress after the follower restarted. */
   restart(session: number): void {
     const next = this.next
     this.session = session
@@ -135,7 +139,7 @@ export class Progress {
     this.becomeProbe(next)
   }
 
-  /** A node in doubt, in its start `filling`, that voted for the leader whose first entry is `firstIndex`. */
+  /** Marks an untrusted voter, identified by its incarnation, as counting from the leader's `firstIndex`. */
   absolve(filling: number, firstIndex: Index): void {
     this.filling = filling
     this.absolvedAt = firstIndex

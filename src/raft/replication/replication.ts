@@ -1,7 +1,4 @@
-/**
- * Brings the followers' logs to their leader's (Raft §5.3): where they meet, what is sent ahead of its answers, what was
- * lost on the way, and how far it is committed.
- */
+/** Log replication (Raft §5.3): probing, pipelined appends, loss detection and commit notifications. */
 import { assert } from '../../lib/assert.ts'
 import type { FlushRule } from './flush-rule.ts'
 import type { ProgressTracker } from './progress-tracker.ts'
@@ -20,7 +17,7 @@ import type { NodeState } from '../state/node-state.ts'
 import type { Progress } from './progress.ts'
 import type { Index, NodeId, TermRun } from '../protocol/types.ts'
 
-/** Entries that a follower may be sent now. */
+/** A range of entries that can be sent to a follower. */
 export interface Wanted {
   readonly session: number
   readonly first: Index
@@ -38,7 +35,7 @@ export class Replication {
     this.#flushing = flushing
   }
 
-  /** A heartbeat of read-index round `round` to everybody; who has not answered a probe is asked again. */
+  /** Broadcasts a heartbeat for ReadIndex round `round` and repeats unacknowledged probes. */
   heartbeat(round: number): void {
     const node = this.#node
     for (const progress of this.#followers.all.values()) {
@@ -54,7 +51,7 @@ export class Replication {
     for (const progress of this.#followers.all.values()) if (progress.id !== this.#node.id) this.probe(progress)
   }
 
-  /** Asks whether the entry before `next` is there; carries no entries. */
+  /** Sends an empty append to check whether the follower has the entry before `next`. */
   probe(progress: Progress): void {
     if (progress.state !== 'probe' || progress.probing) return
     if (progress.next <= this.#node.log.start.index) return progress.becomeReset()
@@ -62,7 +59,7 @@ export class Replication {
     this.#node.send(this.#appendOf(progress, [], []))
   }
 
-  /** Entries that `peer` may be sent now: its window is open and there are some. */
+  /** The entries that can be sent to `peer` now; undefined if there are none or its window is full. */
   wants(peer: NodeId): Wanted | undefined {
     const progress = this.#followers.get(peer)
     const { log, config, id, memberships } = this.#node
@@ -81,8 +78,8 @@ export class Replication {
   }
 
   /**
-   * The append that carries entries `first..last` to `peer`, whose bytes are at hand. Undefined when what `wants` said
-   * is over: another session, another state, or already sent.
+   * Builds the append for the entries from `range.first` to `last`. Returns undefined if the range is stale: the
+   * session or the state has changed, or it was already sent.
    */
   append(peer: NodeId, want: Wanted, last: Index, bytes: number): Append | undefined {
     const progress = this.#followers.get(peer)
@@ -92,7 +89,7 @@ export class Replication {
     if (want.first <= log.start.index) return undefined
     assert(
       last >= want.first && last <= want.last,
-      'entries %..% were wanted, not up to %',
+      'requested entries %..%, but read up to %',
       want.first,
       want.last,
       last,
@@ -102,14 +99,14 @@ export class Replication {
     return append
   }
 
-  /** A piece of a reset for `peer`, if it still waits for one. */
+  /** Builds a snapshot chunk for `peer`, unless it no longer needs the snapshot. */
   resetChunk(peer: NodeId, piece: ResetPiece): ResetChunk | undefined {
     const progress = this.#followers.get(peer)
     if (progress === undefined || progress.state !== 'reset' || progress.session !== piece.session) return undefined
     return { ...saidTo(this.#node, progress), type: 'resetChunk', ...piece }
   }
 
-  /** Followers whose commit is behind and whom no append will tell soon. */
+  /** Sends the commit index to followers that have not received it with an append. */
   tellCommit(): void {
     for (const progress of this.#followers.all.values()) {
       const commit = this.#tellable(progress)
@@ -126,7 +123,7 @@ export class Replication {
     return false
   }
 
-  /** What an answer of this session says of the follower's log. */
+  /** Updates the follower's progress from a reply in the current session. */
   answered(progress: Progress, message: Answer): void {
     switch (message.type) {
       case 'appendReply':
@@ -150,14 +147,14 @@ export class Replication {
     progress.acked(match, durable, this.#node.nowMs)
     if (progress.state === 'probe' && match >= progress.next - 1) progress.becomeReplicate()
     const isReached = match >= this.#node.log.start.index
-    // Half a state must not be left behind: who takes one takes no entries.
+    // A repair snapshot must complete, because the follower drops appends while it is receiving one.
     if (progress.state === 'reset' && isReached && !progress.isHelped) progress.becomeProbe(match + 1)
   }
 
   #rejected(progress: Progress, message: AppendReject): void {
     const { log } = this.#node
     if (progress.state === 'reset' || message.prevIndex <= progress.match) return
-    // A probe is answered once: a rejection of another question is old.
+    // Ignore rejections of earlier probes.
     if (progress.state === 'probe' && message.prevIndex !== progress.next - 1) return
     if (message.hintIndex < log.start.index) return progress.becomeReset()
     const shared = log.sharedAtMost(Math.min(message.hintIndex, message.prevIndex - 1), message.hintTerm)
@@ -170,12 +167,12 @@ export class Replication {
     progress.isDiskGood = message.diskBad === undefined
     progress.isDiskFull = message.diskFull === true
     this.#acked(progress, message.match, message.durable)
-    // What it can never apply was dropped here, too: it needs the state that the log begins with.
+    // The follower's corrupt entry is compacted on the leader, so only a snapshot can repair it.
     if ((message.stuckAt ?? Infinity) <= this.#node.log.start.index) {
       progress.isHelped = true
       return progress.becomeReset()
     }
-    // The heartbeat left after those appends and they are not there: lost on the way.
+    // Appends sent before this heartbeat did not arrive, so they were lost.
     if (progress.state === 'replicate' && message.received < message.sent && message.sent > progress.match) {
       this.#reprobe(progress, Math.max(message.received, progress.match) + 1)
     }
@@ -184,7 +181,7 @@ export class Replication {
   #resetReply(progress: Progress, message: ResetReply): void {
     if (message.done) {
       progress.isHelped = false
-      // A reset is durable when it is done.
+      // An installed snapshot is durable.
       this.#acked(progress, message.match, message.match)
     }
     if (message.done && progress.state === 'probe') this.probe(progress)

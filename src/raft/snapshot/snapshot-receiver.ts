@@ -1,4 +1,4 @@
-/** Takes the pieces of a reset in order and feeds them to the store, holding at most one. */
+/** Receives snapshot chunks in order and streams them to the store, buffering at most one. */
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { raftErrors } from '../protocol/errors.ts'
 import type { Append, ResetChunk } from '../protocol/message.ts'
@@ -6,11 +6,11 @@ import type { LogState, ResetMeta } from '../protocol/ports.ts'
 
 export interface SnapshotReceiverDeps {
   readonly apply: (meta: ResetMeta, chunks: AsyncIterable<Uint8Array>) => Promise<LogState>
-  /** Bytes below `position` are taken: tell the sender of `message`. */
+  /** Acknowledges the bytes below `position` to the sender of `message`. */
   readonly taken: (message: ResetChunk, position: number) => void
-  /** `last` is the piece that ended it. */
+  /** Called after installation; `last` is the final chunk. */
   readonly done: (state: LogState, last: ResetChunk) => void
-  /** The old log is untouched; the leader begins again. `isNews`: not for the reason of the last time. */
+  /** Installation failed and the log is unchanged; the leader retries. `isNewError` is false for a repeated error. */
   readonly refused: (error: unknown, isNews: boolean) => void
   readonly fatal: (error: unknown) => void
 }
@@ -18,26 +18,28 @@ export interface SnapshotReceiverDeps {
 export class SnapshotReceiver {
   readonly #deps: SnapshotReceiverDeps
   #current: Reception | undefined
-  /** Why the last one did not end: on a full disk it is the same twice a second, for days. */
+  /** The last failure. On a full disk the same error can recur twice a second for days. */
   #refusedFor = ''
 
   constructor(deps: SnapshotReceiverDeps) {
     this.#deps = deps
   }
 
-  /** From the first piece until the store said how it ended. */
+  /** True from the first chunk until installation succeeds or fails. */
   get isActive(): boolean {
     return this.#current !== undefined
   }
 
-  /** Gives up unless everything is in the store's hands already; then it is committed state, whoever sent it. */
+  /**
+   * Aborts a transfer from another term. A fully received snapshot is still installed, because it is committed state.
+   */
   abortUnless(term: number): void {
     if (this.#current !== undefined && this.#current.message.term !== term) this.#current.abort()
   }
 
   /**
-   * An append of the leader that sends the reset, in a later session: it took this node for restarted, and sends no more
-   * pieces. Without this the reset would wait for them for ever, and every append be dropped meanwhile.
+   * Aborts the transfer when its leader sends an append in a later session. The leader has restarted the session and
+   * sends no more chunks, so waiting for them would block appends.
    */
   overtakenBy({ from, term, session }: Append): void {
     const message = this.#current?.message
@@ -82,12 +84,12 @@ export class SnapshotReceiver {
 
 const refusals: ReadonlySet<string | undefined> = new Set(['RAFT_RESET_ABORTED', 'RAFT_BAD_ENTRIES', 'RAFT_LOG_FULL'])
 
-/** Whether the old log is untouched, so that the leader may begin again. Any other error ends the node. */
+/** Whether the error left the log unchanged, so that the leader can retry. Any other error stops the node. */
 export function isResetRefusal(error: unknown): boolean {
   return refusals.has(errorCode(error))
 }
 
-/** One reset on its way in, as the chunks that the store reads. */
+/** One incoming snapshot, exposed to the store as a stream of chunks. */
 class Reception implements AsyncIterable<Uint8Array> {
   readonly #taken: (message: ResetChunk, position: number) => void
   #message: ResetChunk
@@ -101,7 +103,7 @@ class Reception implements AsyncIterable<Uint8Array> {
     this.#taken = taken
   }
 
-  /** The newest piece. */
+  /** The latest chunk message. */
   get message(): ResetChunk {
     return this.#message
   }
@@ -113,7 +115,7 @@ class Reception implements AsyncIterable<Uint8Array> {
 
   take(message: ResetChunk, payload: readonly Uint8Array[]): void {
     this.#message = message
-    // One piece at a time is held: the next is asked for once the store took this one.
+    // Backpressure: a chunk is acknowledged only after the store has consumed it.
     if (this.#chunks.length > 0) return
     if (message.position === this.#position) {
       for (const chunk of payload) {
@@ -132,7 +134,8 @@ class Reception implements AsyncIterable<Uint8Array> {
 
   async *[Symbol.asyncIterator](): AsyncIterator<Uint8Array> {
     for (;;) {
-      if (this.#aborted) throw raftErrors.create('RAFT_RESET_ABORTED', 'another leader or another reset took over')
+      if (this.#aborted)
+        throw raftErrors.create('RAFT_RESET_ABORTED', 'the snapshot transfer was aborted or superseded')
       const chunk = this.#chunks[0]
       if (chunk !== undefined) {
         yield chunk

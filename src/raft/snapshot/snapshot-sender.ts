@@ -1,4 +1,4 @@
-/** Sends the state that replaces a follower's log: one piece at a time, each acked, repeated when an ack stays away. */
+/** Sends a snapshot to a follower one chunk at a time, and resends chunks that are not acknowledged. */
 import type { ResetReply } from '../protocol/message.ts'
 import type { EntryBytes, ResetMeta, ResetSource } from '../protocol/ports.ts'
 
@@ -8,7 +8,7 @@ export interface SnapshotSenderDeps {
   readonly chunkBytes: number
   readonly repeatMs: number
   readonly open: () => Promise<ResetSource>
-  /** Sends a piece; false when the follower no longer waits for it. */
+  /** Sends a chunk. Returns false if the follower no longer needs the snapshot. */
   readonly send: (meta: ResetMeta, position: number, payload: EntryBytes['bytes']) => boolean
   readonly failed: (error: unknown) => void
 }
@@ -37,12 +37,12 @@ export class SnapshotSender {
   replied(message: ResetReply): void {
     if (message.reset !== this.reset || this.#closed) return
     if (message.done) return this.close()
-    // Also back to 0: the follower lost what it had.
+    // The position returns to 0 if the follower lost the partial snapshot.
     this.#position = message.position
     this.#read()
   }
 
-  /** Repeats what was not answered, and what failed here. */
+  /** Retries after a missing acknowledgement or a failed read. */
   tick(nowMs: number): void {
     if (this.#sentMs === Infinity && !this.#reading) this.#sentMs = nowMs
     if (nowMs - this.#sentMs < this.#deps.repeatMs) return

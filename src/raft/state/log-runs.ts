@@ -1,11 +1,10 @@
 /**
- * What Raft needs of a log: the term of every index, kept as runs of equal terms.
+ * The term of every log index, run-length encoded.
  *
  *   start        runs
  *   (40, 2)      {term 2, 41..90} {term 5, 91..97} {term 6, 98..}
  *
- * Invariants: runs ascend in term, follow each other without a gap from `start.index + 1`, and no term is below
- * `start.term`.
+ * Invariants: runs are contiguous from `start.index + 1`, their terms increase, and none is below `start.term`.
  */
 import { assert } from '../../lib/assert.ts'
 import type { EntryId, Index, Term, TermRun } from '../protocol/types.ts'
@@ -25,7 +24,7 @@ export class LogRuns {
     this.append(runs)
   }
 
-  /** The entry before the first one kept. */
+  /** The last compacted entry. */
   get start(): EntryId {
     return this.#start
   }
@@ -42,7 +41,7 @@ export class LogRuns {
     return { index: this.lastIndex, term: this.lastTerm }
   }
 
-  /** The term of the entry at `index`; undefined before the start and after the end. */
+  /** The term at `index`; undefined outside the log. */
   termAt(index: Index): Term | undefined {
     if (index === this.#start.index) return this.#start.term
     if (index < this.#start.index || index > this.lastIndex) return undefined
@@ -53,37 +52,35 @@ export class LogRuns {
     return this.termAt(id.index) === id.term
   }
 
-  /** Whether a log that ends in `last` is at least as up-to-date as this one up to `end` (Raft §5.4.1). */
+  /** Whether a log ending in `last` is at least as up to date as this log up to `end` (Raft §5.4.1). */
   isUpToDate(last: EntryId, end: Index = this.lastIndex): boolean {
     const term = this.termAt(end) ?? this.lastTerm
     return last.term === term ? last.index >= end : last.term > term
   }
 
-  /** One entry of `term` at the end. Returns its index. */
+  /** Appends one entry and returns its index. */
   appendOne(term: Term): Index {
     const tail = this.#runs.at(-1)
     if (tail !== undefined && tail.term === term) return ++tail.last
-    assert(term >= this.lastTerm, 'terms do not go back: % after %', term, this.lastTerm)
+    assert(term >= this.lastTerm, 'term must not decrease: % after %', term, this.lastTerm)
     const index = this.lastIndex + 1
     this.#runs.push({ term, first: index, last: index })
     return index
   }
 
-  /** Consecutive runs at the end. */
   append(runs: readonly TermRun[]): void {
     for (const run of runs) {
       assert(run.first === this.lastIndex + 1, 'run starts at %, log ends at %', run.first, this.lastIndex)
       assert(run.first <= run.last, 'run %..% is empty', run.first, run.last)
-      assert(run.term >= this.lastTerm, 'terms do not go back: % after %', run.term, this.lastTerm)
+      assert(run.term >= this.lastTerm, 'term must not decrease: % after %', run.term, this.lastTerm)
       const tail = this.#runs.at(-1)
       if (tail !== undefined && tail.term === run.term) tail.last = run.last
       else this.#runs.push({ term: run.term, first: run.first, last: run.last })
     }
   }
 
-  /** Drops every entry after `index`. */
   truncateAfter(index: Index): void {
-    assert(index >= this.#start.index, 'truncation to % is before the start %', index, this.#start.index)
+    assert(index >= this.#start.index, 'cannot truncate to %, before the log start %', index, this.#start.index)
     for (;;) {
       const tail = this.#runs.at(-1)
       if (tail === undefined || tail.last <= index) return
@@ -92,10 +89,10 @@ export class LogRuns {
     }
   }
 
-  /** Forgets entries up to and including `start`, which must be here. */
+  /** Compacts the log up to and including `start`, which must be in the log. */
   moveStart(start: EntryId): void {
     if (start.index <= this.#start.index) return
-    assert(this.has(start), 'the log start moves to an entry that is here: %', start.index)
+    assert(this.has(start), 'the new log start % must be in the log', start.index)
     const kept: Run[] = []
     for (const run of this.#runs) {
       if (run.last <= start.index) continue
@@ -105,7 +102,7 @@ export class LogRuns {
     this.#start = start
   }
 
-  /** The runs of `first..last`, which must be here. */
+  /** The runs covering `first..last`, which must be in the log. */
   slice(first: Index, last: Index): TermRun[] {
     assert(first > this.#start.index && last <= this.lastIndex, '%..% is not in the log', first, last)
     const slice: TermRun[] = []
@@ -118,12 +115,12 @@ export class LogRuns {
     return slice
   }
 
-  /** The last index that an append from `first` may reach if it is to hold at most `maxRuns` runs. */
+  /** The last index of a range that starts at `first` and spans at most `maxRuns` runs. */
   reach(first: Index, maxRuns: number): Index {
     return this.#runs[this.#find(first) + maxRuns - 1]?.last ?? this.lastIndex
   }
 
-  /** The first index of `runs` that is not here with the same term; `last + 1` when all are. */
+  /** The first index in `runs` that is missing or has another term in this log; `last + 1` if all match. */
   divergence(runs: readonly TermRun[]): Index {
     let next = this.lastIndex + 1
     for (const run of runs) {
@@ -138,8 +135,8 @@ export class LogRuns {
   }
 
   /**
-   * The highest entry here that a log holding (index, term) may share: not above `index`, of no higher term (Raft §5.3:
-   * one exchange a term, not one an entry). Undefined when every such entry lies before the start.
+   * The highest entry whose index and term are at most `index` and `term` (etcd findConflictByTerm). This needs one
+   * round trip per term instead of one per entry (Raft §5.3). Undefined if all such entries are compacted.
    */
   sharedAtMost(index: Index, term: Term): EntryId | undefined {
     if (index < this.#start.index) return undefined
@@ -152,12 +149,11 @@ export class LogRuns {
     return this.#start.term <= term ? this.#start : undefined
   }
 
-  /** All runs, for whoever prints or compares. */
   toRuns(): readonly TermRun[] {
     return this.#runs.map((run) => ({ ...run }))
   }
 
-  /** Place of the run that holds `index`: from the end, where almost every question is asked. -1 before the first. */
+  /** The position of the run containing `index`, or -1. Searches backward, because most lookups are near the tail. */
   #find(index: Index): number {
     let at = this.#runs.length - 1
     while (at >= 0 && (this.#runs[at]?.first ?? 0) > index) at--

@@ -1,9 +1,9 @@
 /**
- * What a node is whatever its role: its log as term runs, hard state, commit, and two outboxes.
+ * State shared by all roles: the log's term runs, the hard state, the commit index and two outgoing queues.
  *
- * `messages` leave once the hard state they were spoken under is saved; `afterStable` leave once, in addition, everything
- * appended before them is stable. What a message claims is therefore on disk when it leaves, by its place and not by
- * anybody's care; own votes and own acks take the same way.
+ * `messages` are sent once the hard state is saved, `afterStable` once all earlier appends are stable as well. The
+ * choice of queue thus guarantees that whatever a message claims is on disk when it is sent. The node's own votes and
+ * acknowledgements use the same queues.
  */
 import { assert } from '../../lib/assert.ts'
 import type { Random } from '../../lib/prng.ts'
@@ -22,17 +22,17 @@ import type { LogState } from '../protocol/ports.ts'
 import type { EntryId, Fitness, HardState, Index, Membership, NodeId, Term } from '../protocol/types.ts'
 
 /**
- * Where the core's decisions about the log take effect, at once and in order. A call and not a list to be drained later:
- * only the store can say whether frames are what their message claims, and the core must know before it answers.
+ * Executes the core's log operations synchronously and in order. They cannot be deferred to `Ready`: only the store can
+ * validate frames, and the core needs the result before it replies.
  */
 export interface LogSink {
   appendEmpty(id: EntryId): void
   appendMembership(id: EntryId, membership: Membership): void
-  /** The frames that came with `message`, all of them. False: refused (damaged, or no room), and nothing was appended. */
+  /** Appends all frames of `message`. Returns false and appends nothing if they are invalid or the disk is full. */
   appendFrames(message: Append): boolean
-  /** False: not possible yet, and nothing was cut. */
+  /** Returns false and removes nothing if truncation is not possible yet. */
   truncateAfter(index: Index): boolean
-  /** What stable means from here on: on the medium, or written. */
+  /** Selects whether entries are stable once fsynced or once written. */
   setDurable(durable: boolean): void
   resetChunk(message: ResetChunk): void
   resetReply(message: ResetReply): void
@@ -60,17 +60,17 @@ export class NodeState {
   readonly sink: LogSink
   log: LogRuns
   memberships: Memberships
-  /** Tells this process from an earlier one of the same node, where a message could outlive its receiver. */
+  /** A random number that identifies this process, so that it can ignore messages meant for an earlier one. */
   readonly start: number
   nowMs: number
-  /** Voters whose votes in doubt are enough, by the word of an operator, until somebody leads (`raftmq recover`). */
+  /** Voters whose untrusted votes count until there is a leader. Set by `raftmq recover`. */
   acceptsDoubt: ReadonlySet<NodeId> | undefined
   fitness: Fitness = { diskFull: false, damagedFrom: undefined, stuckAt: undefined, diskSlow: false, isLate: false }
-  /** The log is being replaced by a reset: it is nobody's to lead with, and takes no entries. */
+  /** A snapshot is being installed; the node neither campaigns nor accepts appends. */
   replacing = false
   /**
-   * Entries up to here are those of this term's leader: it said so. That holds for the term, also for who asked for another
-   * leader in between and got none: it is not told again, and the commit would stand still until something new is written.
+   * The log is known to match the current term's leader up to this index. It is kept for the whole term, even across a
+   * failed PreVote: the leader does not probe again, so clearing it would stall the commit index until the next write.
    */
   verified: Index = 0
 
@@ -78,8 +78,8 @@ export class NodeState {
   #hardChanged = false
   #commit: Index
   /**
-   * What the log of the only voter says of members, nobody else decides: it counts from the start on. Until its first entry is
-   * committed anew, others that come back could cut it off.
+   * If this node starts as the only voter, the index of that membership, which is treated as committed. Otherwise
+   * removed nodes that return before the first new commit could truncate it.
    */
   readonly #ownWord: Index
   #stable: Index
@@ -98,12 +98,13 @@ export class NodeState {
     this.nowMs = init.nowMs
     this.start = init.random.integer(1, 2 ** 31 - 1)
     const { hardState, log } = init
-    // Entries may reach the disk before the term they came in. No vote was given in that term: a vote is saved first.
+    // Entries can reach the disk before their term does. No vote was cast in that term, as votes are saved before
+    // sending.
     this.#hard = log.lastTerm > hardState.term ? { ...hardState, term: log.lastTerm, vote: null } : hardState
     this.#commit = log.start.index
     this.#ownWord = isOnlyVoter(this.membership, this.id) ? this.memberships.currentIndex : 0
     this.#stable = log.lastIndex
-    // What was found at the start was written and synced again before it was shown.
+    // Recovery rewrites and fsyncs the log tail before exposing it.
     this.#durable = log.lastIndex
   }
 
@@ -119,17 +120,17 @@ export class NodeState {
     return this.#hard.filled
   }
 
-  /** False while this log may lack what this node acknowledged. */
+  /** False while the log may lack entries that this node acknowledged. */
   get trusted(): boolean {
     return this.#hard.trusted
   }
 
-  /** What a vote says of it. */
+  /** The vote reply field that marks an untrusted log. */
   get doubt(): { readonly doubt?: number } {
     return this.trusted && this.fitness.damagedFrom === undefined ? noDoubt : { doubt: this.start }
   }
 
-  /** What an answer to a heartbeat says of its disk, and of being late. */
+  /** The heartbeat reply fields that report this node's health. */
   get ailments(): Pick<HeartbeatReply, 'diskBad' | 'diskFull' | 'stuckAt'> {
     const { diskFull, diskSlow, isLate, stuckAt } = this.fitness
     if (!diskSlow && !isLate && this.isFit) return sound
@@ -148,27 +149,26 @@ export class NodeState {
     return this.#commit
   }
 
-  /** Everything up to here is stable on this node. Goes back when entries are cut off. */
+  /** The highest stable index. Decreases on truncation. */
   get stable(): Index {
     return this.#stable
   }
 
-  /** Everything up to here is on the medium of this node: not above what is stable, and equal to it in sync flush. */
+  /** The highest fsynced index. At most `stable`, and equal to it under sync flush. */
   get durable(): Index {
     return this.#durable
   }
 
-  /** What answers carry: 0, or the number of this start while it is being filled or in doubt. */
+  /** This node's incarnation while it is in initial sync or untrusted; otherwise 0. */
   get filling(): number {
     return this.filled && this.trusted ? 0 : this.start
   }
 
-  /** Nothing was ever voted, appended or heard of here. */
+  /** Whether the node has no log, term or vote. */
   get isVirgin(): boolean {
     return this.log.lastIndex === 0 && this.term === 0 && this.vote === null
   }
 
-  /** Whether this node may try to lead. */
   get mayCampaign(): boolean {
     return this.filled && this.isSound && !this.replacing && this.#isNeeded
   }
@@ -177,26 +177,26 @@ export class NodeState {
     return !this.fitness.diskFull && this.isSound
   }
 
-  /** Whether it could bring others up to its log, be it once its disk takes writes. */
+  /** Whether this node could replicate its log to others, ignoring a full disk. */
   get canGive(): boolean {
     return this.filled && this.isSound
   }
 
-  /** No damaged entry keeps it from leading. */
+  /** Whether the log has no unrepairable corrupt entries. */
   get isSound(): boolean {
     const { damagedFrom, stuckAt } = this.fitness
     return damagedFrom === undefined && stuckAt === undefined
   }
 
-  /** Whether a log that ends in `last` has all that this one can still give (Raft §5.4.1). */
+  /** Whether a log ending in `last` is at least as up to date as the intact part of this log (Raft §5.4.1). */
   isUpToDate(last: EntryId): boolean {
     const { damagedFrom } = this.fitness
     return this.log.isUpToDate(last, damagedFrom === undefined ? this.log.lastIndex : damagedFrom - 1)
   }
 
   /**
-   * A voter; or one until the last membership, while that is not known to be committed: it may be the only one whose log
-   * the voters it left behind accept (thesis §4.2.2).
+   * True for a voter, and for a former voter whose removal is not known to be committed: it may have the only log that
+   * the remaining voters accept (thesis §4.2.2).
    */
   get #isNeeded(): boolean {
     if (isVoter(this.membership, this.id)) return true
@@ -204,20 +204,20 @@ export class NodeState {
     return currentIndex > this.#commit && previous !== undefined && isVoter(previous, this.id)
   }
 
-  /** Whether the last membership known to be committed says that `id` is out for good. */
+  /** Whether the last committed membership lists `id` as removed. */
   isOut(id: NodeId): boolean {
     return isRemoved(this.memberships.at(Math.max(this.#commit, this.#ownWord)).membership, id)
   }
 
-  /** A new term, and with it a vote not given yet. */
+  /** Moves to a higher term and clears the vote. */
   enterTerm(term: Term): void {
-    assert(term > this.term, 'term % is above %', term, this.term)
+    assert(term > this.term, 'new term % must be above %', term, this.term)
     this.verified = 0
     this.#setHard({ ...this.#hard, term, vote: null })
   }
 
   voteFor(candidate: NodeId): void {
-    assert(this.vote === null || this.vote === candidate, 'one vote in term %', this.term)
+    assert(this.vote === null || this.vote === candidate, 'already voted in term %', this.term)
     if (this.vote !== candidate) this.#setHard({ ...this.#hard, vote: candidate })
   }
 
@@ -229,42 +229,45 @@ export class NodeState {
 
   commitTo(index: Index): void {
     if (index <= this.#commit) return
-    assert(index <= this.log.lastIndex, 'commit % is in the log, which ends at %', index, this.log.lastIndex)
+    assert(index <= this.log.lastIndex, 'commit index % is beyond the last index %', index, this.log.lastIndex)
     this.#commit = index
     this.#joinCluster()
   }
 
-  /** The storage says that everything up to `index` is stable. */
   stableTo(index: Index): void {
-    assert(index <= this.log.lastIndex, 'stable % is in the log, which ends at %', index, this.log.lastIndex)
+    assert(index <= this.log.lastIndex, 'stable index % is beyond the last index %', index, this.log.lastIndex)
     this.#stable = Math.max(this.#stable, index)
     this.#joinCluster()
   }
 
-  /** For good, so only once the entry that names the cluster is on this disk: a crash may bring back one it replaced. */
+  /**
+   * Adopts the cluster id permanently. Its entry must be stable first, or a crash could restore an entry that it
+   * replaced.
+   */
   #joinCluster(): void {
     if (this.clusterId !== null) return
     const named = this.memberships.at(Math.min(this.#commit, this.#stable)).membership.clusterId
     if (named !== undefined) this.#setHard({ ...this.#hard, clusterId: named })
   }
 
-  /** The storage says that everything up to `index` is on the medium. */
   durableTo(index: Index): void {
     this.#durable = Math.max(this.#durable, Math.min(index, this.#stable))
   }
 
-  /** The leader's word on what stable means, this node's own word while it leads. */
+  /** Applies the leader's flush requirement to the local log. */
   askDurable(durable: boolean): void {
     if (durable === this.#isDurableAsked) return
     this.#isDurableAsked = durable
     this.sink.setDurable(durable)
   }
 
-  /** Cuts off every entry after `index`, if the disk can. What is stable goes back with it (rabbitmq/ra 637). */
+  /**
+   * Truncates the entries after `index` if the store can, and lowers the stable index to match (rabbitmq/ra issue 637).
+   */
   truncateAfter(index: Index): boolean {
-    // First: the sink refuses by an error of its own what a leader that logs in doubt elected has gone on without.
+    // Call the sink before asserting: it raises a specific error if an unclean election dropped committed entries.
     if (!this.sink.truncateAfter(index)) return false
-    assert(index >= this.#commit, 'what is committed stays: truncation to %, commit %', index, this.#commit)
+    assert(index >= this.#commit, 'cannot truncate to %, below commit index %', index, this.#commit)
     this.log.truncateAfter(index)
     this.memberships.truncateAfter(index)
     if ((this.fitness.damagedFrom ?? 0) > index) this.fitness = { ...this.fitness, damagedFrom: undefined }
@@ -274,13 +277,13 @@ export class NodeState {
     return true
   }
 
-  /** Whether a state that begins at `start` spares this node entries that it can never apply. */
+  /** Whether a snapshot at `start` covers the corrupt entry that this node cannot apply. */
   isHelpedBy(start: EntryId): boolean {
     const { stuckAt } = this.fitness
     return stuckAt !== undefined && stuckAt <= start.index && start.index > this.log.start.index
   }
 
-  /** What was before `state.start` was replaced by a committed state, and so was what followed, unless it is kept. */
+  /** Replaces the log with `state` after a snapshot was installed. */
   replaceLog(state: LogState): void {
     this.log = new LogRuns(state.start, state.runs)
     this.memberships = new Memberships(this.membership, state.memberships, state.start.index)

@@ -39,7 +39,7 @@ test('a state that a leader cannot open for a follower, as on a disk that stays 
   }
   expect(opened).toBeGreaterThan(50)
   // Of each of the two.
-  expect(warnings).toEqual(['a reset could not be read', 'a reset could not be read'])
+  expect(warnings).toEqual(['failed to read a snapshot for a follower', 'failed to read a snapshot for a follower'])
 })
 
 test('entries that a leader cannot read for a follower are tried again and again, and warned of once', async () => {
