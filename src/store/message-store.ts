@@ -1,10 +1,9 @@
 /**
- * What the broker sees of everything that is derived from the log: queues, pulls, times, keys. Fed with committed entries
- * in order (`apply`), it writes itself down in checkpoints and answers from memory and disk.
+ * The broker's view of the state derived from the log: consume queues, pulls, and lookups by time and key. It applies
+ * committed entries in order and persists itself in checkpoints.
  *
- * After a start it stands at `appliedIndex`, the entry of its last checkpoint: entries from the next one on are applied
- * again, earlier ones are passed over. What changes queues besides records (a deleted topic, the log's start) names the
- * index of its entry too, so that applying a log again gives the same queues.
+ * After a start, `appliedIndex` is that of the last checkpoint. Later entries are replayed and earlier ones skipped.
+ * Operations such as topic deletion carry their entry's index, so that replay is deterministic.
  */
 import { assert } from '../lib/assert.ts'
 import { type Clock, nextTurn, type Timer } from '../lib/clock.ts'
@@ -42,30 +41,30 @@ import { messagesIn, raiseStarts } from './checkpoint/consume-queue-start.ts'
 import type { TimerIndex } from './indexes/timer-index.ts'
 import type { TimeBoundary } from './indexes/time-index.ts'
 
-/** Of files with a state for a follower; a number follows. */
+/** File name prefix of outgoing snapshots, followed by a number. */
 const RESET = 'reset-'
 
 export interface MessageStoreDeps {
   readonly fileSystem: FileSystem
-  /** A folder of its own. */
+  /** A directory used only by this store. */
   readonly folder: string
   readonly log: LogSource
   readonly clock: Clock
   readonly logger: Log
   readonly options?: Partial<DerivedOptions>
-  /** See `CheckpointWriterDeps`: the tables' snapshot is cut with every checkpoint. */
+  /** See `CheckpointWriterDeps`. Captures the tables with every checkpoint. */
   readonly alongside?: () => () => Promise<void>
-  /** See `CheckpointWriterDeps`: messages that wait for a time of their own. */
+  /** See `CheckpointWriterDeps`. */
   readonly timers?: TimerIndex
-  /** Damaged places that nobody has any more, and that the entries applied pass over (`unrecoverable-entries.ts`). */
+  /** Corrupt ranges that no replica can repair and that are skipped when applying (`unrecoverable-entries.ts`). */
   readonly givenUp?: readonly BadRange[]
-  /** The disk can no longer be believed: the node must end. */
+  /** Called after a disk failure; the node must stop. */
   readonly fatal: (error: Error) => void
 }
 
 export interface QueueBounds {
   readonly min: number
-  /** One above the highest queueOffset. */
+  /** Exclusive. */
   readonly max: number
 }
 
@@ -93,29 +92,29 @@ export class MessageStore {
     this.#appliedAtMs = deps.clock.monotonicMs()
     this.#reader = readerOf(writer, deps.log)
     this.#dispatcher = dispatcherOf(writer, deps)
-    // A checkpoint takes its time: one period after it began, the last is younger than that, and only every second look would do.
+    // Poll well within the period. Checkpoints take time, so polling once per period would skip every second one.
     this.#timer = deps.clock.every(writer.options.checkpointPeriodMs / 10, () => this.#writer.checkpointIfDue(true))
   }
 
   static async open(deps: MessageStoreDeps): Promise<MessageStore> {
     const writer = await CheckpointWriter.open(deps)
-    // What a process was sending when it died. A full disk may not even let go of a name: then the next start does.
+    // Delete outgoing snapshots left by a crash. If that fails on a full disk, the next start retries.
     const left = (await deps.fileSystem.readdir(deps.folder)).filter((name) => name.startsWith(RESET))
     for (const name of left) await deps.fileSystem.unlink(`${deps.folder}/${name}`).catch(() => undefined)
     return new MessageStore(deps, writer)
   }
 
-  /** Index of the last entry that is derived. The state machine applies from the next one on. */
+  /** Index of the last applied entry. */
   get appliedIndex(): number {
     return this.#writer.position.index
   }
 
-  /** Where the records of that entry end. */
+  /** End offset of that entry in the CommitLog. */
   get endOffset(): number {
     return this.#writer.position.endOffset
   }
 
-  /** Where retention lets the log start. */
+  /** The log start offset set by retention. */
   get logStart(): number {
     return this.#writer.position.logStart
   }
@@ -125,17 +124,19 @@ export class MessageStore {
     return this.#writer.position.clockHistory.steps
   }
 
-  /** Room on the disk that queues have had and gave back. */
+  /** Bytes of released pages, which can be reused without growing the files. */
   get reusableBytes(): number {
     return this.#writer.pages.reusableBytes
   }
 
-  /** While more is in memory than should be: resolves once it is written, however long the disk has no room for it. */
+  /**
+   * Backpressure: if too much state is unwritten, returns a promise for a checkpoint, retried while the disk is full.
+   */
   ease(): Promise<void> | undefined {
     return this.#writer.isSaturated ? untilThereIsRoom(this.#clock, () => this.checkpoint()) : undefined
   }
 
-  /** Applies one committed entry. An entry that is derived already is passed over. */
+  /** Applies one committed entry, unless it was already applied. */
   apply(frame: Buffer): void {
     const index = frameIndex(frame, 0)
     if (index <= this.appliedIndex) return
@@ -151,7 +152,7 @@ export class MessageStore {
     this.#appliedAtMs = undefined
   }
 
-  /** Queues that got messages since the last call: their waiting pulls can be answered. Ends a batch of entries. */
+  /** Ends a batch of entries. Returns the queues that received messages since the last call, to resume held pulls. */
   takeTouched(): readonly Touched[] {
     const touched = this.#touched
     this.#touched = []
@@ -171,14 +172,14 @@ export class MessageStore {
     return this.#writer.queues.queue(topic, queueId)?.next ?? 0
   }
 
-  /** Ids of the queues that have, or had, messages of the topic. */
+  /** The ids of the topic's queues that have ever had messages. */
   queueIds(topic: string): number[] {
     return [...(this.#writer.queues.topic(topic)?.queues.keys() ?? [])]
   }
 
-  /** Synchronous while everything asked for is in memory. */
+  /** Synchronous if all requested data is in memory. */
   pull(request: PullRequest): PullResult | Promise<PullResult> {
-    // What a consumer asks for may be there again in a moment: it must wait, not start over.
+    // A snapshot is being installed. Make the consumer wait instead of resetting its offset.
     if (this.#isSuspended) return emptyResult('overflowOne', request.queueOffset, 0, request.queueOffset)
     const topic = this.#writer.queues.topic(request.topic)
     const queue = topic?.queues.get(request.queueId)
@@ -192,22 +193,19 @@ export class MessageStore {
     return new QueuePull({ queue, topic: topic.bytes, log: this.#log, units: this.#reader, request }).run()
   }
 
-  /** What queues say of the messages whose records lie in `range` of the log, in its order. */
+  /** The queue entries of the messages stored in `range`, in log order. */
   messagesIn(range: Pick<BadRange, 'offset' | 'end'>): Promise<readonly LostMessage[]> {
     return messagesIn({ writer: this.#writer, reader: this.#reader, turn: () => nextTurn(this.#clock) }, range)
   }
 
-  /**
-   * The record that begins at `offset`; undefined when none does, it left the log, or it is not committed. Rejects with `STORE_ROT`, and
-   * with `STORE_LOST`.
-   */
+  /** The committed record that starts at `offset`, or undefined. Rejects with `STORE_CORRUPT` or `STORE_LOST`. */
   async recordAt(offset: number): Promise<Buffer | undefined> {
     if (offset < this.logStart || offset >= this.endOffset) return undefined
     const frame = unlessLost(this.#log.frameInMemory(offset) ?? (await this.#log.frameAt(offset)), offset)
     return frame === undefined ? undefined : recordInFrame(frame, offset)
   }
 
-  /** Records with a key (or unique id), in the order of the log: of all that match, the newest `maxCount`. */
+  /** The newest `maxCount` records with a key or unique id, in log order. */
   byKey(query: KeyQuery): Promise<KeyResult> {
     return findByKey(query, this.#writer.keys, this.#timeline(query.beginMs), (offset) => this.recordAt(offset))
   }
@@ -225,21 +223,21 @@ export class MessageStore {
     return this.#times.queueOffset(queue, { timestampMs, boundary, timeline: this.#timeline(timestampMs) }, from)
   }
 
-  /** Store time of a message; undefined when the queue has none there. */
+  /** The store time of a message; undefined if it does not exist. */
   async timeOfQueueOffset(topic: string, queueId: number, queueOffset: number): Promise<number | undefined> {
     const queue = this.#writer.queues.queue(topic, queueId)
     return queue === undefined ? undefined : this.#times.of(queue, queueOffset)
   }
 
-  /** What the queue says of its messages in `range`. */
+  /** The queue's units in `range`. */
   units(topic: string, queueId: number, range: UnitRange): Promise<UnitPlace[]> {
     const queue = this.#writer.queues.queue(topic, queueId)
     return queue === undefined ? Promise.resolve([]) : this.#reader.unitsOf(queue, range)
   }
 
   /**
-   * Whether a queue was never written, or still has its first message and that is recent: a group that never committed begins with it (RocketMQ
-   * checkInMemByConsumeOffset, which asks this machine's page cache instead).
+   * Whether a queue is empty or still has its first message and that is recent. A consumer group without a committed
+   * offset then starts at the beginning (RocketMQ checkInMemByConsumeOffset, which checks the page cache instead).
    */
   async isYoung(topic: string, queueId: number): Promise<boolean> {
     const queue = this.#writer.queues.queue(topic, queueId)
@@ -247,25 +245,25 @@ export class MessageStore {
     if (queue.min !== 0) return false
     const { youngBytes, youngMs } = this.#writer.options
     if (this.endOffset - queue.minUnitOffset <= youngBytes) return true
-    // One from a time to come is no younger: the clock of who stored it was ahead.
+    // A timestamp far in the future comes from a wrong clock and does not make the queue young.
     return Math.abs(this.#clock.nowMs() - ((await this.#times.of(queue, 0)) ?? -Infinity)) <= youngMs
   }
 
-  /** Store time of the oldest message of a queue; undefined when it has none. */
+  /** The store time of a queue's oldest message; undefined if it is empty. */
   earliestTime(topic: string, queueId: number): Promise<number | undefined> {
     return this.timeOfQueueOffset(topic, queueId, this.queueBounds(topic, queueId)?.min ?? 0)
   }
 
-  /** Entry `index`, the next one, deleted the topic: its queues end, and begin at 0 if it is made again. */
+  /** Deletes a topic's queues as part of entry `index`. A recreated topic starts again at queueOffset 0. */
   deleteTopic(topic: string, index: number): void {
-    // Before the log's start it ended none of those that are known: they begin as they were there.
+    // A deletion before the log start does not affect the queues, whose bounds were recorded at that start.
     if (index <= this.appliedIndex || this.endOffset < this.logStart) return
     for (const queue of this.#writer.queues.removeTopic(topic)) this.#writer.removed(queue)
   }
 
   /**
-   * The group decided that the log starts at `offset`: raises every queue's minimum to its first message from there on, and
-   * resolves when that is durable, and all that goes alongside. Only then may the log let go of what lies before.
+   * Moves the log start to `offset` and raises each queue's minimum accordingly. Resolves when that and the tables are
+   * durable; only then may the log delete earlier segments.
    */
   moveLogStart(offset: number): Promise<void> {
     const run = this.#movingStart.then(() => this.#moveLogStart(offset))
@@ -273,7 +271,7 @@ export class MessageStore {
     return run
   }
 
-  /** Everything applied so far is on disk when it resolves. */
+  /** Resolves when everything applied so far is durable. */
   checkpoint(): Promise<void> {
     return this.#writer.checkpoint()
   }
@@ -282,29 +280,29 @@ export class MessageStore {
     return storeStatsOf(this.#writer, this.#reader)
   }
 
-  /** Writes a last checkpoint, so that the next start has nothing to apply again; closes all files. */
+  /** Writes a final checkpoint, so that the next start needs no replay, and closes all files. */
   async close(): Promise<void> {
     this.#timer.cancel()
     await this.#movingStart
     await this.#writer.close(true)
   }
 
-  /** Closes all files as they are: for a node that ends because its disk failed. */
+  /** Closes all files without a checkpoint, after a disk failure. */
   async abandon(): Promise<void> {
     this.#timer.cancel()
     await this.#writer.abandon()
   }
 
   /**
-   * What a follower behind the log's start needs, as a file that goes when it is closed. `now` is asked for the log's own start
-   * in the turn in which queues are read. `withTables` then hands in the tables' snapshot, which is never behind that start: a
-   * log lets go of its front only once they are written down.
+   * Writes a snapshot for a follower to a temporary file, which is deleted on close. `logStartPosition` is called in
+   * the same turn in which the queues are read. `withTables` supplies the persisted tables, which are never behind that
+   * position, because segments are deleted only after the tables are written.
    */
   async openReset(
     now: () => LogPosition,
     withTables: (use: (tables: TablesSnapshot) => Promise<ResetFile>) => Promise<ResetFile>,
   ): Promise<ResetFile> {
-    // While the start moves, queues stand at two starts.
+    // Wait until the log start stops moving; the queue minimums are inconsistent meanwhile.
     for (let moving = this.#movingStart; ; moving = this.#movingStart) {
       await moving
       if (moving === this.#movingStart) break
@@ -315,7 +313,9 @@ export class MessageStore {
     return withTables((tables) => ResetFile.make(this.#deps.fileSystem, path, { start, queues, tables }))
   }
 
-  /** Lets go of everything: the log is being replaced. Until `reopen` there are no queues, and pulls find nothing new. */
+  /**
+   * Releases all state before a snapshot is installed. Until `reopen`, there are no queues and pulls find no messages.
+   */
   async suspend(): Promise<void> {
     this.#isSuspended = true
     await this.#movingStart
@@ -324,7 +324,7 @@ export class MessageStore {
     await this.#writer.close(false)
   }
 
-  /** Takes up what is on disk now (`installReset`), over the log as it is now. */
+  /** Reloads the state from disk after `installSnapshot`. */
   async reopen(): Promise<void> {
     this.#writer = await CheckpointWriter.open(this.#deps)
     this.#reader = readerOf(this.#writer, this.#log)
@@ -334,9 +334,9 @@ export class MessageStore {
   }
 
   async #moveLogStart(offset: number): Promise<void> {
-    assert(offset <= this.endOffset, 'the log starts at what is derived')
+    assert(offset <= this.endOffset, 'the log start must not exceed the applied offset')
     if (offset > this.logStart) await this.#raiseStarts(offset)
-    // Also where this came so far before, and then found no room, or the process ended.
+    // Save unconditionally: an earlier attempt may have hit a full disk or crashed after raising the minimums.
     await saveQueueStarts(this.#deps.fileSystem, this.#deps.folder, this.logStart, this.#writer.starts())
     await this.#writer.checkpoint()
   }

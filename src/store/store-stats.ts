@@ -1,7 +1,7 @@
 import type { ConsumeQueueReader } from './consumequeue/consume-queue-reader.ts'
 import type { CheckpointWriter } from './checkpoint/checkpoint-writer.ts'
 
-/** What is derived from the log, in numbers. */
+/** Size statistics of the consume queues and indexes. */
 export interface StoreStats {
   readonly queues: number
   readonly pageBytes: number

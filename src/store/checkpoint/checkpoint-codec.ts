@@ -1,23 +1,23 @@
 /**
- * One record of the checkpoint file. A *whole* one says everything, a *change* says what is different since the record
- * before it. Payload, big-endian:
+ * Encoding of a checkpoint record. A full record holds the complete state, a delta the changes since the previous
+ * record. Payload, big-endian:
  *
- *     1   kind: 3 whole, 4 change; 1 and 2 are the same without the clock history, and are still read
- *     8   index of the last entry that is derived        8  where its records end in the CommitLog
- *     8   where the log starts (retention)                4  the next queue number
- *     8   timestamp of that entry    4  clock steps, then for each: 8 offset, 8 + 8 timestamp before and after
- *     4   queues removed, then their numbers (4 each)
- *     4   queues, then for each:
+ *     1   kind: 3 full, 4 delta; 1 and 2 are older variants without clock history and are still read
+ *     8   index of the last applied entry       8  its end offset in the CommitLog
+ *     8   log start offset (retention)          4  next queue number
+ *     8   timestamp of that entry    4  clock step count, then per step: 8 offset, 8 + 8 timestamps before and after
+ *     4   removed queue count, then their numbers (4 each)
+ *     4   queue count, then per queue:
  *           4  number   1  new: 1 (then 2 + n topic, 4 queueId) or 0
  *           8  min      8  next      8  CommitLog offset of the unit at min
  *           4  index of its first page
- *           4  index of the first page named here   4  pages named, then their numbers (4 each)
- *           8  end of the units that pages hold     4  units named
- *              then, if any: 8 store timestamp of the first in their page, 16 each (`consume-queue-unit.ts`)
- *     rest  the key index's own part (`key-index-state.ts`)
+ *           4  index of the first listed page      4  listed page count, then their numbers (4 each)
+ *           8  end of the units stored in pages    4  inline unit count
+ *              then, if any: 8 store timestamp of their page's first unit, 16 per unit (`consume-queue-unit.ts`)
+ *     rest  key index section (`key-index-state.ts`)
  *
- * A change names only pages that were added; pages given back are those below "index of its first page". The units named end
- * at `next`; a change names those that are new, behind what is known and no page holds.
+ * A delta lists only added pages; pages below the index of the first page were released. Inline units end at `next`,
+ * and a delta holds only those that are in neither a page nor an earlier record.
  */
 import { present } from '../../lib/assert.ts'
 import { type ClockHistory, type ClockStep, UNKNOWN_CLOCK_HISTORY } from '../indexes/clock-steps.ts'
@@ -27,11 +27,11 @@ import { ByteReader, ByteWriter } from '../indexes/checkpoint-bytes.ts'
 import { PAGE_BYTES } from '../pages/page-layout.ts'
 
 export interface CheckpointMeta {
-  /** Raft index of the last entry whose records are in the queues and indexes. */
+  /** Raft index of the last entry applied to the queues and indexes. */
   readonly index: number
-  /** Where the records of that entry end. */
+  /** End offset of that entry in the CommitLog. */
   readonly endOffset: number
-  /** Retention's start of the log: queues begin at or after it. */
+  /** The log start offset set by retention. Queues begin at or after it. */
   readonly logStart: number
   readonly nextQueueNumber: number
   readonly clockHistory: ClockHistory
@@ -39,7 +39,7 @@ export interface CheckpointMeta {
 
 export interface CheckpointImage extends CheckpointMeta {
   readonly queues: ReadonlyMap<number, ConsumeQueueState>
-  /** The key index's part of the last whole record and of the changes after it. */
+  /** The key index sections of the last full record and of the deltas after it. */
   readonly keyParts: readonly Buffer[]
 }
 
@@ -49,15 +49,14 @@ export interface CheckpointDraft {
   readonly removed: readonly number[]
   readonly queues: Iterable<ConsumeQueue>
   readonly keyPart: Buffer
-  /** How many `queues` are, and what their units that no page holds take, at most: the record is made as large at once. */
+  /** Upper bounds on the number of queues and the size of their inline units, used to preallocate the record. */
   readonly queueCount: number
   readonly unitBytes: number
 }
 
-/** What a queue's row takes without its units, about. */
+/** Approximate size of a queue's row without inline units. */
 const ROW_BYTES = 96
 
-/** Encodes what is true at this moment. */
 export function encodeCheckpoint(draft: CheckpointDraft): Buffer {
   const { isWhole, meta } = draft
   const tailBytes = Math.min(draft.unitBytes, draft.queueCount * PAGE_BYTES)
@@ -120,11 +119,11 @@ function writeQueue(writer: ByteWriter, queue: ConsumeQueue, isWhole: boolean): 
   writeTail(writer, queue, isNew ? queue.pagedTo : Math.max(queue.pagedTo, queue.savedNext))
 }
 
-/** The units from `from` on, all in the newest chunk. */
+/** Writes the units starting at `from`, which are all in the newest chunk. */
 function writeTail(writer: ByteWriter, { lastChunk, next }: ConsumeQueue, from: number): void {
   writer.u32(next - from)
   if (from === next) return
-  const { first, firstTimestampMs, bytes } = present(lastChunk, 'what no page holds is in memory')
+  const { first, firstTimestampMs, bytes } = present(lastChunk, 'in-memory chunk for unpaged units')
   writer.i64(firstTimestampMs)
   writer.bytes(bytes.subarray((from - first) * UNIT_BYTES, (next - first) * UNIT_BYTES))
 }
@@ -144,13 +143,13 @@ interface Row {
 
 const NOTHING = { min: 0, next: 0, minUnitOffset: 0, firstPageIndex: 0, pages: [], pagedTo: 0, tail: undefined }
 
-/** Puts records together to what they say in the end. Throws a `RangeError` for a payload that ends too early. */
+/** Replays checkpoint records into an image. Throws a `RangeError` for a truncated payload. */
 export class CheckpointReader {
   readonly #rows = new Map<number, Row>()
   #meta: CheckpointMeta | undefined
   #keyParts: Buffer[] = []
 
-  /** False when the record cannot stand here: the first one must be whole, a change must fit to what is known. */
+  /** Returns false if the first record is not a full one, or if a delta does not fit the preceding state. */
   add(payload: Buffer): boolean {
     const reader = new ByteReader(payload)
     const kind = reader.u8()
@@ -201,13 +200,13 @@ export class CheckpointReader {
   }
 }
 
-/** Units behind those of pages; `before`: where the queue ended in the record before. False when some are missing. */
+/** Reads a queue's inline units. `previousNext` is its end in the previous record. Returns false if there is a gap. */
 function readTail(reader: ByteReader, row: Row, before: number): boolean {
   const pagedTo = reader.i64()
   const count = reader.u32()
   const from = row.next - count
   if (from !== Math.max(pagedTo, before)) return false
-  // What is kept lives as long as the queue, and would hold all of the file.
+  // Copy the units: they live as long as the queue, and a view would retain the whole file buffer.
   const kept = row.tail?.bytes.subarray(Math.max(0, pagedTo - row.pagedTo) * UNIT_BYTES) ?? EMPTY
   row.pagedTo = pagedTo
   if (count > 0) {

@@ -1,14 +1,16 @@
 /**
- * Writes down what is derived from the log: queues, key index, and how far both go. One checkpoint at a time:
+ * Writes checkpoints of the state derived from the log: consume queues, key index and applied position. One checkpoint
+ * runs at a time:
  *
- *   1  in one turn: where everything stands now (the cut); queues and index go on growing behind it
- *   2  pages and key blocks of the cut are written and synced
- *   3  the log is on disk as far as the cut goes: nothing derived may outlive its source; then the timers of the cut
- *   4  the checkpoint record is written and synced: from now on a start begins here
- *   5  memory and pages that only older checkpoints needed are free
+ * 1. Capture the state in a single turn. Queues and indexes keep growing afterward.
+ * 2. Write and fsync the captured pages and key blocks.
+ * 3. Wait until the log is durable up to the captured position, so that no derived data outlives its source. Then write
+ *    the captured timers.
+ * 4. Write and fsync the checkpoint record. Recovery now starts from it.
+ * 5. Free the memory and pages that only older checkpoints needed.
  *
- * A crash before 4 leaves the checkpoint before. What 2 wrote then is not known to it, or lies behind the end of a queue,
- * and is written again with the same units when the log is applied again.
+ * A crash before step 4 leaves the previous checkpoint. Data from step 2 is then unreferenced or beyond the end of a
+ * queue, and replaying the log rewrites the same units.
  */
 import { BufferPool } from '../../lib/buffer-pool.ts'
 import type { Clock } from '../../lib/clock.ts'
@@ -43,11 +45,14 @@ export interface CheckpointWriterDeps {
   readonly clock: Clock
   readonly logger: Log
   readonly options?: Partial<DerivedOptions>
-  /** See `Alongside`. */
+  /**
+   * Called when a checkpoint is captured; the function it returns is called once the checkpoint is durable. The
+   * companion snapshot is therefore never ahead of the queues (`table-store.ts`).
+   */
   readonly alongside?: () => () => Promise<void>
   /**
-   * Derived like the queues, and written down by itself: before the checkpoint, so that it is never behind one. When it is
-   * behind what a checkpoint says, everything is derived again.
+   * The timer index, which is stored separately. It is written before the checkpoint record, so it is never behind it.
+   * If it is behind at startup, all derived state is rebuilt.
    */
   readonly timers?: {
     readonly standsAt: number
@@ -78,24 +83,24 @@ export class CheckpointWriter {
   readonly file: Checkpoint
   readonly #deps: CheckpointWriterDeps
   #position: Position
-  /** Where the last durable checkpoint stands. */
+  /** The position of the last durable checkpoint. */
   #saved: Position
   #savedAtMs: number
   readonly #alongside: CheckpointHooks
-  /** A full disk is tried every second, for days perhaps. */
+  /** Rate-limited because a checkpoint on a full disk is retried every second. */
   readonly #warnings: RateLimitedLogger
-  /** Queues whose row in the checkpoint is old. */
+  /** Queues that changed since the last checkpoint. */
   #changed = new Set<ConsumeQueue>()
-  /** Queues that ended and may still be in the checkpoint. */
+  /** Deleted queues that may still be in the checkpoint. */
   #removed: number[] = []
-  /** What units and keys wait in for a checkpoint, and those of the next one after it (decision 21). */
+  /** Pooled buffers for units and keys awaiting a checkpoint (decision 21). */
   readonly #blocks: BufferPool
   readonly #units: UnitMemory
   #unwrittenBytes = 0
   #running: Promise<void> | undefined
-  /** The last one found no room: what comes meanwhile makes no other one due, or there would be one after each entry. */
+  /** The last checkpoint hit a full disk. Only the timer retries it; otherwise every entry would trigger an attempt. */
   #isCramped = false
-  /** The checkpoint after the running one; its cut is not made yet. */
+  /** The next checkpoint, which has not been captured yet. */
   #next: Promise<void> | undefined
   #isClosed = false
 
@@ -115,7 +120,7 @@ export class CheckpointWriter {
     this.#warnings = new RateLimitedLogger({ clock: deps.clock, log: deps.logger })
   }
 
-  /** Takes up the last checkpoint, or begins at the start of the log when there is none that can be used. */
+  /** Loads the last checkpoint. Without a usable one, the state is rebuilt from the start of the log. */
   static async open(deps: CheckpointWriterDeps): Promise<CheckpointWriter> {
     const { fileSystem, folder, log, logger } = deps
     const options = { ...DERIVED_DEFAULTS, ...deps.options }
@@ -127,7 +132,7 @@ export class CheckpointWriter {
     if (image === undefined) await deps.timers?.clear()
     const starts = image === undefined ? await queueStartsOf(deps) : undefined
     if (image === undefined && log.endOffset > log.startOffset) {
-      logger.info({ startOffset: log.startOffset }, 'queues and indexes are built from the log')
+      logger.info({ startOffset: log.startOffset }, 'rebuilding consume queues and indexes from the log')
     }
     const files = { fileSystem, maxOpenFiles: options.maxOpenFiles, isAnew: image === undefined }
     const pageFiles = await PageFiles.open({ ...files, folder: `${folder}/pages`, suffix: '.pages' })
@@ -176,7 +181,7 @@ export class CheckpointWriter {
     return this.#waitingBytes > 4 * this.options.dirtyBytes
   }
 
-  /** Entry `index` was applied: it lies in `[offset, endOffset)` of the log. */
+  /** Records that entry `index`, at `[offset, endOffset)` in the log, was applied. */
   moveTo(index: number, offset: number, endOffset: number, timestampMs: number): void {
     const { logStart, clockHistory } = this.#position
     this.#position = { index, endOffset, logStart, clockHistory: withEntry(clockHistory, offset, timestampMs) }
@@ -212,13 +217,13 @@ export class CheckpointWriter {
     this.#changed.add(queue)
   }
 
-  /** No checkpoint begins any more, and one that fails tells nobody: the node ends. */
+  /** Closes the files without a checkpoint and suppresses further errors. Used when the node stops after a failure. */
   async abandon(): Promise<void> {
     this.#isClosed = true
     await this.#closeFiles()
   }
 
-  /** Begins a checkpoint when one is due; `byTime` from the periodic timer. */
+  /** Starts a checkpoint if one is due. `byTime` is set by the periodic timer. */
   checkpointIfDue(byTime: boolean): void {
     if (this.#running !== undefined || this.#next !== undefined || (this.#isCramped && !byTime)) return
     if (byTime && !this.#isBehind) this.#blocks.dropSpare()
@@ -226,11 +231,11 @@ export class CheckpointWriter {
     const isDue = byTime
       ? this.#isBehind && this.#deps.clock.monotonicMs() - this.#savedAtMs >= checkpointPeriodMs
       : this.#position.endOffset - this.#saved.endOffset >= checkpointBytes || this.#waitingBytes >= dirtyBytes
-    // Its failure was told already, to `fatal` or to the log.
+    // A failure has already been logged or passed to `fatal`.
     if (isDue) this.checkpoint().catch(() => undefined)
   }
 
-  /** Resolves when everything derived at this moment is durable. Calls before a cut share it. */
+  /** Resolves when everything applied so far is durable. Calls made before a capture share one checkpoint. */
   checkpoint(): Promise<void> {
     this.#next ??= (this.#running ?? Promise.resolve())
       .catch(() => undefined)
@@ -242,14 +247,14 @@ export class CheckpointWriter {
     return this.#next
   }
 
-  /** Where each queue begins that lost messages to retention. */
+  /** The minimum queueOffset of each queue that has lost messages to retention. */
   *starts(): Generator<QueueStart> {
     for (const queue of this.queues.all()) if (queue.min > 0) yield [queue.topic, queue.queueId, queue.min]
   }
 
   /**
-   * Closes all files; without a last checkpoint when what is here is void. A disk without room does not keep a node from
-   * stopping: what was not written is applied again at the next start.
+   * Closes all files, after a final checkpoint if `withCheckpoint` is set. A full disk does not prevent shutdown: the
+   * unwritten state is replayed at the next start.
    */
   async close(withCheckpoint: boolean): Promise<void> {
     const last = withCheckpoint ? this.checkpoint() : (this.#next ?? this.#running)
@@ -269,7 +274,7 @@ export class CheckpointWriter {
     await this.file.close()
   }
 
-  /** What is in memory alone. */
+  /** Bytes of derived state that exist only in memory. */
   get #waitingBytes(): number {
     return this.#unwrittenBytes + this.keys.waitingBytes + (this.#deps.timers?.waitingBytes ?? 0)
   }
@@ -283,7 +288,7 @@ export class CheckpointWriter {
   async #run(): Promise<void> {
     if (!this.#isBehind || this.#isClosed) return
     const position = this.#position
-    // The units that no page holds take too much memory: all go into pages, also of queues that did not grow.
+    // Unpaged units exceed their memory budget: write all of them to pages, including those of unchanged queues.
     const isSpilling = this.#units.bytes > this.options.tailBytes
     if (isSpilling) for (const queue of this.queues.all()) if (queue.written < queue.next) this.#change(queue)
     const changed = this.#changed
@@ -342,14 +347,17 @@ export class CheckpointWriter {
     if (this.#isClosed) return
     if (LACK_OF_ROOM.has(errorCode(error) ?? '')) {
       this.#isCramped = true
-      this.#warnings.warn({ error: errorMessage(error) }, 'no room for a checkpoint of queues and indexes')
+      this.#warnings.warn(
+        { error: errorMessage(error) },
+        'cannot write a checkpoint: out of disk space or file descriptors',
+      )
       return
     }
     this.#deps.fatal(toError(error))
   }
 }
 
-/** Whether a checkpoint speaks of this log: it begins before where the checkpoint ends, and reaches at least there. */
+/** Whether the checkpoint's end offset lies within the log. */
 function fits(image: CheckpointImage, log: LogSource): boolean {
   return image.endOffset >= log.startOffset && image.endOffset <= log.endOffset
 }

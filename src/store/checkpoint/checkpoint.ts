@@ -1,11 +1,11 @@
 /**
- * The checkpoint file: how far everything derived is durable, and which pages are whose. One record is one checkpoint:
+ * The checkpoint file. It records how far the derived state is durable and which queue owns each page.
  *
- *     file    magic 'RMQC' (4), version 2 (4), then records
- *     record  length of the payload (4), CRC-32 of the payload (4), payload (`checkpoint-codec.ts`)
+ *     file    magic 'RMQC' (4), version 2 (4), then one record per checkpoint
+ *     record  payload length (4), CRC-32 of the payload (4), payload (`checkpoint-codec.ts`)
  *
- * A record is appended and synced after everything it speaks of is. A crash tears at most the last one: the one before
- * counts. Changes are appended until they outweigh the whole; then a new file with a whole record takes the name.
+ * A record is appended and fsynced after the data it references. A crash tears at most the last record, and the
+ * previous one then applies. When the deltas outgrow the full record, the file is replaced atomically.
  */
 import { crc32 } from 'node:zlib'
 import { CheckpointReader, type CheckpointImage } from './checkpoint-codec.ts'
@@ -17,9 +17,9 @@ const MAGIC = 0x524d5143
 const VERSION = 2
 const FILE_HEADER_BYTES = 8
 const RECORD_HEADER_BYTES = 8
-/** Changes of less than this are never worth a new file. */
+/** The file is not compacted below this size. */
 const REWRITE_BYTES_MIN = 4 * 1024 * 1024
-/** A start reads all of the file. */
+/** The file size limit as a multiple of the full record. Startup reads the whole file. */
 const WHOLES_MAX = 2
 
 export class Checkpoint {
@@ -28,7 +28,7 @@ export class Checkpoint {
   #file: OpenFile | undefined
   #length = 0
   #wholeBytes = 0
-  /** The next record must be whole: there is none yet, or the last write failed and left who knows what. */
+  /** The next record must be a full one: there is none yet, or a failed write left the file in an unknown state. */
   #mustBeWhole = true
   #isClosed = false
 
@@ -37,7 +37,7 @@ export class Checkpoint {
     this.#folder = folder
   }
 
-  /** Opens the file and says what its last whole record means; undefined when there is none: derive everything anew. */
+  /** Opens the file and replays its valid records. `image` is undefined if there are none. */
   static async open(
     fileSystem: FileSystem,
     folder: string,
@@ -58,11 +58,11 @@ export class Checkpoint {
         at = end
       }
     }
-    // The file is begun anew at the first checkpoint of this run: what follows the last good record is of no use.
+    // The first checkpoint of this run replaces the file, which discards any torn record.
     return { checkpoint, image: reader.image() }
   }
 
-  /** Whether the next record has to say everything. */
+  /** Whether the next record must be a full one. */
   get needsWhole(): boolean {
     return this.#mustBeWhole || this.#length > Math.max(REWRITE_BYTES_MIN, WHOLES_MAX * this.#wholeBytes)
   }
@@ -71,7 +71,7 @@ export class Checkpoint {
     return this.#length
   }
 
-  /** Writes a record and makes it durable. After a rejection the checkpoint before still counts. */
+  /** Writes and fsyncs a record. On failure the previous checkpoint remains valid. */
   async save(payload: Buffer, isWhole: boolean): Promise<void> {
     if (this.#isClosed) throw storeErrors.create('STORE_CLOSED', 'the checkpoint file is closed')
     const head = Buffer.allocUnsafe(RECORD_HEADER_BYTES)
@@ -130,7 +130,7 @@ export class Checkpoint {
   }
 }
 
-/** Where the record at `at` ends; 0 when there is no whole, sound one. */
+/** The end of the record at `at`; 0 if it is incomplete or corrupt. */
 function recordEnd(bytes: Buffer, at: number): number {
   if (bytes.length - at < RECORD_HEADER_BYTES) return 0
   const end = at + RECORD_HEADER_BYTES + bytes.readUInt32BE(at)

@@ -9,11 +9,11 @@ const YIELD_EVERY = 256
 export interface RaiseStartsDeps {
   readonly writer: Pick<CheckpointWriter, 'queues' | 'raiseMin'>
   readonly reader: ConsumeQueueReader
-  /** Lets others have a turn. */
+  /** Yields to the event loop. */
   readonly turn: () => Promise<void>
 }
 
-/** The log starts at `offset`: raises every queue's minimum to its first message from there on. */
+/** Raises each queue's minimum to its first message at or after the CommitLog `offset`. */
 export async function raiseStarts({ writer, reader, turn }: RaiseStartsDeps, offset: number): Promise<void> {
   let visited = 0
   for (const queue of writer.queues.all()) {
@@ -21,12 +21,12 @@ export async function raiseStarts({ writer, reader, turn }: RaiseStartsDeps, off
     if (queue.isRemoved || queue.min === queue.next || queue.minUnitOffset >= offset) continue
     const lowest = await lowestAtOrAfter(queue, offset, reader)
     const place = await reader.unit(queue, lowest)
-    // It may get its first message just now, which lies behind the start, too.
+    // If the queue is empty now, its next message will lie after the log start.
     if (!queue.isRemoved) writer.raiseMin(queue, lowest, place?.offset ?? offset)
   }
 }
 
-/** What queues say of the messages whose records lie in `range`, in the order of the log. */
+/** The queue entries of the messages stored in `range`, in log order. */
 export async function messagesIn(
   { writer, reader, turn }: { readonly writer: Pick<CheckpointWriter, 'queues'> } & Omit<RaiseStartsDeps, 'writer'>,
   range: { readonly offset: number; readonly end: number },
@@ -46,15 +46,12 @@ export async function messagesIn(
   return found.sort((a, b) => a.offset - b.offset)
 }
 
-/**
- * The lowest queueOffset whose record lies at or after `offset` in the log; the end of the queue (as it is at the call)
- * when there is none.
- */
+/** The lowest queueOffset whose record is at or after `offset`, or the current end of the queue. */
 function lowestAtOrAfter(queue: ConsumeQueue, offset: number, reader: ConsumeQueueReader): Promise<number> {
   const { min, next } = queue
   return searchQueue({ min, next }, async (queueOffset) => {
     const place = await reader.unit(queue, queueOffset)
-    // A unit that cannot be made again has no record in the log any more.
+    // A unit that cannot be rebuilt has no record left in the log.
     return place === undefined || place.offset < offset
   })
 }

@@ -1,21 +1,21 @@
-/** The limits of what is derived from the log. */
+/** Options for the state derived from the log: consume queues, indexes and checkpoints. */
 
 export interface DerivedOptions {
   /** Size of one page file. */
   readonly pageFileBytes: number
-  /** Pages kept in memory for reading. */
+  /** Size of the page cache. */
   readonly cacheBytes: number
-  /** Open files of pages, and of key blocks. */
+  /** Maximum open page files, and separately key index files. */
   readonly maxOpenFiles: number
-  /** A checkpoint is due when so many bytes of log were applied since the last: what a start has to apply again. */
+  /** Checkpoint after this many log bytes were applied. Bounds the replay at startup. */
   readonly checkpointBytes: number
-  /** A checkpoint is due when anything was applied and the last is so long ago. */
+  /** Checkpoint at this interval if anything was applied. */
   readonly checkpointPeriodMs: number
-  /** A checkpoint is due when so many bytes of units and keys are in memory alone. */
+  /** Checkpoint when this many bytes of units and keys exist only in memory. */
   readonly dirtyBytes: number
-  /** Bytes of the newest units that stay in memory; with more of them, a checkpoint writes all into pages. */
+  /** Memory budget for the newest units. Above it, a checkpoint writes all units to pages. */
   readonly tailBytes: number
-  /** A queue is young while the log went on by at most so much since its first message, or that is so long ago. */
+  /** A queue is young if its first message is within `youngBytes` of the log end or at most `youngMs` old. */
   readonly youngBytes: number
   readonly youngMs: number
 }
@@ -28,8 +28,8 @@ export const DERIVED_DEFAULTS: DerivedOptions = {
   checkpointPeriodMs: 10_000,
   dirtyBytes: 16 * 1024 * 1024,
   tailBytes: 24 * 1024 * 1024,
-  // What brokers of a few gigabytes of memory keep of the log in their page cache.
+  // Roughly the amount of log that a broker with a few GiB of memory keeps in its page cache.
   youngBytes: 1024 * 1024 * 1024,
-  // Stock consumers hear of a new queue up to 30 s after a producer, and share it out up to 20 s later.
+  // Stock consumers discover a new queue up to 30 s after a producer, and rebalance up to 20 s later.
   youngMs: 120_000,
 }

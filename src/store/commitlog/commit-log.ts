@@ -1,9 +1,9 @@
 /**
- * The log: entries in memory and on disk. What changes it takes effect in memory at once and is queued for the disk in
- * the same order; `stable` tells when the disk has it.
+ * The CommitLog. Changes take effect in memory immediately and are written to disk in the same order; `stable` waits
+ * for the disk.
  *
- * Invariants: `flushedOffset <= writtenOffset <= endOffset`, unless a truncation is queued. What is not written yet is in
- * the tail cache. Frames follow each other without gaps, in offset, index and checksum chain.
+ * Invariants: `flushedOffset <= writtenOffset <= endOffset`, unless a truncation is queued. Unwritten frames are in the
+ * tail cache. Frames are contiguous in offset, index and checksum chain.
  */
 import { assert } from '../../lib/assert.ts'
 import type { Loan } from '../../lib/buffer-pool.ts'
@@ -34,7 +34,7 @@ import { type RecoveryReport, membershipOf } from '../recovery/recovery.ts'
 import type { SegmentList } from '../segment/segment-list.ts'
 import type { TailCache } from '../segment/tail-cache.ts'
 
-/** Where the records of an entry lie, and since when. */
+/** The record offsets and store time of an appended entry. */
 export interface Appended {
   /** Offset of each record in the CommitLog. */
   readonly offsets: readonly number[]
@@ -42,15 +42,15 @@ export interface Appended {
 }
 
 export interface CommitLogState {
-  /** The entry before the first one kept. */
+  /** The last entry before the retained log. */
   readonly start: EntryId
-  /** Of all entries kept, ascending, without gaps, from `start.index + 1`. */
+  /** The term runs of all retained entries, contiguous from `start.index + 1`. */
   readonly runs: readonly TermRun[]
-  /** Ascending; the first may be the one that the log start stands on. Bytes as `appendMembership` was given them. */
+  /** Opaque membership entries in index order. The first may be the one in effect at `start`. */
   readonly memberships: readonly MembershipBytes[]
 }
 
-/** One file of the log, for retention and status. */
+/** A segment, as seen by retention and status reports. */
 export interface SegmentInfo {
   readonly startOffset: number
   readonly endOffset: number
@@ -59,7 +59,7 @@ export interface SegmentInfo {
   readonly lastTimestampMs: number
 }
 
-/** The parts, as `open-log.ts` puts them together. */
+/** The components wired together by `open-log.ts`. */
 export interface CommitLogParts {
   readonly clock: Clock
   readonly outline: LogOutline
@@ -74,13 +74,13 @@ export interface CommitLogParts {
   readonly positions: PositionLookup
   readonly segmentBytes: number
   readonly report: RecoveryReport
-  /** Closes the files; `end` is given when all is durable. */
+  /** Closes the files. `end` is defined if the whole log is durable. */
   readonly close: (end: LogPosition | undefined) => Promise<void>
 }
 
 /**
- * Store time pauses while the clock is up to this far behind the last entry, so that routine adjustments and failovers keep the log
- * sorted. After a larger step it follows the clock (`clock-steps.ts`).
+ * If the clock is at most this far behind the last entry, the store time stays constant, so that routine adjustments
+ * and failovers keep the log sorted. After a larger step it follows the clock (`clock-steps.ts`).
  */
 const ABSORBED_STEP_MS = 1_000
 
@@ -91,35 +91,33 @@ export class CommitLog {
     this.#parts = parts
   }
 
-  /* What there is. */
-
   state(): CommitLogState {
     const { outline } = this.#parts
     const { index, term } = outline.start
     return { start: { index, term }, runs: [...outline.runs], memberships: [...outline.memberships] }
   }
 
-  /** The place before the first entry kept. */
+  /** The position before the first retained entry. */
   get start(): LogPosition {
     return this.#parts.outline.start
   }
 
-  /** The place behind the last entry, in memory. */
+  /** The position after the last entry, including unwritten ones. */
   get end(): LogPosition {
     return this.#parts.outline.end
   }
 
-  /** Up to here everything is durable. */
+  /** The end of the durable log. */
   get flushed(): LogPosition {
     return this.#parts.commit.flushed
   }
 
-  /** Bytes that wait for the disk: who admits more looks here. */
+  /** Bytes waiting to be written; used for backpressure. */
   get pendingBytes(): number {
     return this.#parts.commit.pendingBytes
   }
 
-  /** The newest frames, in memory: all that are not written, and others up to `tailCacheBytes`. */
+  /** Size of the tail cache: all unwritten frames, plus written ones up to `tailCacheBytes`. */
   get cachedBytes(): number {
     return this.#parts.tail.byteLength
   }
@@ -128,17 +126,17 @@ export class CommitLog {
     return this.#parts.commit.isDiskFull
   }
 
-  /** What opening found and did. */
+  /** The report of recovery at startup. */
   get recovery(): RecoveryReport {
     return this.#parts.report
   }
 
-  /** Term of an entry kept, or of the one that the log starts after. */
+  /** The term of a retained entry or of the entry at the log start. */
   termAt(index: number): number | undefined {
     return this.#parts.outline.termAt(index)
   }
 
-  /** Ascending; the last one grows. */
+  /** All segments in order; the last one is active. */
   segments(): SegmentInfo[] {
     return this.#parts.segments.all.map((segment) => ({
       startOffset: segment.start.offset,
@@ -148,9 +146,7 @@ export class CommitLog {
     }))
   }
 
-  /* Changes. */
-
-  /** Leader: encodes `draft` once as entry `id`; the same memory goes to disk, cache and peers. */
+  /** Leader: encodes `draft` as entry `id`. The same buffer serves the disk write, the cache and replication. */
   append(id: EntryId, draft: EntryDraft): Appended {
     const length = entryLength(draft)
     const place = this.#place(id, length)
@@ -159,19 +155,19 @@ export class CommitLog {
     return { offsets, timestampMs: place.timestampMs }
   }
 
-  /** Leader: the empty entry of a new term (Raft §8). */
+  /** Leader: appends the no-op entry of a new term (Raft §8). */
   appendEmpty(id: EntryId): void {
     this.#appendPlain(FrameKind.empty, id, undefined)
   }
 
-  /** Leader: a membership, as bytes that only the caller understands. */
+  /** Leader: appends a membership entry, which is opaque to the store. */
   appendMembership(id: EntryId, membership: Uint8Array): void {
     this.#appendPlain(FrameKind.membership, id, membership)
   }
 
   /**
-   * Follower: copies of frames as they came, all or none. Throws `RAFT_BAD_ENTRIES` unless each is whole and sound, follows the one
-   * before, and has its index of `first..last` and its term of `runs`.
+   * Follower: copies received frames into the log, all or nothing. Throws `RAFT_BAD_ENTRIES` unless every frame is
+   * valid, chains to its predecessor and matches the index range and `runs`.
    */
   appendFrames(
     entries: { readonly first: number; readonly last: number; readonly bytes: readonly Uint8Array[] },
@@ -185,8 +181,8 @@ export class CommitLog {
   }
 
   /**
-   * The frames of `entries`, verified as by `appendFrames` against the kept entry before them. Undefined while corruption hides
-   * where that entry ends.
+   * Verifies `entries` as `appendFrames` would, against the local entry before them, and returns their frames. Returns
+   * undefined if corruption hides where that entry ends.
    */
   verifyFrames(
     entries: Parameters<CommitLog['appendFrames']>[0],
@@ -197,8 +193,8 @@ export class CommitLog {
   }
 
   /**
-   * Drops every entry after `index`, which is kept or is the log's start: nothing of them is ever read again. Or, while
-   * the way there is damaged, nothing, and returns false: `badRanges` comes to name what has to be repaired first.
+   * Removes all entries after `index`, which must be retained or be the log start. If corruption hides the entry's
+   * offset, removes nothing and returns false; `corruptRanges` will then list what needs repair.
    */
   truncateAfter(index: number): boolean {
     const { outline, segments, tail, bad, reader, commit, positions } = this.#parts
@@ -215,20 +211,19 @@ export class CommitLog {
   }
 
   /**
-   * Resolves when everything appended and truncated before is stable: with sync flush after fdatasync, with async flush
-   * once written (and within its bounds). Undefined: it is already. A rejection means that the disk can no longer be
-   * believed: the node ends.
+   * Resolves when all earlier appends and truncations are stable: fsynced under sync flush, or written and within the
+   * unflushed limits under async flush. Returns undefined if they already are. A rejection stops the node.
    */
   stable(): Promise<void> | undefined {
     return this.#parts.commit.stable()
   }
 
-  /** Resolves when everything appended before, up to offset `through`, is on the disk, whatever the mode. */
+  /** Resolves when all earlier appends up to offset `through` are fsynced, in either flush mode. */
   flush(through = Infinity): Promise<void> {
     return this.#parts.commit.flush(through)
   }
 
-  /** Everything up to this entry is durable. */
+  /** The highest durable index. */
   get durableIndex(): number {
     return this.#parts.commit.durableIndex
   }
@@ -238,27 +233,26 @@ export class CommitLog {
   }
 
   /**
-   * Drops whole segments whose bytes all lie below `offset`: at once in memory, durable when it resolves. The segment that
-   * grows always stays.
+   * Deletes the segments entirely below `offset`, except the active one. Immediate in memory, durable on resolution.
    */
   dropBefore(offset: number): Promise<void> {
     return this.#parts.upkeep.dropBefore(offset)
   }
 
   /**
-   * Lets the log start at `to.start`: what it has from there on stays, and otherwise it is empty. No other change may be
-   * under way. Durable when it resolves; a crash leaves either the old log or the new one.
+   * Moves the log start to a snapshot at `to.start`. Matching entries after it are kept; otherwise the log is emptied.
+   * No other change may be in progress. Atomic across crashes, and durable on resolution.
    */
   reset(to: ResetTo): Promise<void> {
     return this.#parts.reset.run(to)
   }
 
-  /** From now on nothing waits for room on a full disk: it fails with `STORE_CLOSED`, and the log is to be abandoned. */
+  /** Stops waiting for disk space: such operations fail with `STORE_CLOSED`, and the log must then be abandoned. */
   endWaits(): void {
     this.#parts.commit.endWaits()
   }
 
-  /** Writes what is left, saves what makes the next start fast, and closes the files. */
+  /** Flushes the log, saves the indexes and the clean-shutdown marker, and closes the files. */
   async close(): Promise<void> {
     const { commit, upkeep, close } = this.#parts
     let end: LogPosition | undefined
@@ -272,57 +266,60 @@ export class CommitLog {
     }
   }
 
-  /** Closes the files as they are: for a node that ends because its disk failed. */
+  /** Closes the files without flushing, after a disk failure. */
   async abandon(): Promise<void> {
     this.#parts.commit.close()
     await this.#parts.close(undefined)
   }
 
   /**
-   * Entries from `first`, at most up to `last` and about `maxBytes`, at least one. Undefined when any of `first..last` is
-   * not kept (any more, or yet). At once when memory holds them. Rejects with `STORE_ROT` when the first is damaged.
-   * The bytes stay as they are until `loan` ends; without one, for good.
+   * Reads entries from `first` up to `last`, limited to about `maxBytes` but at least one entry. Returns undefined if
+   * the range is not in the log. Synchronous on a cache hit. Rejects with `STORE_CORRUPT` if the first entry is
+   * corrupt. The bytes stay valid until `lease` is released, or indefinitely without one.
    */
   read(first: number, last: number, maxBytes: number, loan?: Loan): ReturnType<LogReader['read']> {
     return this.#parts.reader.read(first, last, maxBytes, loan)
   }
 
-  /** Bytes of the frames `first..last`; an estimate where the disk would have to tell. */
+  /** The size of the frames `first..last`, estimated if their offsets are not in memory. */
   byteLength(first: number, last: number): number {
     if (last < first) return 0
     const { positions } = this.#parts
     return Math.max(0, positions.offsetAbout(last + 1) - positions.offsetAbout(first))
   }
 
-  /** The frame that holds byte `offset`, if it is in memory; lent as by `read`. Called for every message that is pulled. */
+  /**
+   * The frame containing byte `offset`, if it is in memory. Leased as in `read`. Hot path: called per pulled message.
+   */
   frameInMemory(offset: number, loan?: Loan): Buffer | undefined {
     return this.#parts.reader.frameInMemory(offset, loan)
   }
 
-  /** The verified frame that holds byte `offset`; undefined when it is not kept; lent as by `read`. Rejects with `STORE_ROT`. */
+  /** The verified frame containing byte `offset`, or undefined. Leased as in `read`. Rejects with `STORE_CORRUPT`. */
   frameAt(offset: number, loan?: Loan): Promise<Buffer | undefined> {
     return this.#parts.reader.frameAt(offset, loan)
   }
 
-  /** What is known to have rotted, ascending. */
+  /** The known corrupt ranges, in order. */
   badRanges(): readonly BadRange[] {
     return this.#parts.bad.all
   }
 
   /**
-   * Puts a peer's bytes in the place of damaged ones: entries from the first one of a bad range, at most to its last, up to
-   * where both logs are the same. Durable when it resolves. Throws `RAFT_BAD_ENTRIES` when they do not fit there.
+   * Overwrites corrupt entries with a peer's copy. `entries` must start at the first entry of a corrupt range and end
+   * within it; only the prefix on which both logs agree is used. Durable on resolution. Throws `RAFT_BAD_ENTRIES` if
+   * they do not fit.
    */
   repairEntries(entries: EntryBytes): Promise<void> {
     return this.#parts.repair.run(entries)
   }
 
-  /** Reads what is damaged anew, for the disk may have failed for a moment to give it, and finds all that is damaged behind it. */
+  /** Rereads a corrupt range in case the read error was transient, and detects any corruption directly after it. */
   readAgain(range: BadRange): Promise<void> {
     return this.#parts.repair.readAgain(range)
   }
 
-  /** Damaged entries are lost: see `LogRepair.giveUp`. Durable when it resolves. */
+  /** Replaces corrupt entries with placeholders (see `LogRepair.markLost`). Durable on resolution. */
   giveUp(ranges: readonly BadRange[], messages: readonly LostMessage[]): Promise<boolean> {
     return this.#parts.repair.giveUp(ranges, messages)
   }
@@ -348,12 +345,12 @@ export class CommitLog {
     this.#add(length, (frame) => writePlainEntry(kind, command, frame, 0, place))
   }
 
-  /** Adds the next frame everywhere: `write` makes it, sound and in its place. */
+  /** Appends the frame encoded by `write` to the cache, the outline, the active segment and the write queue. */
   #add(length: number, write: (frame: Buffer) => void): void {
     const { outline, segments, tail, commit } = this.#parts
     const frame = tail.push(length, write)
     const end = positionAfter(frame, 0)
-    assert(frameOffset(frame, 0) === outline.end.offset, 'frames follow each other')
+    assert(frameOffset(frame, 0) === outline.end.offset, 'frames must be contiguous')
     const isLast = frameEndsSegment(frame, 0)
     outline.add(end, membershipOf(frame))
     segments.last.add(end, isLast)

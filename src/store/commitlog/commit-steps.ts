@@ -1,4 +1,4 @@
-/** What the writer of the log has to do, in order: frames that follow each other are one step. */
+/** A queued write of consecutive frames. */
 import type { LogPosition } from '../common/log-position.ts'
 
 export interface Write {
@@ -19,7 +19,6 @@ export class CommitSteps {
     return this.#steps.length === 0
   }
 
-  /** One frame, which lies right behind all that was added before. */
   write(frame: Buffer, end: LogPosition): void {
     const last = this.#steps.at(-1)
     if (last?.kind === 'write') {

@@ -1,15 +1,18 @@
 import type { LogPosition } from '../common/log-position.ts'
 
-/** The files behind the queue. Steps are idempotent: after a lack of room the same step is done again. */
+/** The files that the group commit writes to. Operations are idempotent, because they are retried on a full disk. */
 export interface CommitTarget {
-  /** Writes back to back from `offset`, within the current segment. Undefined: it is done already. */
+  /**
+   * Writes the buffers consecutively at `offset` in the active segment. Returns undefined if it completed
+   * synchronously.
+   */
   write(buffers: readonly Buffer[], offset: number): Promise<void> | undefined
-  /** The same, durable when it resolves: what was written before need not be. */
+  /** Like `write`, but these bytes are durable on resolution. Earlier writes need not be. */
   writeDurable(buffers: readonly Buffer[], offset: number): Promise<void>
-  /** Makes all that was written durable. May run beside `write`. */
+  /** Makes all earlier writes durable. May run concurrently with `write`. */
   sync(): Promise<void>
-  /** Makes the current segment durable and begins the next one at `start`; durable when it resolves. */
+  /** Fsyncs the active segment and durably creates the next one at `start`. */
   roll(start: LogPosition): Promise<void>
-  /** Cuts the log behind `to`, into earlier segments if need be; durable when it resolves. */
+  /** Durably truncates the log to `to`, deleting later segments if necessary. */
   truncate(to: LogPosition): Promise<void>
 }

@@ -1,17 +1,16 @@
 /**
- * The one writer of the log. What is appended goes into a queue; one flush is in flight at a time and takes everything
- * that is queued with it; what arrives meanwhile rides the next (RocketMQ GroupCommitService; Raft thesis §10.2.1).
+ * The single writer of the log. Appends are queued; one flush is in flight at a time and covers the whole queue, and
+ * later appends join the next one (RocketMQ GroupCommitService; Raft thesis §10.2.1).
  *
- * Order is that of the calls (FIFO): a write queued behind a truncation is done behind it, so an acknowledgement never
- * overtakes a truncation.
+ * Operations run in call order, so an acknowledgement never overtakes a truncation.
  *
  *     mode    a write is stable when
- *     sync    it is on the medium: one durable write (O_DSYNC), or fdatasync where more than it must become durable
- *     async   write(2) returned; fdatasync follows in the background, and once `maxUnflushedBytes` or `maxUnflushedMs`
- *             are reached, `stable` waits for it
+ *     sync    it is durable: one O_DSYNC write, or fdatasync if earlier writes must become durable too
+ *     async   write(2) has returned; fdatasync runs in the background, and `stable` waits for it once
+ *             `maxUnflushedBytes` or `maxUnflushedMs` is reached
  *
- * A lack of room (or of descriptors) is waited out, everything else ends the log for good: after a failed write or sync
- * nobody knows what is on disk.
+ * Running out of disk space or descriptors is retried. Any other error fails the log permanently, because the disk
+ * contents are unknown after a failed write or fsync.
  */
 import { assert } from '../../lib/assert.ts'
 import type { Clock, Timer } from '../../lib/clock.ts'
@@ -30,7 +29,7 @@ export interface GroupCommitOptions {
   readonly mode: FlushMode
   readonly maxUnflushedBytes: number
   readonly maxUnflushedMs: number
-  /** How often a write is tried again while the disk is full. */
+  /** Retry interval while the disk is full. */
   readonly retryMs: number
 }
 
@@ -38,13 +37,13 @@ export interface GroupCommitDeps {
   readonly target: CommitTarget
   readonly clock: Clock
   readonly options: GroupCommitOptions
-  /** More is durable now, or, after a truncation, less. */
+  /** The durable position advanced, or moved back after a truncation. */
   readonly onFlushed: (position: LogPosition) => void
-  /** As `writtenOffset`, which has moved: memory may be let go. */
+  /** `writtenOffset` changed, so cached frames below it may be evicted. */
   readonly onWritten: (offset: number) => void
-  /** The disk is full (true) or has room again (false). */
+  /** The disk became full (true) or has free space again (false). */
   readonly onDiskFull: (full: boolean) => void
-  /** The log can no longer be believed: the node ends. Also told when nobody waits for `stable`. */
+  /** The log has failed and the node must stop. Called even if no caller is waiting on `stable`. */
   readonly onFailed: (error: Error) => void
 }
 
@@ -57,7 +56,7 @@ export class GroupCommit {
   #running = false
   #written: LogPosition
   #flushed: LogPosition
-  /** When the oldest write that is not flushed was done; undefined when all is flushed. */
+  /** The time of the oldest unflushed write; undefined if everything is flushed. */
   #unflushedSinceMs: number | undefined
   #background: Promise<void> | undefined
   #timer: Timer | undefined
@@ -65,7 +64,7 @@ export class GroupCommit {
   #isChangingFiles = false
   #failed: Error | undefined
   readonly #closing = new AbortController()
-  /** Aborted once room on the disk is waited for no longer. */
+  /** Aborted to stop waiting for disk space. */
   readonly #patience = new AbortController()
   readonly #room: ResourceRetry
 
@@ -79,29 +78,29 @@ export class GroupCommit {
   }
 
   /**
-   * Up to here write(2) has taken what the log holds. Not beyond a queued cut: frames behind it have taken the places of
-   * others, which are what is written there until the cut and they themselves are done.
+   * The offset up to which the file matches the log. Capped by pending truncations, beyond which the file still holds
+   * the old frames.
    */
   get writtenOffset(): number {
     return this.#cuts.lowest(this.#written).offset
   }
 
-  /** What is durable, and in no queued cut's way: the disk has other bytes behind one, however far it reaches. */
+  /** The durable position, capped by pending truncations. */
   get flushed(): LogPosition {
     return this.#cuts.lowest(this.#flushed)
   }
 
-  /** Bytes that wait for the disk. */
+  /** Bytes waiting to be written. */
   get pendingBytes(): number {
     return this.#pendingBytes
   }
 
-  /** Whether a truncation is queued: what is flushed may be about to go. */
+  /** Whether a truncation is pending. */
   get isTruncating(): boolean {
     return !this.#cuts.isEmpty
   }
 
-  /** The last entry that is durable and in no queued truncation's way. */
+  /** The highest durable index, capped by pending truncations. */
   get durableIndex(): number {
     return this.#cuts.lowestIndex(this.#flushed.index)
   }
@@ -110,14 +109,14 @@ export class GroupCommit {
     return this.#room.isLacking
   }
 
-  /** Going to sync, what is written and not durable begins to be so at once; `stable` waits for it. */
+  /** Switching to sync mode starts an fsync of unflushed writes, which `stable` then waits for. */
   setMode(mode: FlushMode): void {
     if (mode === this.#mode) return
     this.#mode = mode
     if (!this.#running && this.#background === undefined) this.#syncByMode()
   }
 
-  /** Queues one frame, which lies right behind all that was queued before. */
+  /** Queues the next frame of the log. */
   write(frame: Buffer, end: LogPosition): void {
     this.#pendingBytes += frame.length
     this.#steps.write(frame, end)
@@ -132,7 +131,7 @@ export class GroupCommit {
     this.#steps.change({ kind: 'truncate', to })
   }
 
-  /** Resolves when all that was queued before is stable in the sense of the mode. Undefined: it is already. */
+  /** Resolves when all queued operations are stable under the current mode. Returns undefined if they already are. */
   stable(): Promise<void> | undefined {
     if (this.#failed !== undefined) return Promise.reject(this.#failed)
     if (this.#closing.signal.aborted) return Promise.reject(storeErrors.create('STORE_CLOSED', 'the log is closed'))
@@ -141,36 +140,39 @@ export class GroupCommit {
     const waiter = deferred<void>()
     this.#waiters.push(waiter)
     this.#start()
-    // In async mode a write that was done at once has ended the run.
+    // In async mode a synchronous write has already completed the run.
     return this.#running ? waiter.promise : undefined
   }
 
-  /** As `stable` in sync mode, whatever the mode, for what lies before `through`. */
+  /** Resolves when the log is durable up to `through`, in either mode. */
   async flush(through = Infinity): Promise<void> {
-    // What is written waits for nothing behind it: that may wait for room on the disk.
+    // If the range is already written, do not wait for later writes, which may be blocked by a full disk.
     if (this.#mode === 'sync' || this.#written.offset < through) await this.stable()
     const offset = Math.min(through, this.#written.offset)
     while (this.#failed === undefined && this.#flushed.offset < Math.min(offset, this.#written.offset)) {
-      // While files change hands no sync begins; that ends with all being flushed, or with the log.
+      // No fsync starts during a roll or truncation, which either flushes everything or fails the log.
       if (this.#isChangingFiles) await this.stable()
       else await (this.#background ?? this.#syncInBackground())
     }
     if (this.#failed !== undefined) throw this.#failed
   }
 
-  /** The log was replaced by one that is empty and begins at `start`. Precondition: nothing is queued or in flight. */
+  /** Restarts the writer on an empty log at `start`. Nothing may be queued or in flight. */
   reset(start: LogPosition): void {
-    assert(!this.#running && this.#steps.isEmpty && this.#background === undefined, 'a reset finds the writer idle')
+    assert(
+      !this.#running && this.#steps.isEmpty && this.#background === undefined,
+      'the writer must be idle when the log is replaced',
+    )
     this.#written = start
     this.#allFlushed(start)
   }
 
-  /** From now on a lack of room ends the log, as any other error does: its node stops, and room may never come. */
+  /** Stops retrying on a full disk, so that shutdown cannot block indefinitely. */
   endWaits(): void {
-    this.#patience.abort(storeErrors.create('STORE_CLOSED', 'the disk has no room, and the log is to be closed'))
+    this.#patience.abort(storeErrors.create('STORE_CLOSED', 'the log was closed while the disk was full'))
   }
 
-  /** Ends the waiting of everything that is not stable. The caller has flushed what it wants kept. */
+  /** Fails all pending operations. The caller must flush first if it needs them. */
   close(): void {
     this.#closing.abort()
     this.endWaits()
@@ -183,7 +185,7 @@ export class GroupCommit {
     this.#run().catch((error: unknown) => this.#fail(error))
   }
 
-  /** Waits for nothing that is done already: what is written at once is stable before this returns. */
+  /** Drains the queue. Avoids needless awaits, so that synchronous writes are stable before this returns. */
   async #run(): Promise<void> {
     while ((!this.#steps.isEmpty || this.#waiters.length > 0) && this.#failed === undefined) {
       const steps = this.#steps.takeAll()
@@ -203,15 +205,15 @@ export class GroupCommit {
       }
       for (const waiter of waiters) waiter.resolve()
     }
-    // In the same turn as the look at the queue: whoever is woken just now may queue more.
+    // Cleared in the same turn as the last queue check, because the waiters just resolved may queue more.
     this.#running = false
   }
 
-  /** Undefined: it is done already. */
+  /** Returns undefined if the write completed synchronously. */
   #write(step: Write): Promise<void> | undefined {
     const { target } = this.#deps
     const buffers = joinAdjacent(step.buffers)
-    // A durable write vouches for itself alone: what was written before must be durable already.
+    // An O_DSYNC write covers only its own bytes, so it suffices only if all earlier writes are durable.
     const isDurable = this.#mode === 'sync' && this.#flushed.offset === this.#written.offset
     const work = this.#room.waitedOut(() =>
       isDurable ? target.writeDurable(buffers, step.offset) : target.write(buffers, step.offset),
@@ -231,7 +233,7 @@ export class GroupCommit {
     if (isDurable) onFlushed(end)
   }
 
-  /** The files change hands: no sync may be in flight on the old ones, and none begin. */
+  /** Rolls or truncates. Waits for the fsync in flight and blocks new ones meanwhile. */
   async #changeFiles(step: FileChange): Promise<void> {
     const { target, onFlushed } = this.#deps
     this.#isChangingFiles = true
@@ -247,7 +249,7 @@ export class GroupCommit {
     onFlushed(end)
   }
 
-  /** Waits until all that is written is flushed. Nothing is written meanwhile: only who asks this writes. */
+  /** Waits until all writes are flushed. Only the writer calls this, so nothing is written meanwhile. */
   async #flushWritten(): Promise<void> {
     while (this.#flushed.offset !== this.#written.offset) {
       await (this.#background ?? this.#syncInBackground())
@@ -260,8 +262,6 @@ export class GroupCommit {
     this.#unflushedSinceMs = undefined
   }
 
-  /* Async mode. */
-
   async #keepBounds(): Promise<void> {
     while (this.#unflushedShare() >= 1) {
       await (this.#background ?? this.#syncInBackground())
@@ -269,7 +269,7 @@ export class GroupCommit {
     }
   }
 
-  /** How much of the nearer bound is used up by what is written and not flushed; 1 when it is reached. */
+  /** Unflushed data as a fraction of the nearer limit (size or age); 1 when it is reached. */
   #unflushedShare(): number {
     const { options, clock } = this.#deps
     if (this.#unflushedSinceMs === undefined) return 0
@@ -278,14 +278,14 @@ export class GroupCommit {
     return Math.max(bytes, age)
   }
 
-  /** What is written and not flushed: in sync mode it begins to be so at once, in async mode in time. */
+  /** Flushes unflushed writes: immediately in sync mode, on schedule in async mode. */
   #syncByMode(): void {
     if (this.#failed !== undefined || this.#closing.signal.aborted) return
     if (this.#mode === 'async') this.#schedule()
     else if (this.#flushed.offset !== this.#written.offset && !this.#isChangingFiles) void this.#syncInBackground()
   }
 
-  /** Starts the fdatasync well before a bound is reached, so that nobody need wait for it. */
+  /** Starts the fdatasync at half the limit, so that writers rarely have to wait for it. */
   #schedule(): void {
     if (this.#unflushedSinceMs === undefined || this.#background !== undefined || this.#isChangingFiles) return
     if (this.#unflushedShare() >= 0.5) {
@@ -294,30 +294,30 @@ export class GroupCommit {
     }
     this.#timer ??= this.#deps.clock.after(this.#deps.options.maxUnflushedMs / 2, () => {
       this.#timer = undefined
-      // In sync mode whoever writes sees to it: a sync beside another one could end first and tell an older place.
+      // In sync mode the writer flushes. Concurrent fsyncs could complete out of order and report an older position.
       if (this.#background === undefined && this.#mode === 'async') this.#syncByMode()
     })
   }
 
-  /** Waits for a background sync, if there is one. */
+  /** Waits for the background fsync, if any. */
   async #settled(): Promise<void> {
     if (this.#background !== undefined) await this.#background
     if (this.#failed !== undefined) throw this.#failed
   }
 
-  /** Never rejects: a failure ends the log through `onFailed`, and whoever waits looks at `#failed`. */
+  /** Never rejects. A failure is reported through `onFailed`, and callers check `#failed`. */
   #syncInBackground(): Promise<void> {
-    assert(this.#background === undefined, 'one background sync at a time')
+    assert(this.#background === undefined, 'a background sync is already in flight')
     const position = this.#written
     const startedMs = this.#deps.clock.monotonicMs()
     const work = this.#deps.target.sync().then(
       () => {
         this.#background = undefined
         this.#flushed = position
-        // What was written meanwhile is younger than this sync's start.
+        // Writes made during the fsync are no older than its start.
         this.#unflushedSinceMs = this.#written.offset === position.offset ? undefined : startedMs
         this.#deps.onFlushed(position)
-        // A run that is under way sees to what is left by itself.
+        // An active run flushes the remainder itself.
         if (!this.#running) this.#syncByMode()
         else if (this.#mode === 'async') this.#schedule()
       },
@@ -330,9 +330,7 @@ export class GroupCommit {
     return work
   }
 
-  /* Trouble. */
-
-  /** A sync and the run beside it may fail each by itself: the first error is the log's, and nobody waits behind it. */
+  /** Fails the log and all waiters. The fsync and the run can fail independently; the first error is kept. */
   #fail(thrown: unknown): void {
     const isFirst = this.#failed === undefined
     const closed = this.#closing.signal.aborted

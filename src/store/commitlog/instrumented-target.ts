@@ -1,12 +1,12 @@
 import type { CommitTarget } from './commit-target.ts'
 
-/** Told of every wait for the medium: when it begins, and when it has ended well. */
+/** Observes each fsync: its start and its successful completion. */
 export interface SyncWatch {
   began(): void
   ended(): void
 }
 
-/** `target`, watched. */
+/** Wraps `target` to report its fsyncs to `watch`. */
 export function watchedTarget(target: CommitTarget, watch: SyncWatch): CommitTarget {
   const watched = async (work: Promise<void>): Promise<void> => {
     watch.began()
@@ -17,7 +17,7 @@ export function watchedTarget(target: CommitTarget, watch: SyncWatch): CommitTar
     write: (buffers, offset) => target.write(buffers, offset),
     writeDurable: (buffers, offset) => watched(target.writeDurable(buffers, offset)),
     sync: () => watched(target.sync()),
-    // The end of the full segment is synced, and the beginning of the next one.
+    // A roll fsyncs both the full segment and the new one.
     roll: (start) => watched(target.roll(start)),
     truncate: (to) => target.truncate(to),
   }

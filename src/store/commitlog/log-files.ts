@@ -1,7 +1,4 @@
-/**
- * The log's files as the group commit sees them: one file that grows, its beginning, its end. Steps are idempotent: one
- * that met a full disk is done again.
- */
+/** The segment files as a `CommitTarget`. Operations are idempotent, because they are retried on a full disk. */
 import { present } from '../../lib/assert.ts'
 import { errorCode } from '../../lib/errors.ts'
 import type { DescriptorPool } from '../fs/descriptor-pool.ts'
@@ -15,23 +12,26 @@ import { segmentName } from '../segment/segment.ts'
 
 export interface LogFilesDeps {
   readonly fileSystem: FileSystem
-  /** The folder of the segments. */
+  /** The segment directory. */
   readonly folder: string
   readonly descriptors: DescriptorPool
   readonly padding: Padding
   /**
-   * Called before the log is cut, with the segments that end behind `to`: when it resolves, nothing on disk says that
-   * more is durable than `to`.
+   * Called before a truncation with the segments that extend beyond `to`. Once it resolves, no metadata on disk may
+   * claim that the log is durable beyond `to`.
    */
   readonly beforeTruncate: (to: LogPosition, segments: readonly number[]) => Promise<void>
 }
 
 export class LogFiles implements CommitTarget {
   readonly #deps: LogFilesDeps
-  /** Offsets of the segments on disk, ascending; the last one is being written. */
+  /** Start offsets of the segments, ascending. The last segment is active. */
   #starts: number[]
   #file: OpenFile
-  /** The cut under way, once `beforeTruncate` was called for it: done again after a full disk, some of its files may be gone. */
+  /**
+   * The truncation for which `beforeTruncate` has run. A retry must skip the hook, as some files may already be
+   * deleted.
+   */
   #announced: LogPosition | undefined
 
   constructor(deps: LogFilesDeps, starts: readonly number[], file: OpenFile) {
@@ -56,7 +56,7 @@ export class LogFiles implements CommitTarget {
       .measured(() => file.writevDurable([...buffers, ahead], position))
       .catch((error: unknown) => {
         throwUnlessLackOfRoom(error)
-        // The frames alone may fit.
+        // The frames may still fit without the padding.
         return file.writevDurable(buffers, position)
       })
   }
@@ -82,14 +82,14 @@ export class LogFiles implements CommitTarget {
       await beforeTruncate(to, cut)
       this.#announced = to
     }
-    // Later segments go first, durably: a segment is never followed by one that does not begin at its end.
+    // Delete later segments first, durably, so that a crash never leaves a gap between segments.
     while (this.#current > to.offset) {
       await this.#file.close()
       const gone = this.#current
       await fileSystem.unlink(`${folder}/${segmentName(gone)}`)
       await fileSystem.fsyncFolder(folder)
       descriptors.forget(gone)
-      const before = present(this.#starts.at(-2), 'segment before')
+      const before = present(this.#starts.at(-2), 'previous segment')
       this.#file = await fileSystem.open(`${folder}/${segmentName(before)}`, 'write')
       this.#starts.pop()
     }
@@ -99,7 +99,7 @@ export class LogFiles implements CommitTarget {
     this.#announced = undefined
   }
 
-  /** Everything was replaced by one empty segment, which begins at `start`. */
+  /** Switches to a single empty segment at `start`. */
   async reset(start: number, file: OpenFile): Promise<void> {
     await this.#file.close()
     this.#starts = [start]
@@ -107,12 +107,12 @@ export class LogFiles implements CommitTarget {
     this.#deps.padding.gone()
   }
 
-  /** Retention removed the segments that begin before `offset`. */
+  /** Forgets the segments before `offset`, which retention has deleted. */
   dropped(offset: number): void {
     this.#starts = this.#starts.filter((start) => start >= offset)
   }
 
-  /** `end`: where the log ends, if all of it is written. Padding that stays is cut off by the next start. */
+  /** `end` is defined if the whole log is written. Leftover padding is truncated at the next start. */
   async close(end: LogPosition | undefined): Promise<void> {
     const length = (end?.offset ?? Infinity) - this.#current
     try {
@@ -123,7 +123,7 @@ export class LogFiles implements CommitTarget {
   }
 
   get #current(): number {
-    return present(this.#starts.at(-1), 'segment that is written')
+    return present(this.#starts.at(-1), 'active segment')
   }
 }
 
@@ -132,15 +132,15 @@ function throwUnlessLackOfRoom(error: unknown): void {
 }
 
 /**
- * Makes a full segment durable, and as long as its frames: before another one follows it. It is cut whatever its length seems to
- * be, for the cache may show a cut that a process before this one made and whose sync failed.
+ * Truncates a full segment to its frames and fsyncs it before the next segment is created. The truncation is
+ * unconditional: the page cache may show an earlier truncation whose fsync failed.
  */
 export async function endSegment(file: OpenFile, length: number): Promise<void> {
   await file.truncate(length)
   await syncFile(file)
 }
 
-/** Makes the empty file of a segment, durably. */
+/** Durably creates an empty segment file. */
 export async function beginSegment(
   deps: { readonly fileSystem: FileSystem; readonly folder: string; readonly descriptors: DescriptorPool },
   offset: number,
@@ -162,14 +162,14 @@ export async function beginSegment(
       return await deps.fileSystem.open(path, 'create')
     } catch (error) {
       if (errorCode(error) !== 'EMFILE') throw error
-      // The writer comes before idle readers.
+      // The writer takes priority over idle readers.
       deps.descriptors.closeIdle()
       return deps.fileSystem.open(path, 'create')
     }
   }
 }
 
-/** A failed sync is final: the cache may have dropped what it could not write (see docs/internals/store.md). */
+/** A failed fsync is fatal: the kernel may have dropped the dirty pages (see docs/internals/store.md). */
 export function syncFile(file: OpenFile): Promise<void> {
   return synced('the CommitLog', () => file.fdatasync())
 }

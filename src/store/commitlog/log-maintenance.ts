@@ -1,6 +1,5 @@
 /**
- * What follows the flushes at a distance: the sync mark, the index files, the log's start. None of it is on the way of an
- * acknowledgement.
+ * Background work after flushes: the sync mark, segment indexes and the log start. Acknowledgements never wait for it.
  */
 import { errorCode, toError } from '../../lib/errors.ts'
 import type { CorruptRanges } from '../segment/corrupt-ranges.ts'
@@ -23,7 +22,7 @@ import type { VerifiedChunks } from '../segment/verified-chunks.ts'
 
 export interface LogMaintenanceDeps {
   readonly fileSystem: FileSystem
-  /** The folder of the segments. */
+  /** The segment directory. */
   readonly folder: string
   readonly outline: LogOutline
   readonly segments: SegmentList
@@ -41,11 +40,11 @@ export interface LogMaintenanceDeps {
 
 export class LogMaintenance {
   readonly #deps: LogMaintenanceDeps
-  /** Up to here index files cover the log; lowered by a truncation. */
+  /** The offset up to which index files cover the log. Lowered by a truncation. */
   #indexedOffset: number
   #isIndexing = false
   #dropping: Promise<void> = Promise.resolve()
-  /** Dropped, and their files may be there: a full disk may have no room even to take a name out of a folder. */
+  /** Dropped segments whose files are not deleted yet. On a full disk even unlink can fail. */
   readonly #leaving: Segment[] = []
 
   constructor(deps: LogMaintenanceDeps, indexedOffset: number) {
@@ -53,7 +52,7 @@ export class LogMaintenance {
     this.#indexedOffset = indexedOffset
   }
 
-  /** More is durable, or less after a truncation. */
+  /** Called when the durable position changes. */
   flushed(position: LogPosition): void {
     const { mark, segments, indexEveryBytes } = this.#deps
     mark.advanced()
@@ -73,21 +72,21 @@ export class LogMaintenance {
     )
   }
 
-  /** Before the log is cut behind `to`: index files of `cut` segments go. Resolves when that is durable. */
+  /** Durably removes the index files of the affected segments before a truncation. */
   async truncating(to: LogPosition, cut: readonly number[]): Promise<void> {
     this.#indexedOffset = Math.min(this.#indexedOffset, cut[0] ?? to.offset)
     await this.#deps.indexes.remove(cut)
   }
 
-  /** Everything was replaced by an empty log that begins at `offset`. */
+  /** Restarts on an empty log at `offset`. */
   reset(offset: number): void {
     this.#indexedOffset = offset
   }
 
   /**
-   * Drops whole segments below `offset` from the front: at once in memory, durable when it resolves. The last segment and
-   * what is not flushed stay. `install` puts in its place what the rest of the log stands on where nothing was derived from
-   * all that goes; a crash before its end does it again. What a rejection left is taken away by the next call.
+   * Deletes the flushed, inactive segments below `offset`. Immediate in memory, durable on resolution. `install`
+   * installs a snapshot that covers the deleted entries, and is rerun after a crash. The next call cleans up after a
+   * failure.
    */
   dropBefore(offset: number, install?: () => Promise<void>): Promise<void> {
     const { segments, outline, bad, chunks, commit } = this.#deps
@@ -105,7 +104,7 @@ export class LogMaintenance {
         await startFile.save({ position: start, membership, resetting: 'front' })
         await install()
       }
-      // First what the next start believes, then the files: a crash between leaves files that it removes.
+      // Persist the new start before deleting files. After a crash in between, startup removes the leftovers.
       await startFile.save({ position: start, membership, resetting: false })
       files.dropped(start.offset)
       for (let leaving = this.#leaving[0]; leaving !== undefined; leaving = this.#leaving[0]) {
@@ -119,7 +118,7 @@ export class LogMaintenance {
     return work
   }
 
-  /** Everything that a start wants to find, as of now. */
+  /** Completes all background work, so that the next start is fast. */
   async settle(): Promise<void> {
     await this.#dropping
     await this.#deps.indexes.idle()
@@ -135,20 +134,20 @@ export class LogMaintenance {
         if (!segment.isEmpty && segment.start.offset < commit.flushed.offset) await this.#saveIndex(segment)
       }
     } catch (error) {
-      // Derived: without room for it the next start reads the log instead.
+      // Indexes are derived data: without them the next start scans the log.
       if (!LACK_OF_ROOM.has(errorCode(error) ?? '')) throw error
     }
   }
 
   async #saveIndex(segment: Segment): Promise<void> {
     const { mark, indexes } = this.#deps
-    // An index is believed up to the mark only.
+    // An index is trusted only up to the sync mark.
     await mark.flush()
     if (segment.points === undefined) await indexes.loadPoints(segment)
     await indexes.save(() => this.#indexOf(segment))
   }
 
-  /** What is durable of the segment; undefined while that is in doubt. */
+  /** The index of the segment's durable part; undefined while that is uncertain. */
   #indexOf(segment: Segment): SegmentIndex | undefined {
     const { commit, outline, mark, segments, indexes } = this.#deps
     if (commit.isTruncating || !segments.all.includes(segment) || segment.points === undefined) return undefined

@@ -1,7 +1,7 @@
 /**
- * Reading the log: from the tail cache at once, else from disk, and then only in whole frames whose checksum, offset and
- * index are right. A record's own checksum covers its body alone, so records too are served out of verified frames; a
- * verified chunk stays for the next reader, which makes it one checksum per frame, not per pull.
+ * Reads the log from the tail cache or from disk. Disk reads verify whole frames: checksum, offset and index. Records
+ * are also served from verified frames, because a record's own checksum covers only its body. Verified chunks are
+ * cached, so each frame is checked once rather than per pull.
  */
 import { assert, present } from '../../lib/assert.ts'
 import { Loan } from '../../lib/buffer-pool.ts'
@@ -18,7 +18,7 @@ import type { SegmentList } from '../segment/segment-list.ts'
 import type { TailCache } from '../segment/tail-cache.ts'
 import { type VerifiedChunk, type VerifiedChunks, frameHolding, lent } from '../segment/verified-chunks.ts'
 
-/** Consecutive entries: whole frames, back to back, over one or more buffers. */
+/** Consecutive entries: whole frames, spread over one or more buffers. */
 export interface EntryBytes {
   readonly first: number
   readonly last: number
@@ -32,20 +32,20 @@ export interface LogReaderDeps {
   readonly chunks: VerifiedChunks
   readonly bad: CorruptRanges
   readonly loader: ChunkLoader
-  /** Brings a cold segment's points back into memory. */
+  /** Loads the sparse index of a cold segment. */
   readonly loadPoints: (segment: Segment) => Promise<SparseIndex>
-  /** Rot was found: it is remembered in `bad` already. */
+  /** Called after a newly found corrupt range was added to `corrupt`. */
   readonly onRot: (range: BadRange) => void
 }
 
-/** What a reader looks for on disk. */
+/** The target of a disk read. */
 interface Wanted {
-  /** What is found stays as it is until it ends; without one, for good. */
+  /** The result stays valid until this is released, or indefinitely without one. */
   readonly loan: Loan | undefined
-  /** False once it was dropped or cut off. */
+  /** False once the target was deleted or truncated. */
   isKept(): boolean
   segment(): Segment | undefined
-  /** The point to walk from. */
+  /** The sparse index point to scan from. */
   point(points: SparseIndex): EntryPoint | undefined
   isIn(chunk: VerifiedChunk): boolean
   isInRange(range: BadRange): boolean
@@ -53,43 +53,37 @@ interface Wanted {
 
 export class LogReader {
   readonly #deps: LogReaderDeps
-  /** Counts truncations: what was read from disk before one is not believed after it. */
+  /** Incremented on truncation, to invalidate disk reads that started earlier. */
   #generation = 0
 
   constructor(deps: LogReaderDeps) {
     this.#deps = deps
   }
 
-  /** The log was cut behind `offset`. */
   truncateAfter(offset: number): void {
     this.#generation++
     this.#deps.loader.cut()
     this.#deps.chunks.truncateAfter(offset)
   }
 
-  /** The log was replaced. */
   clear(): void {
     this.#generation++
     this.#deps.loader.cut()
     this.#deps.chunks.clear()
   }
 
-  /**
-   * Entries from `first`, at most up to `last` and about `maxBytes`, at least one. Undefined when any of `first..last`
-   * is not kept (any more, or yet). Rejects with `STORE_ROT` when the first one is damaged. The bytes stay as they
-   * are until `loan` ends; without one, for good.
-   */
+  /** See `CommitLog.read`. */
   read(
     first: number,
     last: number,
     maxBytes: number,
     loan?: Loan,
   ): EntryBytes | undefined | Promise<EntryBytes | undefined> {
-    assert(first <= last, 'a range is not empty')
+    assert(first <= last, 'the range must not be empty')
     return this.#readInMemory(first, last, maxBytes, loan) ?? this.#readCold(first, last, maxBytes, loan)
   }
 
-  /** The frame that holds byte `offset`, if the tail cache or a chunk read lately has it. */
+  /** The frame containing byte `offset`, if it is in the tail cache or a cached chunk. */
   frameInMemory(offset: number, loan?: Loan): Buffer | undefined {
     if (!this.#isKept(offset)) return undefined
     const { tail, chunks } = this.#deps
@@ -103,7 +97,7 @@ export class LogReader {
     return chunk === undefined ? undefined : frameHolding(lent(chunk, loan), offset)
   }
 
-  /** The whole frame that holds byte `offset`, verified; undefined when it is not kept. */
+  /** The verified frame containing byte `offset`; undefined if it is not in the log. */
   async frameAt(offset: number, loan?: Loan): Promise<Buffer | undefined> {
     const frame = this.frameInMemory(offset, loan)
     if (frame !== undefined || !this.#isKept(offset)) return frame
@@ -115,13 +109,13 @@ export class LogReader {
       isIn: (found) => offset >= found.start && offset < found.end,
       isInRange: (range) => offset >= range.offset && offset < range.end,
     })
-    // Undefined: it moved into memory, or out of the log, while the disk was read.
+    // No chunk means that the frame was cached or removed during the disk read.
     return chunk === undefined ? this.frameInMemory(offset, loan) : frameHolding(chunk, offset)
   }
 
   /**
-   * Verifies frames on disk from `from` on, about a chunk of them, and returns where they end: the scrub's step. Damage is
-   * remembered and stepped over. Undefined when the log changed meanwhile, and where the tail cache begins.
+   * One scrub step: verifies about a chunk of frames at `from` and returns where they end. Corruption is recorded and
+   * skipped. Returns undefined at the tail cache or if the log changed meanwhile.
    */
   async verify(segment: Segment, from: EntryPoint): Promise<EntryPoint | undefined> {
     const { bad, loader } = this.#deps
@@ -175,8 +169,8 @@ export class LogReader {
   }
 
   /**
-   * Finds on disk what is wanted. A cut elsewhere in the log takes nothing from who reads what is kept: it is looked for
-   * again. Undefined when it is not kept, or in memory by now. Throws `STORE_ROT` when it is damaged.
+   * Finds the target on disk, retrying after an unrelated truncation. Returns undefined if it is no longer in the log
+   * or is now cached. Throws `STORE_CORRUPT` if it is corrupt.
    */
   async #seek(wanted: Wanted): Promise<VerifiedChunk | undefined> {
     for (;;) {
@@ -186,10 +180,7 @@ export class LogReader {
     }
   }
 
-  /**
-   * Walks frames on disk, verifying each, from the point before what is wanted to it. Undefined when the log changed
-   * meanwhile so that the disk no longer answers.
-   */
+  /** Scans and verifies frames from the preceding index point to the target. Returns undefined if the log changed. */
   async #walk(wanted: Wanted): Promise<VerifiedChunk | undefined> {
     const { bad, chunks, loader } = this.#deps
     const generation = this.#generation
@@ -222,7 +213,7 @@ export class LogReader {
       }
       return undefined
     } catch (error) {
-      // Retention or a truncation took the file away.
+      // Retention or a truncation deleted the file.
       if (errorCode(error) === 'ENOENT' && !isCurrent()) return undefined
       throw error
     }
@@ -232,7 +223,7 @@ export class LogReader {
 function rotError(range: BadRange): Error {
   return storeErrors.create(
     'STORE_ROT',
-    `entries ${range.first} to ${range.last} (bytes ${range.offset} to ${range.end} of the CommitLog) are damaged on disk`,
+    `entries ${range.first} to ${range.last} (bytes ${range.offset} to ${range.end} of the CommitLog) are corrupt on disk`,
   )
 }
 
@@ -252,7 +243,7 @@ function gather(
   for (; index <= last; index++) {
     const frame = present(frameOf(index), 'frame in memory')
     if (index > first && bytes + frame.length > maxBytes) break
-    assert(index > first || frameIndex(frame, 0) === first, 'the frame found is the one asked for')
+    assert(index > first || frameIndex(frame, 0) === first, 'the frame must have the requested index')
     frames.push(frame)
     bytes += frame.length
   }

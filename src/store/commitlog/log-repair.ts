@@ -1,4 +1,4 @@
-/** Putting a peer's bytes in the place of rotted ones, and looking again at what nobody brings. */
+/** Repairs corrupt entries from a peer's copy, rechecks them, or replaces them with placeholders. */
 import { present } from '../../lib/assert.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { frameIndex, framePreviousCrc, frameTerm, frameTimestampMs } from '../../message/entry-frame.ts'
@@ -25,7 +25,7 @@ export interface LogRepairDeps {
 
 export class LogRepair {
   readonly #deps: LogRepairDeps
-  /** The repair under way, however it ends. */
+  /** The repair in progress. Never rejects. */
   #running: Promise<void> | undefined
 
   constructor(deps: LogRepairDeps) {
@@ -35,9 +35,9 @@ export class LogRepair {
   async run(entries: EntryBytes): Promise<void> {
     const range = this.#deps.bad.all.find((one) => one.first === entries.first)
     if (range === undefined || entries.last > range.last) {
-      throw refused(`entries ${entries.first} to ${entries.last} are not damaged here`)
+      throw refused(`entries ${entries.first} to ${entries.last} are not in a corrupt range`)
     }
-    if (this.#running !== undefined) throw refused('a repair is under way')
+    if (this.#running !== undefined) throw refused('a repair is already in progress')
     const work = this.#repair(range, entries)
     this.#running = work.catch(() => undefined)
     try {
@@ -47,12 +47,12 @@ export class LogRepair {
     }
   }
 
-  /** Reads `range` anew: a disk may have failed for a moment to give it. What is sound by now is damaged no more. */
+  /** Rereads `range` in case the read error was transient. Entries that verify are no longer marked corrupt. */
   async readAgain(range: BadRange): Promise<void> {
     const { bad, outline, reader } = this.#deps
     if (!bad.all.includes(range)) return
     bad.repaired(range, range.last + 1, range.end)
-    // A reader finds one stretch at a time: what follows it may be damaged, too.
+    // Each read detects one range, and the bytes after it may be corrupt too.
     for (let at = range.offset; at < outline.end.offset; at = bad.atOffset(at)?.end ?? Infinity) {
       const from = at
       if ((await this.#sound(() => reader.frameAt(from))) !== undefined) return
@@ -60,16 +60,16 @@ export class LogRepair {
   }
 
   /**
-   * Puts frames in the place of damaged ones that say that these are lost. `ranges` follow each other without a sound entry in between:
-   * none of these knows the checksum of another. False, with nothing done, where `messages` are not all that they held
-   * (`lost-frames.ts`). Throws `RAFT_BAD_ENTRIES` where what is around them is damaged, too.
+   * Replaces corrupt entries with placeholder frames that mark them as lost. `ranges` must be adjacent; they are
+   * handled together because their boundary checksums are unknown. Returns false and changes nothing unless `messages`
+   * account for all their bytes (`lost-frames.ts`). Throws `RAFT_BAD_ENTRIES` if a neighbouring frame is corrupt too.
    */
   async giveUp(ranges: readonly BadRange[], messages: readonly LostMessage[]): Promise<boolean> {
     const { outline, segments } = this.#deps
     const [first, last] = [present(ranges[0], 'damage'), present(ranges.at(-1), 'damage')]
     const before = await this.#before(first)
     const behind = await this.#behind(last)
-    if (before === undefined || behind === undefined) throw refused('a neighbour is damaged')
+    if (before === undefined || behind === undefined) throw refused('a neighbouring frame is corrupt')
     const ends = new Map(segments.all.flatMap(({ isFull, end }) => (isFull ? [[end.offset, end.crc]] : [])))
     const frames = lostFrames({ ...last, offset: first.offset, first: first.first }, messages, {
       ...behind,
@@ -85,14 +85,16 @@ export class LogRepair {
     return true
   }
 
-  /** Resolves when no repair writes any more. Whoever cuts the log waits for it: other entries come to lie there then. */
+  /**
+   * Resolves when no repair is writing. A truncation must wait for this, because new entries will reuse the offsets.
+   */
   async idle(): Promise<void> {
     await this.#running
   }
 
   async #repair(range: BadRange, entries: EntryBytes): Promise<void> {
     const { bad, outline, segments, fileSystem, folder } = this.#deps
-    // What is damaged says nothing of the frame before it: its own offset, index and term must do, and the chain at its end.
+    // Validate offset, index and term here; `#checkEnds` validates the checksum chain.
     const before = { ...outline.start, offset: range.offset, index: range.first - 1, term: 0 }
     const { first, last: shared, bytes } = this.#sharedPart(entries)
     const frames = framesOf({ first, last: shared, bytes }, outline.runsBetween(first, shared), before, false)
@@ -101,7 +103,7 @@ export class LogRepair {
     const end = positionAfter(last, 0)
     await this.#checkEnds(range, frames[0] ?? last, end)
     const segment = segments.atOffset(range.offset)
-    if (segment === undefined) throw refused('the segment is gone')
+    if (segment === undefined) throw refused('the segment was deleted')
     const file = await fileSystem.open(`${folder}/${segmentName(segment.start.offset)}`, 'write')
     try {
       await file.writev(frames, range.offset - segment.start.offset)
@@ -110,46 +112,43 @@ export class LogRepair {
       if (written === undefined || !written.equals(Buffer.concat(frames))) {
         throw storeErrors.create(
           'STORE_ROT',
-          `bytes ${range.offset} to ${end.offset} do not hold what is written to them`,
+          `bytes ${range.offset} to ${end.offset} differ from the repair when read back`,
         )
       }
     } catch (error) {
-      throw storeErrors.create('STORE_ROT', `the disk did not take the repair: ${errorMessage(error)}`, error)
+      throw storeErrors.create('STORE_ROT', `failed to write the repair: ${errorMessage(error)}`, error)
     } finally {
       await file.close()
     }
     if (bad.all.includes(range)) bad.repaired(range, end.index + 1, end.offset)
   }
 
-  /**
-   * The entries up to where the peer's log parts from this one, by their terms (Log Matching): it may be the very log that
-   * this one is to be cut for.
-   */
+  /** The prefix of the peer's entries whose terms match this log (Log Matching). The peer's log may have diverged. */
   #sharedPart({ first, bytes }: EntryBytes): EntryBytes {
     const { outline } = this.#deps
     const frames = splitFrames(bytes)
     const parting = frames.findIndex((frame) => outline.termAt(frameIndex(frame, 0)) !== frameTerm(frame, 0))
     const shared = parting < 0 ? frames : frames.slice(0, parting)
-    if (shared.length === 0) throw refused(`entry ${first} of the peer is another one`)
+    if (shared.length === 0) throw refused(`entry ${first} has a different term on the peer`)
     return { first, last: first + shared.length - 1, bytes: shared }
   }
 
-  /** The bytes fit between their neighbours, in length and in the chain of checksums. */
+  /** Checks that the frames fit between their neighbours in length and checksum chain. */
   async #checkEnds(range: BadRange, first: Buffer, end: { offset: number; index: number; crc: number }): Promise<void> {
     const before = await this.#before(range)
     if (before !== undefined && framePreviousCrc(first, 0) !== before.crc) {
-      throw refused('the first frame does not follow the one before it')
+      throw refused('the first frame does not chain to its predecessor')
     }
     if (end.index < range.last) {
       if (end.offset >= range.end) throw refused('the frames are too long')
       return
     }
-    if (end.offset !== range.end) throw refused(`the frames end at ${end.offset} in place of ${range.end}`)
+    if (end.offset !== range.end) throw refused(`the frames end at ${end.offset}, expected ${range.end}`)
     const behind = await this.#behind(range)
-    if (behind !== undefined && behind.crc !== end.crc) throw refused('what is behind does not follow the last frame')
+    if (behind !== undefined && behind.crc !== end.crc) throw refused('the next frame does not chain to the last frame')
   }
 
-  /** What is known of the last frame before `range`; undefined where it is damaged itself. */
+  /** The checksum of the frame before the range; undefined if that frame is corrupt. */
   async #before({ offset }: BadRange): Promise<Pick<LogPosition, 'crc'> | undefined> {
     const { reader, outline } = this.#deps
     if (offset === outline.start.offset) return outline.start
@@ -157,7 +156,7 @@ export class LogRepair {
     return frame && positionAfter(frame, 0)
   }
 
-  /** What the frame behind `range`, or the end of the log, says of its last one: the checksum, and a time that it is no younger than. */
+  /** The checksum of the range's last frame and an upper bound on its time, from the next frame or the log end. */
   async #behind({ end }: BadRange): Promise<Pick<LogPosition, 'crc' | 'timestampMs'> | undefined> {
     const { reader, outline } = this.#deps
     if (end === outline.end.offset) return outline.end
@@ -165,7 +164,7 @@ export class LogRepair {
     return frame && { crc: framePreviousCrc(frame, 0), timestampMs: frameTimestampMs(frame, 0) }
   }
 
-  /** A neighbour may be damaged itself: then it says nothing. */
+  /** Returns undefined instead of throwing if the frame is corrupt. */
   async #sound(read: () => Promise<Buffer | undefined>): Promise<Buffer | undefined> {
     try {
       return await read()

@@ -1,13 +1,11 @@
 /**
- * Beginning a log where its leader's does, with the state that it stands on there. What the leader has not kept goes; what
- * follows stays, for it is the leader's, too, and was acknowledged. A log that does not reach so far becomes an empty one.
- * Three steps, each of which may be done again:
+ * Moves the log start to a snapshot. If the log contains the snapshot's last entry, later entries are kept, because
+ * they match the leader and were acknowledged. Otherwise the log is emptied. Each step is idempotent:
  *
- *   1. Whoever asks for it has staged the state that the new log stands on (tables, queue bounds): it is durable, beside
- *      the old one.
- *   2. The log start says "resetting". From here on the old log, or its front, is void.
- *   3. `install`: the staged state takes its place; the old segments go; the new segment is made where none is left;
- *      "resetting" is taken back. A crash before that does the whole step again at the next start.
+ * 1. The caller durably stages the snapshot (tables and queue bounds) next to the old state.
+ * 2. The log start file is marked `resetting`. The old log, or its prefix, is now invalid.
+ * 3. `install` activates the snapshot, old segments are deleted, a new segment is created if needed, and the mark is
+ *    cleared. After a crash, the next start repeats this step.
  */
 import type { CorruptRanges } from '../segment/corrupt-ranges.ts'
 import { storeErrors } from '../common/errors.ts'
@@ -24,7 +22,7 @@ import type { TailCache } from '../segment/tail-cache.ts'
 
 export interface ResetTo {
   readonly start: LogPosition
-  /** The membership that the first entry will stand on. */
+  /** The membership in effect at `start`. */
   readonly membership: MembershipBytes | undefined
   readonly install: () => Promise<void>
 }
@@ -53,7 +51,7 @@ export class LogReset {
     await commit.flush()
     await upkeep.settle()
     if (start.index < outline.start.index) {
-      throw storeErrors.create('RAFT_BAD_ENTRIES', `the log begins behind entry ${start.index}, where a state does`)
+      throw storeErrors.create('RAFT_BAD_ENTRIES', `the snapshot at entry ${start.index} is older than the log start`)
     }
     if (outline.termAt(start.index) === start.term) return upkeep.dropBefore(start.offset, install)
     await setup.startFile.save({ position: start, membership, resetting: true })

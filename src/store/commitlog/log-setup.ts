@@ -1,4 +1,4 @@
-/** Making a log's files: a first time, and again when a reset replaces everything. */
+/** Creates the files of an empty log, initially or when a snapshot replaces the log. */
 import type { DescriptorPool } from '../fs/descriptor-pool.ts'
 import type { FileSystem, OpenFile } from '../fs/file-system.ts'
 import { beginSegment } from './log-files.ts'
@@ -8,14 +8,14 @@ import type { MarkContent } from './sync-mark.ts'
 
 export interface LogSetupDeps {
   readonly fileSystem: FileSystem
-  /** The folder of the segments. */
+  /** The segment directory. */
   readonly folder: string
   readonly descriptors: DescriptorPool
   readonly startFile: LogStartFile
   readonly setMark: (content: MarkContent) => Promise<void>
 }
 
-/** An empty log that begins at `start`, in place of whatever there is. Done again after a crash, it ends the same. */
+/** Replaces any existing log with an empty one at `start`. Idempotent across crashes. */
 export async function beginLog(deps: LogSetupDeps, start: LogStart): Promise<OpenFile> {
   const { fileSystem, folder, descriptors, startFile, setMark } = deps
   await startFile.save({ ...start, resetting: true })

@@ -1,8 +1,11 @@
 /**
- * Where the log starts: the place before its first entry, kept because retention has dropped, or a reset never brought,
- * what was before. Value of the slots: JSON {"at":[offset,index,term,crc,timestampMs],"membership":[index,base64]|null,
- * "resetting":false}, or what a reset that is not over yet replaces: `true`, everything in the folder but this file, which is
- * of the old log and must go; `"front"`, what lies before this place.
+ * The log start: the position before the first entry, persisted because retention or a snapshot removed the earlier
+ * entries. Slot file with the JSON value
+ *
+ *     {"at":[offset,index,term,crc,timestampMs],"membership":[index,base64]|null,"resetting":false}
+ *
+ * During snapshot installation, `resetting` is `true` if the whole old log must be deleted, or `"front"` if only the
+ * part before this position must.
  */
 import type { FileSystem } from '../fs/file-system.ts'
 import type { MembershipBytes } from '../segment/log-outline.ts'
@@ -11,7 +14,7 @@ import { openSlots, type SlotFile } from '../fs/slot-file.ts'
 
 export interface LogStart {
   readonly position: LogPosition
-  /** The membership that the first entry stands on; undefined for the one that the group was formed with. */
+  /** The membership in effect at the log start; undefined for the initial configuration. */
   readonly membership: MembershipBytes | undefined
   readonly resetting: ResetScope
 }
@@ -32,12 +35,12 @@ export class LogStartFile {
     return new LogStartFile(slots, value)
   }
 
-  /** Undefined for a log that was never begun. */
+  /** Undefined if the log has not been created. */
   get value(): LogStart | undefined {
     return this.#value
   }
 
-  /** One call at a time. */
+  /** Calls must not overlap. */
   async save(value: LogStart): Promise<void> {
     const { membership } = value
     const fields = {

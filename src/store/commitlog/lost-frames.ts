@@ -1,36 +1,41 @@
 /**
- * Frames for entries that have rotted and that nobody has (`lost-entry.ts`). They can be made where the messages that queues had from
- * there leave no byte unexplained but the frames' heads:
+ * Builds placeholder frames for corrupt entries that no replica can repair (`lost-entry.ts`). This is possible if the
+ * messages known from the consume queues account for every byte except the frame headers:
  *
- *     |head|message|message|head|message|head|        head: 56 bytes
+ *     |header|message|message|header|message|header|        header: 56 bytes
  *
- * Then it is known where each entry began, and that none held a command: what one changed cannot be told any more. A deleted topic,
- * say, ended its queues.
+ * That gives the entry boundaries and proves that no entry held a command, such as a topic deletion, whose effect could
+ * not be reconstructed.
  */
 import { FRAME_HEADER_BYTES, frameCrc } from '../../message/entry-frame.ts'
 import { isLost, lostFrame, type LostMessage } from '../../message/lost-entry.ts'
 import type { BadRange } from '../segment/corrupt-ranges.ts'
 import { storeErrors } from '../common/errors.ts'
 
-/** The frame at `offset`, for who wants its messages. Throws `STORE_LOST` where they are. */
+/** Returns the frame at `offset`, or throws `STORE_LOST` if it is a placeholder. */
 export function unlessLost(frame: Buffer | undefined, offset: number): Buffer | undefined {
   if (frame === undefined || !isLost(frame)) return frame
-  throw storeErrors.create('STORE_LOST', `what was at ${offset} of the CommitLog has rotted, and no node has it`)
+  throw storeErrors.create(
+    'STORE_LOST',
+    `the entry at CommitLog offset ${offset} is corrupt and no replica has a valid copy`,
+  )
 }
 
 export interface Surroundings {
-  /** Checksum of the frame before. */
+  /** Checksum of the preceding frame. */
   readonly previousCrc: number
-  /** Checksum that the frame behind names, or that the log ended with. */
+  /** Checksum of the last frame, as recorded by the following frame or the log end. */
   readonly crc: number
-  /** Store time of the frame behind: no earlier than that of any before it. */
+  /** Store time of the following frame, an upper bound for the range. */
   readonly timestampMs: number
-  /** Checksum of the frame that ends a segment at this offset, which the log may start with one day; undefined: none ends there. */
+  /** The checksum of the frame that ends a segment at `offset`, if any. It must be preserved for a future log start. */
   readonly segmentCrc: (offset: number) => number | undefined
   readonly termAt: (index: number) => number | undefined
 }
 
-/** In the order of the log. Undefined where `messages`, which are in that order, too, do not tell all that `range` held. */
+/**
+ * Returns the placeholders in log order, or undefined if `messages` (in log order) do not account for all of `range`.
+ */
 export function lostFrames(
   range: BadRange,
   messages: readonly LostMessage[],

@@ -1,6 +1,6 @@
 /**
- * Places of entries, at once: from memory, else by walking frames on disk from the nearest point. Where that way
- * is damaged, the frame behind the entry tells: it carries its own place and the checksum of the one before.
+ * Synchronously finds the log position of an entry, from memory or by scanning the disk from the nearest index point.
+ * If that path is corrupt, the next frame supplies its own offset and its predecessor's checksum.
  */
 import { assert } from '../../lib/assert.ts'
 import { errorCode } from '../../lib/errors.ts'
@@ -34,7 +34,7 @@ export interface PositionLookupDeps {
   readonly reader: Pick<LogReader, 'read'>
 }
 
-/** Bytes of one segment from `offset` on; how many there were. */
+/** Reads from a segment at `offset` and returns the number of bytes read. */
 type Read = (target: Uint8Array, offset: number) => number
 
 export class PositionLookup {
@@ -46,8 +46,8 @@ export class PositionLookup {
   }
 
   /**
-   * Behind entry `index`, which is kept. Undefined when the disk does not tell, because the way there is damaged: it is
-   * then read beside everything else, so that what is damaged there is remembered, and can be repaired.
+   * The position after the retained entry `index`. If corruption hides it, returns undefined and starts a background
+   * read that records the corrupt range for repair.
    */
   behind(index: number): LogPosition | undefined {
     const found = known(this.#deps, index) ?? readPosition(this.#deps, index)
@@ -55,7 +55,7 @@ export class PositionLookup {
     return found
   }
 
-  /** Where the frame of entry `index` begins: an estimate where the disk would have to tell. */
+  /** The start offset of entry `index`, estimated if it is not in memory. */
   offsetAbout(index: number): number {
     const { outline, segments, tail } = this.#deps
     if (index > outline.end.index) return outline.end.offset
@@ -65,7 +65,7 @@ export class PositionLookup {
     if (segment === undefined) return outline.start.offset
     const point = segment.points?.atIndex(index)
     if (point?.index === index) return point.offset
-    // Between two known places entries are taken to be of one size.
+    // Interpolate, assuming entries of equal size.
     const share = (index - segment.start.index - 1) / (segment.end.index - segment.start.index)
     return Math.floor(segment.start.offset + share * (segment.end.offset - segment.start.offset))
   }
@@ -74,7 +74,7 @@ export class PositionLookup {
     if (this.#isExamining) return
     this.#isExamining = true
     void Promise.resolve(this.#deps.reader.read(index, index, 1))
-      // Damage is what it looks for. Who asked asks again, whatever else kept it from reading.
+      // The read only serves to detect corruption. The caller retries after any error.
       .catch(() => undefined)
       .then(() => {
         this.#isExamining = false
@@ -82,9 +82,9 @@ export class PositionLookup {
   }
 }
 
-/** What memory knows. */
+/** Looks up the position in memory. */
 function known({ outline, segments, tail, chunks }: PositionLookupDeps, index: number): LogPosition | undefined {
-  assert(index >= outline.start.index && index <= outline.end.index, 'the entry is kept')
+  assert(index >= outline.start.index && index <= outline.end.index, 'the entry must be in the log')
   if (index === outline.end.index) return outline.end
   if (index === outline.start.index) return outline.start
   const chunk = chunks.holdingIndex(index)
@@ -98,14 +98,14 @@ function readPosition(
   index: number,
 ): LogPosition | undefined {
   const segment = segments.atIndex(index)
-  assert(segment !== undefined, 'a segment holds every entry kept')
+  assert(segment !== undefined, 'every retained entry must be in a segment')
   const path = `${folder}/${segmentName(segment.start.offset)}`
   const base = segment.start.offset
   const read: Read = (target, offset) => {
     try {
       return fileSystem.readSync(path, target, offset - base)
     } catch (error) {
-      // A place that the medium does not give back tells as little as one that rotted.
+      // Treat an unreadable sector like corruption.
       if (errorCode(error) !== 'EIO') throw error
       return 0
     }
@@ -113,22 +113,22 @@ function readPosition(
   const from = segment.points?.atIndex(index) ?? { offset: base, index: segment.start.index + 1 }
   const walked = walk(read, from, index)
   if (walked !== undefined) return walked
-  // A length that rotted may have led past it: from where the way began.
+  // A corrupt length may have skipped the entry, so search from the start of the scan.
   const next = tail.frame(index + 1) ?? search(read, index + 1, { offset: from.offset, end: segment.end.offset })
   if (next === undefined) return undefined
   const term = outline.termAt(index)
-  assert(term !== undefined, 'the term of an entry kept')
+  assert(term !== undefined, 'a retained entry must have a term')
   return {
     offset: frameOffset(next, 0),
     index,
     term,
     crc: framePreviousCrc(next, 0),
-    // What is appended here may be no older than the entry before it; that one was no younger than the one behind it.
+    // The next frame's time is an upper bound on this entry's, which keeps later appends sorted.
     timestampMs: frameTimestampMs(next, 0),
   }
 }
 
-/** Frame by frame to entry `index`: the place behind it, if the way leads there. */
+/** Follows frame lengths to entry `index` and returns the position after it. */
 function walk(
   read: Read,
   from: { readonly offset: number; readonly index: number },
@@ -146,14 +146,14 @@ function walk(
   return position.index === index ? position : undefined
 }
 
-/** The sound frame of entry `index` in a range of bytes where frames before it are damaged. */
+/** Searches a partly corrupt byte range for the valid frame of entry `index`. */
 function search(
   read: Read,
   index: number,
   range: { readonly offset: number; readonly end: number },
 ): Buffer | undefined {
   const chunk = Buffer.alloc(SCAN_CHUNK_BYTES)
-  // A head that lies across two chunks is whole in the second one.
+  // Chunks overlap by one header, so that no header is split.
   for (let start = range.offset; start < range.end; start += chunk.length - FRAME_HEADER_BYTES) {
     const length = read(chunk, start)
     for (const at of likelyFrames(chunk.subarray(0, length), start)) {
@@ -164,7 +164,7 @@ function search(
   return undefined
 }
 
-/** The frame at `offset`, if a whole and sound one that belongs there begins there. */
+/** The frame at `offset`, if it is complete, valid and records that offset. */
 function frameAt(read: Read, offset: number): Buffer | undefined {
   const head = Buffer.alloc(FRAME_HEADER_BYTES)
   if (headFault(head, 0, read(head, offset)) !== undefined || frameOffset(head, 0) !== offset) return undefined

@@ -1,9 +1,8 @@
 /**
- * Which segments may go: pure. The leader proposes what comes out, so that a failover never moves a queue's minimum; only
- * what goes before it has expired stays below what all voters have.
+ * The retention policy: a pure function that selects segments to delete. The leader replicates the result, so a
+ * failover never changes a queue's minimum. Unexpired segments are deleted only if all voters have them.
  *
- * The keys are RocketMQ's (MessageStoreConfig; DefaultMessageStore.CleanCommitLogService): `fileReservedTime`,
- * `deleteWhen`, `diskMaxUsedSpaceRatio`, and the ratio at which expiry is no longer asked.
+ * The options follow RocketMQ (MessageStoreConfig; DefaultMessageStore.CleanCommitLogService).
  */
 import { CLOCK_SKEW_MS, type ClockStep } from '../indexes/clock-steps.ts'
 
@@ -12,11 +11,11 @@ export interface RetentionOptions {
   readonly reservedMs: number
   /** `deleteWhen`: hours of the day, local time. */
   readonly deleteHours: readonly number[]
-  /** `diskMaxUsedSpaceRatio` as a share: beyond it expired segments go at any hour. */
+  /** `diskMaxUsedSpaceRatio` as a fraction. Above it, expired segments are deleted at any hour. */
   readonly maxUsedRatio: number
-  /** Beyond it the oldest segments go, expired or not. */
+  /** Above this disk usage the oldest segments are deleted even if they have not expired. */
   readonly forceUsedRatio: number
-  /** Segments dropped at once, at most (`deleteFileBatchMax`). */
+  /** Maximum segments deleted per round (`deleteFileBatchMax`). */
   readonly maxSegments: number
 }
 
@@ -29,27 +28,27 @@ export const DEFAULT_RETENTION_OPTIONS: RetentionOptions = {
 }
 
 export interface RetentionInput {
-  /** Ascending; the last one grows and always stays. */
+  /** In order. The last segment is active and never deleted. */
   readonly segments: readonly { readonly endOffset: number; readonly lastTimestampMs: number }[]
-  /** By `RetentionClock`. */
+  /** From `RetentionClock`. */
   readonly nowMs: number
-  /** By `SeenSegments`: what lies before it has expired, whatever its times say. */
+  /** From `SegmentAgeTracker`: segments before this offset have expired regardless of their timestamps. */
   readonly agedOffset: number
   /** Hour of the day, local time. */
   readonly hour: number
   readonly diskUsedRatio: number
-  /** What derived files and tables stand for on disk: nothing beyond may go. */
+  /** The offset covered by the durable checkpoint and tables. Nothing beyond it may be deleted. */
   readonly coveredOffset: number
-  /** What everybody has who has to be sent the log: beyond it only what has expired may go. */
+  /** The offset replicated to all followers. Beyond it, only expired segments may be deleted. */
   readonly heldOffset: number
 }
 
-/** Half of what is left when segments go by force is in use, too: they do not go fast enough. */
+/** Whether forced deletion is falling behind: disk usage is halfway between `forceUsedRatio` and full. */
 export function isUrgent(diskUsedRatio: number, { forceUsedRatio }: Pick<RetentionOptions, 'forceUsedRatio'>): boolean {
   return diskUsedRatio > (1 + forceUsedRatio) / 2
 }
 
-/** The offset below which segments go; undefined when none does. */
+/** The offset below which segments are deleted; undefined if none are. */
 export function retentionOffset(input: RetentionInput, options: RetentionOptions): number | undefined {
   const { segments, nowMs, agedOffset, diskUsedRatio, coveredOffset, heldOffset } = input
   const isForced = diskUsedRatio > options.forceUsedRatio
@@ -66,8 +65,9 @@ export function retentionOffset(input: RetentionInput, options: RetentionOptions
 }
 
 /**
- * `segments` with the time from which each one ages. A segment whose last timestamp is in the future, or lower than an earlier
- * plausible one, was finished under a wrong clock: it ages from the next segment that was not, or else from `nowMs`.
+ * Assigns each segment the time from which it ages. A segment whose last timestamp is in the future, or below an
+ * earlier plausible one, was written under a wrong clock. It ages from the next plausible segment, or else from
+ * `nowMs`.
  */
 export function datedSegments(
   segments: RetentionInput['segments'],
@@ -92,19 +92,19 @@ export function datedSegments(
   return dated
 }
 
-/** By less than this clocks are put right all the time. */
+/** Smaller differences are routine clock adjustments. */
 const JUMP_MS = 60_000
 const BELIEVED_AFTER_MS = 24 * 3_600_000
 
 /**
- * Time for retention: a clock that jumps deletes nothing. It goes with the monotonic clock from where the wall clock stood
- * when the node started, and follows the wall clock back at once; forward only where that has been ahead for a day. So it is where
- * a machine starts without knowing the time: by that first clock nothing would ever expire.
+ * A clock that keeps wall clock jumps from deleting data. It advances monotonically from the wall time at startup. It
+ * follows the wall clock backward immediately, but forward only after that has been ahead for a day; otherwise nothing
+ * would expire on a machine that booted with an unset clock.
  */
 export class RetentionClock {
   #wallMs: number
   #monotonicMs: number
-  /** The wall clock was not ahead then, on the monotonic clock. */
+  /** The last monotonic time at which the wall clock was not ahead. */
   #inStepMs: number
 
   constructor(now: { readonly wallMs: number; readonly monotonicMs: number }) {
@@ -114,8 +114,8 @@ export class RetentionClock {
   }
 
   /**
-   * For a node whose log ends at `logEndMs` (0: it is empty). A wall clock by which the whole log has expired may be wrong, and is
-   * treated as a jump.
+   * Creates the clock for a log that ends at `logEndMs` (0 if empty). A wall clock by which the whole log has expired
+   * is treated as a jump.
    */
   static atStart(
     now: { readonly wallMs: number; readonly monotonicMs: number },
@@ -126,7 +126,7 @@ export class RetentionClock {
     return new RetentionClock(isSuspect ? { ...now, wallMs: logEndMs } : now)
   }
 
-  /** Asked every now and then, or it does not know since when the wall clock is ahead. */
+  /** Must be called periodically, to track how long the wall clock has been ahead. */
   nowMs(now: { readonly wallMs: number; readonly monotonicMs: number }): number {
     const reckonedMs = this.#wallMs + Math.max(0, now.monotonicMs - this.#monotonicMs)
     this.#monotonicMs = now.monotonicMs
@@ -145,20 +145,20 @@ interface SeenLog {
 }
 
 /**
- * For how long segments have been here at least, by the monotonic clock. What the log says of their age is by the wall clocks of
- * those who led: where one was a year ahead, no segment would go for a year. (This node's own clock is `RetentionClock`'s.)
+ * Tracks a lower bound on segment ages with the monotonic clock. Log timestamps come from past leaders' wall clocks,
+ * and one that was a year ahead would block retention for a year. `RetentionClock` handles the local clock.
  */
 export class SeenSegments {
-  /** Ends of finished segments, ascending, and since when they are known. */
+  /** End offsets of sealed segments, ascending, with the time each was first observed. */
   #ends: { readonly offset: number; readonly sinceMs: number }[] = []
 
-  /** The log begins at `startOffset`; the last of its finished segments that are committed ends at `offset`. */
+  /** Records the log start and the end `offset` of the last committed, sealed segment. */
   look({ offset, startOffset, nowMs }: SeenLog): void {
     if (offset > (this.#ends.at(-1)?.offset ?? 0)) this.#ends.push({ offset, sinceMs: nowMs })
     this.#ends = this.#ends.filter((end) => end.offset > startOffset)
   }
 
-  /** What lies before it is here since then, or for longer. */
+  /** The highest segment end that was observed before `monotonicMs`. */
   endSeenBy(monotonicMs: number): number {
     return this.#ends.findLast(({ sinceMs }) => sinceMs < monotonicMs)?.offset ?? 0
   }

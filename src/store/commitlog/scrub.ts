@@ -1,6 +1,5 @@
 /**
- * Reads cold segments again and again, slowly, to find rot while a peer can still bring the bytes. A bounded rate; what is
- * being written is left alone.
+ * Verifies sealed segments in the background at a limited rate, to find corruption while a peer can still repair it.
  */
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
@@ -10,9 +9,9 @@ import type { Segment } from '../segment/segment.ts'
 import type { SegmentList } from '../segment/segment-list.ts'
 
 export interface ScrubOptions {
-  /** 0: no scrub. */
+  /** 0 disables scrubbing. */
   readonly scrubBytesPerSecond: number
-  /** Rest between two rounds. */
+  /** Pause between passes. */
   readonly scrubPauseMs: number
 }
 
@@ -21,7 +20,7 @@ export interface ScrubDeps {
   readonly reader: LogReader
   readonly clock: Clock
   readonly options: ScrubOptions
-  /** The disk did not answer a read. */
+  /** Called when a disk read fails. */
   readonly onFailed: (error: Error) => void
 }
 
@@ -36,7 +35,7 @@ export class Scrub {
     this.#deps = deps
   }
 
-  /** Rounds that came to their end. */
+  /** The number of completed passes. */
   get rounds(): number {
     return this.#rounds
   }
@@ -82,7 +81,7 @@ export class Scrub {
     try {
       return await reader.verify(segment, at)
     } catch (error) {
-      // Dropped, or no descriptor to spare: the next round looks again.
+      // The segment was deleted or no descriptor is available; retry in the next pass.
       const code = errorCode(error)
       if (code === 'ENOENT' || code === 'EMFILE' || code === 'ENFILE') return undefined
       throw error

@@ -1,9 +1,9 @@
 /**
- * The sync mark: a place up to which the log is known to be durable. A lower bound: it is written some time after the
- * flushes, off the way of acknowledgements; but lowered, both copies, before the log is cut below it.
+ * The sync mark: a lower bound on the durable end of the log. It is written lazily after flushes, outside the
+ * acknowledgement path. Both copies are lowered before the log is truncated below it.
  *
- * With it goes what a scan of damaged bytes could not tell: whose terms the entries before the mark are of, and the last
- * membership. Value of the slots: JSON {"at":[offset,index,term,crc,timestampMs],"runs":…,"memberships":…}.
+ * It also stores what a scan cannot recover from corrupt bytes: the latest term runs and the last membership. Slot file
+ * with the JSON value {"at":[offset,index,term,crc,timestampMs],"runs":…,"memberships":…}.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
@@ -15,12 +15,12 @@ import { type LogPosition, asPosition, positionFields } from '../common/log-posi
 import { asOutline, outlineFields } from '../segment/segment-index.ts'
 import { openSlots, SLOT_VALUE_BYTES_MAX, type SlotFile } from '../fs/slot-file.ts'
 
-/** Term runs told with the mark, at most. */
+/** Maximum term runs stored with the mark. */
 const RUNS_MAX = 32
 
 export interface MarkContent {
   readonly position: LogPosition
-  /** The last runs up to the mark; older ones may be left out. */
+  /** The latest term runs up to the mark. Older ones may be omitted. */
   readonly runs: readonly TermRun[]
   /** The last membership up to the mark, if it is known. */
   readonly memberships: readonly MembershipBytes[]
@@ -28,9 +28,9 @@ export interface MarkContent {
 
 export interface SyncMarkDeps {
   readonly clock: Clock
-  /** How long after an advance it is written, at least. */
+  /** Delay between a flush and the write of the mark. */
   readonly delayMs: number
-  /** What may be written now; undefined while that is in doubt. */
+  /** The mark to write now; undefined while a truncation is pending. */
   readonly content: () => MarkContent | undefined
   readonly onFailed: (error: Error) => void
 }
@@ -51,24 +51,24 @@ export class SyncMarkFile {
     return new SyncMarkFile(slots, () => fileSystem.stat(path), value)
   }
 
-  /** False: somebody deletes, or has moved, the folder of a node that runs. */
+  /** False if the data directory was deleted or moved while the node is running. */
   async hasName(): Promise<boolean> {
-    // Another trouble of the disk is for those who read and write.
+    // Other disk errors are left to the read and write paths.
     return (await this.#stat().catch(() => true)) !== undefined
   }
 
-  /** What was written last; undefined before the first time. */
+  /** The last written mark, if any. */
   get content(): MarkContent | undefined {
     return this.#content
   }
 
-  /** Writes a mark that is not below the last: one copy is enough, the other one is a lower bound too. */
+  /** Advances the mark. One copy suffices, because the older copy is still a valid lower bound. */
   async advance(content: MarkContent): Promise<void> {
     await this.#slots.advance(encode(content))
     this.#content = content
   }
 
-  /** Writes a mark that may be below the last: both copies. */
+  /** Sets a possibly lower mark, in both copies. */
   async set(content: MarkContent): Promise<void> {
     await this.#slots.save(encode(content))
     this.#content = content
@@ -79,7 +79,7 @@ export class SyncMarkFile {
   }
 }
 
-/** Writes the mark after flushes, now and then. */
+/** Schedules writes of the sync mark after flushes. */
 export class SyncMark {
   readonly #file: SyncMarkFile
   readonly #deps: SyncMarkDeps
@@ -97,7 +97,7 @@ export class SyncMark {
     return this.#file.content?.position.offset ?? 0
   }
 
-  /** More is durable: the mark follows soon. */
+  /** Schedules a write after the durable position advanced. */
   advanced(): void {
     if (this.#closed) return
     this.#timer ??= this.#deps.clock.after(this.#deps.delayMs, () => {
@@ -108,13 +108,13 @@ export class SyncMark {
     })
   }
 
-  /** Before the log is cut behind `content.position`: the mark is not beyond it when this resolves. */
+  /** Lowers the mark to `content.position` before a truncation. */
   async lower(content: MarkContent): Promise<void> {
     await this.#writing
     if (this.offset > content.position.offset) await this.#exclusively(() => this.#file.set(content))
   }
 
-  /** Writes it now, if there is something new. */
+  /** Writes the mark now if it has advanced. */
   async flush(): Promise<void> {
     await this.#writing
     await this.#write()
@@ -130,8 +130,8 @@ export class SyncMark {
   async #follow(): Promise<void> {
     await this.#write()
     if ((await this.#file.hasName()) || this.#closed) return
-    // What is flushed into files without a name is gone with the process.
-    throw storeErrors.create('STORE_FILE_MISSING', 'the data folder was deleted or moved while its node ran')
+    // Data flushed to unlinked files is lost when the process exits.
+    throw storeErrors.create('STORE_FILE_MISSING', 'the data directory was deleted or moved while the node was running')
   }
 
   async #write(): Promise<void> {
@@ -141,7 +141,7 @@ export class SyncMark {
       try {
         await this.#file.advance(content)
       } catch (error) {
-        // It stays a lower bound, and follows the next flush.
+        // The old mark remains a valid lower bound; the next flush retries.
         if (!LACK_OF_ROOM.has(errorCode(error) ?? '')) throw error
       }
     })
@@ -156,7 +156,7 @@ export class SyncMark {
   }
 }
 
-/** What the mark at `position` says, out of an outline that reaches at least to it. */
+/** Builds the mark for `position`, which must be within `outline`. */
 export function markContent(outline: LogOutline, position: LogPosition): MarkContent {
   const membership = outline.membershipAt(position.index)
   return {
@@ -168,7 +168,7 @@ export function markContent(outline: LogOutline, position: LogPosition): MarkCon
 
 function encode(content: MarkContent): Buffer {
   const value = Buffer.from(JSON.stringify({ at: positionFields(content.position), ...outlineFields(content) }))
-  // A membership too long for its place is found in the log instead.
+  // A membership that does not fit the slot is omitted and recovered from the log.
   if (value.length <= SLOT_VALUE_BYTES_MAX) return value
   return Buffer.from(
     JSON.stringify({ at: positionFields(content.position), ...outlineFields({ ...content, memberships: [] }) }),

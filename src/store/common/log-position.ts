@@ -7,7 +7,9 @@ import {
   frameTimestampMs,
 } from '../../message/entry-frame.ts'
 
-/** A place between two frames: `offset` is where the next one begins, the rest speaks of the one before. */
+/**
+ * A position between two frames. `offset` is the start of the next frame; the other fields describe the previous one.
+ */
 export interface LogPosition {
   readonly offset: number
   readonly index: number
@@ -16,10 +18,10 @@ export interface LogPosition {
   readonly timestampMs: number
 }
 
-/** Before the first frame of a log that starts at its beginning. */
+/** The position before the very first frame. */
 export const LOG_ORIGIN: LogPosition = { offset: 0, index: 0, term: 0, crc: 0, timestampMs: 0 }
 
-/** The place behind the sound frame at `at`. */
+/** The position after the valid frame at `at`. */
 export function positionAfter(frame: Buffer, at: number): LogPosition {
   return {
     offset: frameOffset(frame, at) + frameLength(frame, at),
@@ -30,7 +32,7 @@ export function positionAfter(frame: Buffer, at: number): LogPosition {
   }
 }
 
-/** `value` from a checksummed file, if it is a position. */
+/** Parses a position read from a checksummed file. */
 export function asPosition(value: unknown): LogPosition | undefined {
   if (!Array.isArray(value)) return undefined
   const numbers: number[] = []
@@ -44,7 +46,7 @@ export function asPosition(value: unknown): LogPosition | undefined {
   return { offset, index, term, crc, timestampMs }
 }
 
-/** The form in which a position is kept in JSON. */
+/** The JSON representation of a position. */
 export function positionFields(position: LogPosition): readonly number[] {
   return [position.offset, position.index, position.term, position.crc, position.timestampMs]
 }

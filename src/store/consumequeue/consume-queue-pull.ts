@@ -1,6 +1,6 @@
 /**
- * Reading messages through a consume queue (RocketMQ DefaultMessageStore.getMessage): units first, then the records they
- * name. Runs in one go while everything is in memory; waits only for the disk, and looks again at the queue afterwards.
+ * Reads messages through a consume queue (RocketMQ DefaultMessageStore.getMessage): first the units, then their
+ * records. Synchronous while the data is in memory; the queue is revalidated after each disk read.
  */
 import type { Loan } from '../../lib/buffer-pool.ts'
 import { frameOffset } from '../../message/entry-frame.ts'
@@ -24,17 +24,17 @@ export interface PullRequest {
   readonly queueId: number
   readonly queueOffset: number
   readonly maxCount: number
-  /** At least one message is given, however large. */
+  /** At least one message is returned, whatever its size. */
   readonly maxBytes: number
-  /** Only messages whose tags hash to one of these; the client looks at the tags themselves. */
+  /** Filters by tag hash. The client compares the actual tags. */
   readonly tagsCodes?: ReadonlySet<number> | undefined
-  /** Only messages whose record this accepts. */
+  /** Filters by record content. */
   readonly accept?: ((record: Buffer) => boolean) | undefined
-  /** The slices stay as they are until it ends; without one, for good. */
+  /** The slices stay valid until this is released, or indefinitely without one. */
   readonly loan?: Loan
 }
 
-/** RocketMQ GetMessageStatus, in the same order of meaning. */
+/** Corresponds to RocketMQ GetMessageStatus. */
 export type PullStatus =
   | 'found'
   | 'noMatched'
@@ -48,28 +48,30 @@ export type PullStatus =
 
 export interface PullResult {
   readonly status: PullStatus
-  /** Whole records in the order of the queue; neighbours in the log share a slice. Views: not to be written to. */
+  /** Whole records in queue order, as read-only views. Records that are adjacent in the log share a slice. */
   readonly slices: readonly Buffer[]
   readonly count: number
   readonly bytes: number
-  /** Where to go on from. */
+  /** The queueOffset for the next pull. */
   readonly nextQueueOffset: number
   readonly minQueueOffset: number
-  /** One above the highest. */
+  /** Exclusive. */
   readonly maxQueueOffset: number
 }
 
-/** Where units come from that the queue has not in memory. */
+/** Supplies units that are not in the queue's memory. */
 export interface UnitReader {
-  /** Sets `run` to units from `queueOffset` on, in one page; a promise when that needs the disk; false when it cannot. */
+  /**
+   * Points `run` at the units from `queueOffset` in one page. Returns a promise for a disk read, or false on failure.
+   */
   find(queue: ConsumeQueue, queueOffset: number, run: UnitRun): boolean | Promise<boolean>
-  /** Makes the page that holds `queueOffset` again from the log: it was found damaged. */
+  /** Rebuilds the corrupt page containing `queueOffset` from the log. */
   repair(queue: ConsumeQueue, queueOffset: number): Promise<void>
 }
 
-/** Units looked at for one pull, at least: RocketMQ's maxFilterMessageSize, 16,000 bytes of 20-byte units. */
+/** Minimum units scanned per pull: RocketMQ's maxFilterMessageSize, 16,000 bytes of 20-byte units. */
 const SCAN_UNITS = 800
-/** After this many repairs in one pull the queue is given up as unreadable here. */
+/** Maximum page repairs per pull before the queue is reported as unreadable. */
 const REPAIRS_MAX = 2
 
 export class QueuePull {
@@ -87,10 +89,10 @@ export class QueuePull {
   #bytes = 0
   #repairs = 0
   #isDone = false
-  /** The frame used last: records of one entry lie in one. */
+  /** The current frame, shared by all records of an entry. */
   #frame: Buffer = EMPTY
   #frameOffset = 0
-  /** Of that frame, what was taken and is no slice yet: it may still grow. A view for each record was a tenth of a pull's time. */
+  /** The pending slice of the current frame. Creating a view per record cost a tenth of the pull time. */
   #takenFrom = 0
   #takenUntil = 0
 
@@ -121,7 +123,7 @@ export class QueuePull {
       await wait
       if (this.#queue.isRemoved) return emptyResult('noSuchQueue', 0, 0, 0)
       if (this.#next < this.#queue.min) {
-        // Retention went over the place while the disk was waited for.
+        // Retention passed this position during the disk read.
         if (this.#count > 0) break
         return emptyResult('tooSmall', this.#queue.min, this.#queue.min, this.#queue.next)
       }
@@ -130,7 +132,7 @@ export class QueuePull {
     return this.#result()
   }
 
-  /** Takes units until the pull is full or the queue ends; a promise when the disk must be waited for. */
+  /** Consumes units until the pull is full or the queue ends. Returns a promise if a disk read is needed. */
   #advance(): Promise<unknown> | undefined {
     const run = this.#run
     const queue = this.#queue
@@ -146,7 +148,7 @@ export class QueuePull {
     return undefined
   }
 
-  /** Takes the units of one run, or as many as the pull has room for; a promise when the disk must be waited for. */
+  /** Consumes one run of units, up to the pull's limits. Returns a promise if a disk read is needed. */
   #takeRun(): Promise<unknown> | undefined {
     const { bytes, at: from, end } = this.#run
     const { tagsCodes, accept, maxBytes, maxCount } = this.#request
@@ -173,7 +175,7 @@ export class QueuePull {
     return undefined
   }
 
-  /** The record at `start` of the frame. */
+  /** Adds the record at `start` of the current frame to the result. */
   #take(start: number, size: number): void {
     if (start !== this.#takenUntil) this.#beginSlice(start)
     this.#takenUntil += size
@@ -182,19 +184,19 @@ export class QueuePull {
     this.#status = 'found'
   }
 
-  /** What was taken so far becomes a slice. */
+  /** Completes the pending slice and starts a new one. */
   #beginSlice(start: number): void {
     if (this.#takenUntil > this.#takenFrom) this.#slices.push(this.#frame.subarray(this.#takenFrom, this.#takenUntil))
     this.#takenFrom = start
     this.#takenUntil = start
   }
 
-  /** Whether the frame that holds `offset` is the one used last, or is in memory and becomes that. */
+  /** Makes the frame containing `offset` current, if it is in memory. */
   #hasFrame(offset: number): boolean {
     const at = offset - this.#frameOffset
     if (at >= 0 && at < this.#frame.length) return true
     const frame = this.#log.frameInMemory(offset, this.#request.loan)
-    // Why there is none is told by who reads the disk.
+    // The disk read path reports the reason.
     if (frame === undefined || isLost(frame)) return false
     this.#useFrame(frame)
     return true
@@ -205,12 +207,12 @@ export class QueuePull {
     const frame = await found.catch((error: unknown) => this.#failed(error))
     if (this.#isDone) return
     if (frame !== undefined) return this.#useFrame(frame)
-    // The record left the log; the queue's minimum follows. RocketMQ: MESSAGE_WAS_REMOVING, and on with the next.
+    // Retention deleted the record. Skip it, as RocketMQ does with MESSAGE_WAS_REMOVING.
     if (this.#count === 0) this.#status = 'removing'
     this.#next++
   }
 
-  /** What has rotted takes nothing from what lies before it. */
+  /** Returns the messages before a corrupt one instead of failing the whole pull. */
   #failed(error: unknown): undefined {
     if (!isRot(error) || this.#next === this.#request.queueOffset) throw error
     this.#isDone = true
@@ -222,7 +224,7 @@ export class QueuePull {
     this.#frameOffset = frameOffset(frame, 0)
   }
 
-  /** Whether the bytes at `start` of the frame are the record that the unit names: this queue, this place. */
+  /** Whether the record at `start` of the frame has the topic, queue and queueOffset of the current unit. */
   #isNamed(start: number, size: number): boolean {
     const frame = this.#frame
     const end = start + size
@@ -259,7 +261,6 @@ export class QueuePull {
   }
 }
 
-/** A result without messages. */
 export function emptyResult(status: PullStatus, next: number, min: number, max: number): PullResult {
   return { status, slices: [], count: 0, bytes: 0, nextQueueOffset: next, minQueueOffset: min, maxQueueOffset: max }
 }

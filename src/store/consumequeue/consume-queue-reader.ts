@@ -1,4 +1,4 @@
-/** Units of queues that are not in memory: from pages, and, where a page is damaged, from the log that it was made of. */
+/** Reads consume queue units from pages, and rebuilds corrupt pages from the log. */
 import { frameLength, frameOffset, frameRecordsStart, frameTimestampMs } from '../../message/entry-frame.ts'
 import { isLost, lostMessages } from '../../message/lost-entry.ts'
 import {
@@ -34,11 +34,10 @@ import {
 import type { PageStore } from '../pages/page-store.ts'
 import { newPage } from './page-writer.ts'
 
-/** Where a unit says that its record is. */
+/** A decoded unit: the location and tag hash of a record. */
 export interface UnitPlace {
   readonly offset: number
   readonly size: number
-  /** Hash of the tags. */
   readonly tagsCode: number
 }
 
@@ -47,16 +46,16 @@ export interface UnitRange {
   readonly count: number
 }
 
-/** Pages read with one that a reader has reached. A read for each page, 254 messages, took a consumer a twentieth of its rate. */
+/** Pages to read ahead. One read per page of 254 messages cost 5% of consumer throughput. */
 const PAGES_AHEAD = 15
 
 export class ConsumeQueueReader implements UnitReader {
   readonly #pages: PageStore
   readonly #log: LogSource
-  /** Records from this offset on are not derived: they may never be committed. */
+  /** The end of the applied log. Later records may never be committed. */
   readonly #derivedEnd: () => number
   readonly #repairing = new Map<number, Promise<void>>()
-  /** Pages found damaged and made again. */
+  /** The number of corrupt pages rebuilt. */
   repairedPages = 0
 
   constructor(deps: { pages: PageStore; log: LogSource; derivedEnd: () => number }) {
@@ -82,8 +81,8 @@ export class ConsumeQueueReader implements UnitReader {
   }
 
   /**
-   * `writtenOf` each page of the queue that lies behind this one on disk, for a reader that comes from the page before. Not for who
-   * searches; and not where so many read that the cache has lost that page: it would lose these, too.
+   * The written ends of the pages to read ahead: those of this queue that follow on disk. Read-ahead requires the
+   * previous page to be cached, which excludes binary searches and a thrashing cache.
    */
   #pagesAhead(queue: ConsumeQueue, pageIndex: number, pageNumber: number): number[] {
     const before = queue.pageNumber(pageIndex - 1)
@@ -95,7 +94,7 @@ export class ConsumeQueueReader implements UnitReader {
     return ahead
   }
 
-  /** What the unit at `queueOffset` says; undefined when the queue has none there, or none that can be made again. */
+  /** The unit at `queueOffset`; undefined if it is out of range or cannot be rebuilt. */
   async unit(queue: ConsumeQueue, queueOffset: number): Promise<UnitPlace | undefined> {
     const run: UnitRun = { bytes: Buffer.alloc(0), at: 0, end: 0 }
     for (let repairs = 0; repairs < 2; ) {
@@ -119,7 +118,7 @@ export class ConsumeQueueReader implements UnitReader {
     return undefined
   }
 
-  /** The units in `range`; less where the queue ends, and none outside of it. */
+  /** The units in `range`, stopping at the first one that does not exist. */
   async unitsOf(queue: ConsumeQueue, { from, count }: UnitRange): Promise<UnitPlace[]> {
     const places: UnitPlace[] = []
     for (let queueOffset = from; places.length < count; queueOffset++) {
@@ -130,7 +129,7 @@ export class ConsumeQueueReader implements UnitReader {
     return places
   }
 
-  /** Store time of the first unit of a page; undefined when only the record can say it. */
+  /** The store time of a page's first unit; undefined if it must be read from the record. */
   async timeOfPage(queue: ConsumeQueue, pageIndex: number): Promise<number | undefined> {
     const chunk = queue.chunks.find((chunk) => pageIndexOf(chunk.first) === pageIndex)
     if (chunk !== undefined && chunk.first % UNITS_PER_PAGE === 0) return chunk.firstTimestampMs
@@ -143,8 +142,8 @@ export class ConsumeQueueReader implements UnitReader {
   }
 
   /**
-   * Makes the page that holds `queueOffset` again: reads the log between the units that are known before and behind it.
-   * Of two records for one place the later one counts: the earlier is of a topic that was deleted and made again.
+   * Rebuilds the page containing `queueOffset` by scanning the log between its neighbouring units. If two records have
+   * the same queueOffset the later one wins, because the topic was deleted and recreated.
    */
   repair(queue: ConsumeQueue, queueOffset: number): Promise<void> {
     const pageIndex = pageIndexOf(queueOffset)
@@ -201,18 +200,18 @@ export class ConsumeQueueReader implements UnitReader {
     await this.#pages.write([{ pageNumber, at: 0, bytes: written }])
   }
 
-  /** Where to begin reading: the record of the last sound unit before the page. */
+  /** Where the scan starts: the record of the unit before the page, if that unit is valid. */
   async #offsetBefore(queue: ConsumeQueue, pageIndex: number): Promise<number | undefined> {
     const last = pageIndex * UNITS_PER_PAGE - 1
     return last < queue.min ? undefined : this.#soundOffset(queue, last)
   }
 
-  /** Where to stop reading: the record of the first sound unit behind the page; Infinity when there is none. */
+  /** Where the scan ends: the record of the unit after the page, or Infinity. */
   async #offsetFrom(queue: ConsumeQueue, queueOffset: number): Promise<number> {
     return queueOffset >= queue.next ? Infinity : ((await this.#soundOffset(queue, queueOffset)) ?? Infinity)
   }
 
-  /** Of the record at `queueOffset`, if its unit is sound as it is. */
+  /** The record offset of the unit at `queueOffset` if it is valid, without attempting a repair. */
   async #soundOffset(queue: ConsumeQueue, queueOffset: number): Promise<number | undefined> {
     const run: UnitRun = { bytes: Buffer.alloc(0), at: 0, end: 0 }
     for (;;) {
@@ -224,7 +223,7 @@ export class ConsumeQueueReader implements UnitReader {
   }
 }
 
-/** The units of the page below this queueOffset are on disk. */
+/** The queueOffset below which this page's units are on disk. */
 function writtenOf(queue: ConsumeQueue, pageIndex: number): number {
   return Math.min(queue.written, (pageIndex + 1) * UNITS_PER_PAGE)
 }

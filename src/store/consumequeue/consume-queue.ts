@@ -1,21 +1,20 @@
 /**
- * One consume queue in memory: its bounds, which pages hold it, and the units that no page has yet.
+ * The in-memory state of a consume queue: its bounds, its page numbers and its newest units.
  *
  *     min                                   written          next
  *      |--- pages of the page store ---------------|--- tail --|
  *                              |---- chunks in memory ---------|
  *
- * Chunks are the newest units, contiguous, each within one page; they reach back at least to `written` and stay after
- * writing as long as memory allows, because the newest units are the ones that are read. A checkpoint writes the pages that
- * are full, and what is left, the *tail*, into its own record: it is less than a page, and of thousands of queues that grow
- * by some messages each the pages would be much more than the units.
+ * Chunks hold the newest units, one chunk per page. They reach back at least to `written` and stay cached while memory
+ * allows, because most reads are near the end. A checkpoint writes full pages and stores the remaining tail inline in
+ * its record; with thousands of slowly growing queues, writing a page for each would multiply the I/O.
  */
 import { assert } from '../../lib/assert.ts'
 import type { Block, BufferPool } from '../../lib/buffer-pool.ts'
 import { UNIT_BYTES, unitSalt, writeUnit } from '../pages/consume-queue-unit.ts'
 import { PAGE_BYTES, PAGE_HEADER_BYTES, UNITS_PER_PAGE, pageIndexOf } from '../pages/page-layout.ts'
 
-/** Units of one page, growing at its end. */
+/** The in-memory units of one page. */
 export interface Chunk {
   /** queueOffset of the first unit. */
   readonly first: number
@@ -23,13 +22,13 @@ export interface Chunk {
   readonly firstTimestampMs: number
   count: number
   bytes: Buffer
-  /** Of a queue that grows fast: the whole page, in which `bytes` lie behind room for its header. */
+  /** For a fast-growing queue, a full page buffer in which `bytes` follows the header. */
   readonly page: Block | undefined
 }
 
 /**
- * A run of units in memory: `[at, end)` of `bytes` are whole units, the first has the queueOffset asked for. To be read in the
- * same turn: once pages hold them, the memory is another chunk's.
+ * Consecutive units in `bytes[at, end)`, starting at the requested queueOffset. Valid only in the current turn, because
+ * the memory is reused once the page is written.
  */
 export interface UnitRun {
   bytes: Buffer
@@ -39,23 +38,23 @@ export interface UnitRun {
 
 const SMALLEST_CHUNK_UNITS = 4
 
-/** The units behind the last that a page holds: one or more, all of one page. */
+/** The units after the last written one. Non-empty, and all within one page. */
 export interface Tail {
   readonly bytes: Buffer
-  /** Store timestamp of the first unit of the page that is in memory. */
+  /** Store timestamp of the page's first in-memory unit. */
   readonly firstTimestampMs: number
 }
 
 export interface ConsumeQueueState {
-  /** Unique among all queues that ever were; ties pages and units to this queue and not to one of the same name. */
+  /** Never reused. Ties pages and units to this queue rather than to a later one with the same name. */
   readonly number: number
   readonly topic: string
   readonly queueId: number
   readonly min: number
   readonly next: number
-  /** CommitLog offset of the unit at `min`, or one before it; of no meaning when the queue is empty. */
+  /** A lower bound on the CommitLog offset of the unit at `min`. Meaningless for an empty queue. */
   readonly minUnitOffset: number
-  /** Page numbers in the page store, from page `firstPageIndex` of the queue on. */
+  /** The index of the queue's first page; `pages` lists the page numbers from there on. */
   readonly firstPageIndex: number
   readonly pages: readonly number[] | Uint32Array
   readonly tail: Tail | undefined
@@ -65,31 +64,30 @@ export class ConsumeQueue {
   readonly number: number
   readonly topic: string
   readonly queueId: number
-  /** The dispatch round that touched it last. */
+  /** The last dispatch round that appended to this queue. */
   round = 0
-  /** Whether its row in the checkpoint is old. */
+  /** Whether the queue changed since the last checkpoint. */
   isChanged = false
-  /** The lowest queueOffset whose record retention has left. */
+  /** The lowest retained queueOffset. */
   #min: number
   #next: number
   #minUnitOffset: number
-  /** Units below are in the page store (written, and durable at the next checkpoint). */
+  /** Units below this queueOffset are written to the page store, and durable at the next checkpoint. */
   #written: number
-  /** Units below are in pages once the checkpoint under way is durable. */
   #pagedTo: number
-  /** `next` as the checkpoint under way has it, and as the last durable one does. */
+  /** `next` in the checkpoint in progress, and in the last durable one. */
   #cutNext: number
   #savedNext: number
   #pages: Uint32Array
   #pageCount: number
   #firstPageIndex: number
-  /** Pages below this index have their header on disk. */
+  /** Pages below this index have a header on disk. */
   #headered: number
-  /** Page numbers below this index are in the checkpoint. */
+  /** Pages below this index are listed in the checkpoint. */
   #savedPages: number
   #saved: boolean
   #chunks: Chunk[] = []
-  /** The last of them. Of many queues none is in the processor's cache: what each message needs must not lie far. */
+  /** The last chunk, referenced directly to avoid a CPU cache miss per message when there are many queues. */
   #last: Chunk | undefined
   #removed = false
   readonly #blocks: BufferPool
@@ -121,7 +119,7 @@ export class ConsumeQueue {
   get min(): number {
     return this.#min
   }
-  /** One above the highest queueOffset. */
+  /** The next queueOffset to assign. */
   get next(): number {
     return this.#next
   }
@@ -131,11 +129,11 @@ export class ConsumeQueue {
   get written(): number {
     return this.#written
   }
-  /** Units below are in pages once the checkpoint under way is durable; those from here on are in its record. */
+  /** In the checkpoint in progress, units below this queueOffset go to pages and the rest inline into the record. */
   get pagedTo(): number {
     return this.#pagedTo
   }
-  /** The last durable checkpoint has the units below. */
+  /** `next` in the last durable checkpoint. */
   get savedNext(): number {
     return this.#savedNext
   }
@@ -145,7 +143,7 @@ export class ConsumeQueue {
   get pageCount(): number {
     return this.#pageCount
   }
-  /** True once its topic was deleted: whoever waited for the disk must not serve it any more. */
+  /** True once the topic was deleted. Readers must check it after each disk read. */
   get isRemoved(): boolean {
     return this.#removed
   }
@@ -155,31 +153,31 @@ export class ConsumeQueue {
   get lastChunk(): Chunk | undefined {
     return this.#last
   }
-  /** Pages from this index on have no header on disk yet. */
+  /** The index of the first page without a header on disk. */
   get headered(): number {
     return this.#headered
   }
-  /** The checkpoint knows it. */
+  /** Whether the queue is in the checkpoint. */
   get isSaved(): boolean {
     return this.#saved
   }
-  /** Page numbers from this index on are not in the checkpoint yet. */
+  /** The index of the first page not listed in the checkpoint. */
   get savedPages(): number {
     return Math.max(this.#savedPages, this.#firstPageIndex)
   }
-  /** Page index after the last page. */
+  /** The index after the last page. */
   get pageEnd(): number {
     return this.#firstPageIndex + this.#pageCount
   }
 
-  /** Appends the unit `next`. Returns by how many bytes its memory grew. */
+  /** Appends the next unit and returns the number of bytes allocated for it. */
   append(offset: number, size: number, tagsCode: number, storeTimestampMs: number): number {
     const queueOffset = this.#next
     if (this.#min === queueOffset) this.#minUnitOffset = offset
     let grown = 0
     let chunk = this.#last
     if (chunk === undefined || queueOffset % UNITS_PER_PAGE === 0) {
-      // Who filled two pages since the last checkpoint fills this one, too.
+      // A queue that filled two pages since the last checkpoint will probably fill this one too.
       const page = this.#chunks.length > 1 ? this.#blocks.take(PAGE_BYTES) : undefined
       const bytes = page?.bytes.subarray(PAGE_HEADER_BYTES) ?? newBytes(SMALLEST_CHUNK_UNITS)
       chunk = { first: queueOffset, firstTimestampMs: storeTimestampMs, count: 0, bytes, page }
@@ -191,7 +189,7 @@ export class ConsumeQueue {
       const bytes = newBytes(units)
       bytes.set(chunk.bytes)
       grown = bytes.length - chunk.bytes.length
-      // Readers and writers that hold the old bytes still see right units there: units are never changed.
+      // Units are immutable, so existing references to the old buffer stay valid.
       chunk.bytes = bytes
     }
     writeUnit(chunk.bytes, chunk.count * UNIT_BYTES, offset, size, tagsCode, unitSalt(this.number, queueOffset))
@@ -200,7 +198,9 @@ export class ConsumeQueue {
     return grown
   }
 
-  /** Sets `run` to the units in memory from `queueOffset` to the end of their chunk; false when they are in pages. */
+  /**
+   * Points `run` at the units from `queueOffset` to the end of their chunk. Returns false if they are not in memory.
+   */
   findInMemory(queueOffset: number, run: UnitRun): boolean {
     for (let i = this.#chunks.length - 1; i >= 0; i--) {
       const chunk = this.#chunks[i]
@@ -216,21 +216,20 @@ export class ConsumeQueue {
     return false
   }
 
-  /** Number of the page in the page store, or undefined when it has none (yet). */
+  /** The page's number in the page store; undefined if it is not allocated. */
   pageNumber(pageIndex: number): number | undefined {
     const at = pageIndex - this.#firstPageIndex
     return at >= 0 && at < this.#pageCount ? this.#pages[at] : undefined
   }
 
-  /** Page numbers from the `from`-th on (0: the queue's first page). */
+  /** The page numbers, skipping the first `from`. */
   pageNumbers(from = 0): Uint32Array {
     return this.#pages.subarray(from, this.#pageCount)
   }
 
-  /** Gives the queue its next page. */
   addPage(pageIndex: number, pageNumber: number): void {
     if (this.#pageCount === 0) this.#firstPageIndex = pageIndex
-    assert(pageIndex === this.#firstPageIndex + this.#pageCount, 'pages of a queue follow each other')
+    assert(pageIndex === this.#firstPageIndex + this.#pageCount, 'the pages of a queue must be contiguous')
     if (this.#pageCount === this.#pages.length) {
       const pages = new Uint32Array(Math.max(2, this.#pageCount + (this.#pageCount >> 1) + 1))
       pages.set(this.#pages)
@@ -240,8 +239,8 @@ export class ConsumeQueue {
   }
 
   /**
-   * A checkpoint begins here: it writes the pages that are full, or with `isWhole` all that is not written. Returns whether
-   * there is any.
+   * Captures the queue for a checkpoint: its full pages, or all unwritten units with `includeTail`. Returns whether
+   * there is anything to write.
    */
   cut(isWhole: boolean): boolean {
     this.#cutNext = this.#next
@@ -249,20 +248,23 @@ export class ConsumeQueue {
     return this.#pagedTo > this.#written
   }
 
-  /** Units below `pagedTo` are written, with the headers of their pages. */
+  /** Records that the units below `pagedTo` and their page headers are written. */
   markWritten(): void {
     this.#written = this.#pagedTo
     this.#headered = Math.max(this.#headered, pageIndexOf(this.#written - 1) + 1)
   }
 
-  /** The checkpoint that was cut last is durable. */
+  /** Records that the last captured checkpoint is durable. */
   markSaved(): void {
     this.#saved = true
     this.#savedNext = this.#cutNext
     this.#savedPages = Math.max(this.#savedPages, this.pageEnd)
   }
 
-  /** Drops written chunks from memory, the last one only if asked. Returns how many bytes were given back. No write may be under way. */
+  /**
+   * Evicts written chunks, including the partial last one if `alsoTail`. Returns the bytes freed. No write may be in
+   * flight.
+   */
   dropWrittenChunks(alsoTail: boolean, visit?: (chunk: Chunk) => void): number {
     let dropped = 0
     let freed = 0
@@ -280,12 +282,12 @@ export class ConsumeQueue {
     return freed
   }
 
-  /** Raises the minimum. Returns the page numbers that hold nothing any more. */
+  /** Raises the minimum queueOffset and returns the pages that became unused. */
   raiseMin(min: number, minUnitOffset: number): number[] {
-    assert(min >= this.#min && min <= this.#next, 'a minimum of % in [%, %]', min, this.#min, this.#next)
+    assert(min >= this.#min && min <= this.#next, 'minimum % is outside [%, %]', min, this.#min, this.#next)
     this.#min = min
     this.#minUnitOffset = minUnitOffset
-    // The page of `next` stays while it is partly written: its remaining units will go there.
+    // Keep a partly written page, because its remaining units will go there.
     const keptFrom = Math.min(pageIndexOf(min), pageIndexOf(this.#written))
     const count = Math.max(0, Math.min(this.#pageCount, keptFrom - this.#firstPageIndex))
     const freed = Array.from(this.#pages.subarray(0, count))
@@ -297,7 +299,7 @@ export class ConsumeQueue {
     return freed
   }
 
-  /** Ends the queue (its topic was deleted). Returns its pages. */
+  /** Marks the queue as deleted and returns its pages. */
   remove(): number[] {
     this.#removed = true
     this.#chunks = []
@@ -306,7 +308,7 @@ export class ConsumeQueue {
   }
 }
 
-/** Of all queues that have none: most, where there are many. */
+/** Shared by all queues without pages, which are the majority on brokers with many queues. */
 const NO_PAGES = new Uint32Array(0)
 
 function newBytes(units: number): Buffer {

@@ -1,17 +1,15 @@
-/** All consume queues of a broker: topic → queueId → queue. 40,000 of them are a few megabytes and no open file. */
+/** All consume queues of a broker, by topic and queueId. 40,000 queues take a few megabytes and no file descriptors. */
 import { assert } from '../../lib/assert.ts'
 import type { BufferPool } from '../../lib/buffer-pool.ts'
 import { javaHashCode } from '../../message/tags-code.ts'
 import { ConsumeQueue, type ConsumeQueueState } from './consume-queue.ts'
 import { topicHash, type TopicRow, TopicTable } from './topic-table.ts'
 
-/** The queues of one topic. */
 export interface TopicQueues extends TopicRow {
   readonly topic: string
   readonly queues: Map<number, ConsumeQueue>
 }
 
-/** A topic without queues. */
 export function newTopic(topic: string): TopicQueues {
   return { topic, bytes: Buffer.from(topic), hash: javaHashCode(topic), queues: new Map() }
 }
@@ -23,12 +21,12 @@ export class ConsumeQueues {
   readonly #blocks: BufferPool
   #nextNumber = 1
 
-  /** `blocks`: for the newest units. */
+  /** `blocks` supplies the buffers for the newest units. */
   constructor(blocks: BufferPool) {
     this.#blocks = blocks
   }
 
-  /** Numbers are never given twice: the checkpoint keeps the next one. */
+  /** Queue numbers are never reused; the checkpoint persists this counter. */
   get nextNumber(): number {
     return this.#nextNumber
   }
@@ -41,7 +39,7 @@ export class ConsumeQueues {
     return this.#topics.get(topic)
   }
 
-  /** The topic whose UTF-8 is `bytes[start, start + length)`. */
+  /** Looks up a topic by its UTF-8 name in `bytes[start, start + length)`. */
   topicOf(bytes: Buffer, start: number, length: number): TopicQueues | undefined {
     return this.#byBytes.find(bytes, start, length, topicHash(bytes, start, length))
   }
@@ -58,7 +56,7 @@ export class ConsumeQueues {
     return this.#byNumber.values()
   }
 
-  /** A new queue that begins at `queueOffset`. */
+  /** Creates an empty queue that starts at `queueOffset`. */
   create(topic: string, queueId: number, queueOffset: number): ConsumeQueue {
     return this.add(
       {
@@ -76,7 +74,7 @@ export class ConsumeQueues {
     )
   }
 
-  /** Adds a queue; `isSaved` when the checkpoint knows it. */
+  /** Adds a queue. `isSaved` is true if it was loaded from the checkpoint. */
   add(state: ConsumeQueueState, isSaved: boolean): ConsumeQueue {
     let topic = this.#topics.get(state.topic)
     if (topic === undefined) {
@@ -84,8 +82,8 @@ export class ConsumeQueues {
       this.#topics.set(state.topic, topic)
       this.#byBytes.add(topic)
     }
-    assert(!topic.queues.has(state.queueId), 'a queue is made once')
-    assert(!this.#byNumber.has(state.number), 'a queue number is given once')
+    assert(!topic.queues.has(state.queueId), 'the queue already exists')
+    assert(!this.#byNumber.has(state.number), 'the queue number is already in use')
     const queue = new ConsumeQueue(state, isSaved, this.#blocks)
     topic.queues.set(state.queueId, queue)
     this.#byNumber.set(state.number, queue)
@@ -93,12 +91,12 @@ export class ConsumeQueues {
     return queue
   }
 
-  /** Queue numbers below `next` have been given. */
+  /** Marks the queue numbers below `next` as used. */
   reserveNumbers(next: number): void {
     if (next > this.#nextNumber) this.#nextNumber = next
   }
 
-  /** Takes out the queues of a topic, and returns them. */
+  /** Removes a topic and returns its queues. */
   removeTopic(topic: string): ConsumeQueue[] {
     const row = this.#topics.get(topic)
     if (row === undefined) return []

@@ -1,7 +1,7 @@
 /**
- * Committed records → units of their queues and entries of the key index, in the order of the log (RocketMQ
- * CommitLogDispatcherBuildConsumeQueue, CommitLogDispatcherBuildIndex). Runs on leader and follower alike, from the
- * records' bytes alone.
+ * Dispatches committed records to the consume queues and the key index in log order (RocketMQ
+ * CommitLogDispatcherBuildConsumeQueue, CommitLogDispatcherBuildIndex). Runs on every replica and depends only on the
+ * record bytes.
  */
 import { assert } from '../../lib/assert.ts'
 import { frameTimestampMs } from '../../message/entry-frame.ts'
@@ -28,18 +28,18 @@ import { type ConsumeQueues, newTopic, type TopicQueues } from './consume-queues
 import { type PendingTimer, timerKeyHashOfBytes } from '../metadata/timer-rows.ts'
 import { isSame } from './topic-table.ts'
 
-/** Where keys go. */
+/** Receives key index entries. */
 export interface KeySink {
   /** `hash` is Java's hash code of `topic#key`. */
   add(hash: number, offset: number, storeTimestampMs: number): void
 }
 
-/** Where messages go that wait for a time of their own. */
+/** Receives timer messages. */
 export interface TimerSink {
   add(timer: PendingTimer): void
 }
 
-/** A queue that got messages: who waits for queueOffsets below `next` can be woken. */
+/** A queue that received messages. Held pulls for queueOffsets below `next` can be resumed. */
 export interface Touched {
   readonly topic: string
   readonly queueId: number
@@ -50,13 +50,13 @@ export interface DispatcherDeps {
   readonly queues: ConsumeQueues
   readonly keys: KeySink
   readonly timers: TimerSink | undefined
-  /** Places in the log whose records are lost, ascending (`unrecoverable-entries.ts`). */
+  /** Log ranges whose records are lost, ascending (`unrecoverable-entries.ts`). */
   readonly givenUp: readonly Pick<BadRange, 'offset' | 'end'>[]
-  /** A queue has units that are not written; its chunks grew by `grownBytes`. */
+  /** Called after a unit was appended, with the number of bytes allocated for it. */
   readonly dirtied: (queue: ConsumeQueue, grownBytes: number) => void
 }
 
-/** A record, and the place in its queue that comes next. */
+/** The queueOffset, CommitLog offset and store time of a record. */
 interface Reached {
   readonly queueOffset: number
   readonly offset: number
@@ -64,24 +64,26 @@ interface Reached {
 }
 
 const SPACE = 0x20
-/** Sets the tags in the key index apart from the keys (RocketMQ IndexService.buildKey). */
+/** Distinguishes tags from keys in the key index (RocketMQ IndexService.buildKey). */
 export const TAG_PREFIX = 'T#'
 const TIMER_TOPIC = newTopic(SystemTopic.timer)
 
 export class Dispatcher {
   readonly #deps: DispatcherDeps
-  /** The topic of the last record: the next one is likely the same, and comparing bytes is cheaper than a string. */
+  /**
+   * The previous record's topic. The next is usually the same, and comparing bytes is cheaper than decoding a string.
+   */
   #topic: TopicQueues = newTopic('')
-  /** Where that record has it. The length is -1 before the first record of a `dispatch`: topics may have gone meanwhile. */
+  /** The location of that topic name. Each `dispatch` resets the length to -1, because topics may have been deleted. */
   #topicStart = 0
   #topicLength = -1
   readonly #places: IndexedPlaces = { tags: -1, tagsEnd: -1, keys: -1, keysEnd: -1, uniqueKey: -1, uniqueKeyEnd: -1 }
-  /** Java's hash code of `topic#`, which the hashes of its keys go on from. */
+  /** Java hash code of `topic#`, the seed for key hashes. */
   #keySeed = 0
   #tagSeed = 0
   #queue: ConsumeQueue | undefined
   #isTimerTopic = false
-  /** Records before this offset are no longer counted to their queues: a log may begin a little before its start. */
+  /** Records before this offset are skipped: the first segment may begin before the retention start. */
   logStart = 0
 
   constructor(deps: DispatcherDeps) {
@@ -89,15 +91,15 @@ export class Dispatcher {
   }
 
   /**
-   * Dispatches the records in `bytes[start, end)`, back to back. Queues touched are noted in `touched`, each once for one
-   * `round` (any number that is new). Returns the end of the last record in the CommitLog.
+   * Dispatches the consecutive records in `bytes[start, end)` and returns the CommitLog end offset of the last one.
+   * Each affected queue is added to `touched` once per `round`, a number unique to the batch.
    */
   dispatch(bytes: Buffer, start: number, end: number, touched: ConsumeQueue[], round: number): number {
     let logEnd = 0
     this.#topicLength = -1
     for (let at = start; at < end; ) {
       const fault = recordFault(bytes, at, end)
-      assert(fault === undefined, 'a committed entry holds no record: %', fault)
+      assert(fault === undefined, 'invalid record in a committed entry: %', fault)
       const size = recordSize(bytes, at)
       this.#record(bytes, at, size, touched, round)
       logEnd = recordOffset(bytes, at) + size
@@ -106,7 +108,7 @@ export class Dispatcher {
     return logEnd
   }
 
-  /** As `dispatch`, of an entry that is lost: its messages keep their places in the queues, and lead to where they were. */
+  /** Dispatches a placeholder for a lost entry. Its messages keep their queueOffsets and original log offsets. */
   lost(frame: Buffer, touched: ConsumeQueue[], round: number): void {
     const { queues, dirtied } = this.#deps
     const timestampMs = frameTimestampMs(frame, 0)
@@ -141,8 +143,8 @@ export class Dispatcher {
   }
 
   /**
-   * The messages that `queue` lacks up to `queueOffset`, where the record at `offset` is, were in entries that are given up, if there are
-   * such before it. They lead there: whoever comes by is told that they have rotted.
+   * Fills a gap in `queue` up to `queueOffset` if an earlier unrecoverable range explains it. The new units point into
+   * that range, so that readers get a corruption error.
    */
   #reach(queue: ConsumeQueue, { queueOffset, offset, timestampMs }: Reached): void {
     const before = this.#deps.givenUp.filter((lost) => lost.end <= offset)
@@ -152,11 +154,19 @@ export class Dispatcher {
       while (queue.next < queueOffset) this.#deps.dirtied(queue, queue.append(last.offset, 1, 0, timestampMs))
     }
     const { topic, queueId, next } = queue
-    // Places are given in the order of the log by one leader at a time that knows all before: a gap is our bug.
-    assert(queueOffset === next, 'record % is % of %/%, which is at %', offset, queueOffset, topic, queueId, next)
+    // One leader at a time assigns queueOffsets in log order, so any other gap is a bug.
+    assert(
+      queueOffset === next,
+      'record % has queueOffset % in %/%, expected %',
+      offset,
+      queueOffset,
+      topic,
+      queueId,
+      next,
+    )
   }
 
-  /** Makes the record's topic the current one. */
+  /** Makes the record's topic current. */
   #enter(bytes: Buffer, start: number, length: number): void {
     if (length === this.#topicLength && isSame(bytes, this.#topicStart, bytes, start, length)) return
     this.#topicStart = start
@@ -168,7 +178,7 @@ export class Dispatcher {
     this.#queue = undefined
   }
 
-  /** A topic that has no queue yet, or whose bytes are not the UTF-8 of its name. */
+  /** Fallback for a topic without queues, or with a name that is not valid UTF-8. */
   #named(bytes: Buffer, start: number, length: number): TopicQueues {
     const name = bytes.toString('utf8', start, start + length)
     return this.#deps.queues.topic(name) ?? newTopic(name)
@@ -178,7 +188,7 @@ export class Dispatcher {
     if (this.#queue?.queueId === queueId) return this.#queue
     let queue = this.#topic.queues.get(queueId)
     if (queue === undefined) {
-      // The first record of a queue says where it begins: 0, or further on when the log is read from a later start.
+      // A queue starts at its first record's queueOffset, which is above 0 if earlier records were deleted.
       queue = this.#deps.queues.create(
         bytes.toString('utf8', topicStart, topicStart + topicLength),
         queueId,
@@ -190,7 +200,7 @@ export class Dispatcher {
     return queue
   }
 
-  /** Hands the record's keys on (unless `offset` is -1) and returns its tags code. One pass over the properties. */
+  /** Indexes the record's keys (unless `offset` is -1) and returns its tags code, in one pass over the properties. */
   #scan(bytes: Buffer, start: number, end: number, offset: number, timestampMs: number): number {
     const places = this.#places
     locateIndexed(bytes, start, end, places)
@@ -207,7 +217,7 @@ export class Dispatcher {
     return places.tags >= 0 ? javaHashCodeOfBytes(bytes, places.tags, places.tagsEnd) : 0
   }
 
-  /** Its places were just located. */
+  /** Requires `#scan` to have located this record's properties. */
   #timer(bytes: Buffer, at: number, size: number, offset: number): void {
     const properties = bytes.subarray(recordPropertiesStart(bytes, at), at + size)
     const dueMs = Number(findProperty(properties, PropertyName.TIMER_OUT_MS) ?? Number.NaN)

@@ -1,33 +1,35 @@
-/** What the derived store needs of the CommitLog. */
+/** The CommitLog interface used by the consume queues and indexes. */
 import type { Loan } from '../../lib/buffer-pool.ts'
 import { frameOffset } from '../../message/entry-frame.ts'
 
-/** Frames of the log: sound ones, verified by whoever hands them out. */
+/** A source of verified frames. */
 export interface FrameSource {
   /**
-   * The frame that holds the byte at `offset`, if it is in memory. It stays as it is until `loan` ends; without one, for good.
-   * Called for every message that is pulled.
+   * The frame containing byte `offset`, if it is in memory. Valid until `lease` is released, or indefinitely without
+   * one. Hot path: called per pulled message.
    */
   frameInMemory(offset: number, loan?: Loan): Buffer | undefined
   /**
-   * The same from wherever it is; undefined when the log does not hold it (any more). Rejects with `STORE_ROT` when it is
-   * damaged. Frames behind it are likely in memory afterwards.
+   * Like `frameInMemory`, but reads from disk and caches the following frames. Returns undefined if the offset is not
+   * in the log. Rejects with `STORE_CORRUPT`.
    */
   frameAt(offset: number, loan?: Loan): Promise<Buffer | undefined>
 }
 
 export interface LogSource extends FrameSource {
-  /** Where the first frame begins that is still in the log. */
+  /** The offset of the first retained frame. */
   readonly startOffset: number
   /** Index of the entry before that frame. */
   readonly startIndex: number
-  /** Where the last frame ends. */
+  /** The end offset of the last frame. */
   readonly endOffset: number
-  /** Resolves when the log is on disk up to `offset`, in every flush mode: nothing derived may outlive its source. */
+  /**
+   * Resolves when the log is durable up to `offset`, in either flush mode. Derived data must not outlive its source.
+   */
   flushedThrough(offset: number): Promise<void>
 }
 
-/** Calls `visit` with frames from the one that holds `offset` on, until it says false or the log ends. */
+/** Visits frames, starting with the one containing `offset`, until `visit` returns false or the log ends. */
 export async function scanFramesFrom(
   log: FrameSource,
   offset: number,

@@ -1,24 +1,24 @@
 /**
- * Bounds on how long messages of a queue have been here, by the monotonic clock. What the log says of that is by the wall clocks of
- * those who led, which may have been wrong.
+ * Bounds the age of a queue's messages with the monotonic clock. Log timestamps come from past leaders' wall clocks,
+ * which may have been wrong.
  */
 
-/** A message counts as come so much of the longest time later, at most. */
+/** Sampling resolution, as a fraction of the longest tracked age. */
 const STEP = 1 / 32
 
 export class MessageAgeTracker {
   readonly #longestMs: number
-  /** Ends of the queue as it grew, ascending, when they were seen, and the last look before the queue grew towards them. */
+  /** Samples of the queue's end, ascending: when each was observed, and when the queue was last seen before it grew. */
   readonly #ends: { readonly end: number; readonly atMs: number; readonly afterMs: number }[] = []
-  /** The last look that found nothing beyond `#ends`. */
+  /** The last observation that found no messages beyond `#ends`. */
   #completeMs = -Infinity
 
-  /** `longestMs`: who waited longer is told no more than that. */
+  /** Ages above `longestMs` are not tracked precisely. */
   constructor(longestMs: number) {
     this.#longestMs = longestMs
   }
 
-  /** The queue ends at `end` now. Asked every now and then. */
+  /** Records the current end of the queue. Must be called periodically. */
   look(end: number, nowMs: number): void {
     const ends = this.#ends
     const last = ends.at(-1)
@@ -28,13 +28,13 @@ export class MessageAgeTracker {
     while (ends[1] !== undefined && nowMs - ends[1].atMs > this.#longestMs) ends.shift()
   }
 
-  /** The message has been here for at least this long. */
+  /** A lower bound on the message's age. */
   ageMs(queueOffset: number, nowMs: number): number {
     const seen = this.#ends.find(({ end }) => queueOffset < end)
     return seen === undefined ? 0 : nowMs - seen.atMs
   }
 
-  /** The message has been here for at most this long; Infinity if it was there at the first look. */
+  /** An upper bound on the message's age; Infinity if it predates the first observation. */
   maxAgeMs(queueOffset: number, nowMs: number): number {
     return nowMs - (this.#ends.find(({ end }) => queueOffset < end)?.afterMs ?? this.#completeMs)
   }

@@ -1,6 +1,6 @@
 /**
- * Units in memory → pages on disk. `cutPages` looks at queues in one turn and says up to where each is written; the writing
- * then takes its time while queues go on growing, for units are never changed, and what is not written stays in memory.
+ * Writes in-memory units to pages. `capturePages` fixes in one turn how far each queue is written. Queues can keep
+ * growing during the write, because units are immutable and stay in memory until written.
  */
 import { present } from '../../lib/assert.ts'
 import type { Chunk, ConsumeQueue } from './consume-queue.ts'
@@ -15,13 +15,12 @@ import {
 } from '../pages/page-layout.ts'
 import type { PageStore, PageWrite } from '../pages/page-store.ts'
 
-/** So many are made, written and synced at a time: 8 MiB on disk, where each is of a page of its own. */
+/** Writes per fsync batch: 8 MiB of disk I/O if each touches a different page. */
 const WRITES_AT_A_TIME = 2_048
 const PAGES_TOGETHER = 64
 
 /**
- * Cuts each of `queues`, all of its units or its full pages (`ConsumeQueue.cut`), and gives pages to units that have none.
- * Returns the queues that have something to write.
+ * Captures each queue (`ConsumeQueue.capture`) and allocates its missing pages. Returns the queues with data to write.
  */
 export function cutPages(queues: Iterable<ConsumeQueue>, pages: PageStore, isWhole: boolean): readonly ConsumeQueue[] {
   const written: ConsumeQueue[] = []
@@ -35,22 +34,22 @@ export function cutPages(queues: Iterable<ConsumeQueue>, pages: PageStore, isWho
   return written
 }
 
-/** Writes what was cut and makes it durable. Its units need not stay in memory for it any more. */
+/** Writes and fsyncs the captured units, after which they can be evicted from memory. */
 export async function writePages(queues: readonly ConsumeQueue[], pages: PageStore): Promise<void> {
   for (const writes of writesOf(queues)) {
     await pages.write(writes)
-    // Syncs of the log wait for what is written here: it must not be much.
+    // Keep batches small, because fsyncs of the log wait behind these writes.
     await pages.sync()
   }
   for (const queue of queues) if (!queue.isRemoved) queue.markWritten()
 }
 
-/** The writes of the cut, some at a time; they are made as they are asked for, or all would be in memory at once. */
+/** Generates the writes lazily in batches, to bound memory use. */
 function* writesOf(queues: readonly ConsumeQueue[]): Generator<PageWrite[]> {
   let writes: PageWrite[] = []
   const room = roomForPages()
   for (const queue of queues) {
-    // What ended since the cut needs no pages any more.
+    // Skip queues deleted since the capture.
     if (!queue.isRemoved) addWrites(writes, queue, room)
     if (writes.length < WRITES_AT_A_TIME) continue
     yield writes
@@ -59,16 +58,19 @@ function* writesOf(queues: readonly ConsumeQueue[]): Generator<PageWrite[]> {
   if (writes.length > 0) yield writes
 }
 
-/** Of queueOffsets. */
+/** A range of queueOffsets. */
 interface Span {
   readonly from: number
   readonly end: number
 }
 
-/** Gives `length` bytes, at most a page, of any content. */
+/** Returns `length` uninitialized bytes, at most one page. */
 type Room = (length: number) => Buffer
 
-/** Thousands of pages, each by itself, would stay with malloc's heap long after they are written (`cluster/node-environment.ts`). */
+/**
+ * Allocates pages in slabs. Thousands of separate buffers would fragment the malloc heap
+ * (`cluster/node-environment.ts`).
+ */
 function roomForPages(): Room {
   let rest = Buffer.alloc(0)
   return (length) => {
@@ -85,7 +87,7 @@ function addWrites(writes: PageWrite[], queue: ConsumeQueue, room: Room): void {
     const from = Math.max(chunk.first, queue.written)
     if (from >= end) continue
     const pageIndex = pageIndexOf(from)
-    const pageNumber = present(queue.pageNumber(pageIndex), 'the page that the cut gave')
+    const pageNumber = present(queue.pageNumber(pageIndex), 'page allocated at capture')
     if (pageIndex < queue.headered) writes.push({ pageNumber, at: unitAt(from), bytes: unitsOf(chunk, from, end) })
     else writes.push({ pageNumber, at: 0, bytes: pageOf(queue.number, chunk, { from, end }, room) })
   }
@@ -95,7 +97,7 @@ function unitsOf({ first, bytes }: Chunk, from: number, end: number): Buffer {
   return bytes.subarray((from - first) * UNIT_BYTES, (end - first) * UNIT_BYTES)
 }
 
-/** The page that has the chunk's units `[from, end)`, as `newPage` gives it: where the chunk lies in one, that. */
+/** Like `newPage` for the chunk's units `[from, end)`, but reuses the chunk's page buffer if it has one. */
 export function pageOf(queueNumber: number, chunk: Chunk, { from, end }: Span, room: Room): Buffer {
   const { page, first, firstTimestampMs } = chunk
   if (page === undefined || from !== first) {
@@ -105,7 +107,7 @@ export function pageOf(queueNumber: number, chunk: Chunk, { from, end }: Span, r
   return page.bytes.subarray(0, PAGE_HEADER_BYTES + (end - first) * UNIT_BYTES)
 }
 
-/** A page as it lies on disk, up to its last unit. */
+/** Encodes a page up to its last unit. */
 export function newPage(queueNumber: number, units: Omit<Chunk, 'count' | 'page'>, room: Room): Buffer {
   const { first, firstTimestampMs, bytes } = units
   const firstUnit = first % UNITS_PER_PAGE

@@ -1,15 +1,14 @@
 import { pageIndexOf, UNITS_PER_PAGE } from '../pages/page-layout.ts'
 
 /**
- * The first queueOffset in [min, next) that `isBefore` is false of; `next` when there is none. `isBefore` must be true up to
- * some place of the queue, and false from there on; `isPageStart` says that only the first unit of a page is asked for. The queue
- * is not empty.
+ * Binary search for the first queueOffset in the non-empty range [min, next) for which `isBefore` is false; `next` if
+ * there is none. `isBefore` must be monotonic. `isPageStart` marks a probe of a page's first unit.
  */
 export async function searchQueue(
   { min, next }: { readonly min: number; readonly next: number },
   isBefore: (queueOffset: number, isPageStart: boolean) => Promise<boolean>,
 ): Promise<number> {
-  // Invariant: page `low` begins before the place (the first one is not looked at), page `high` does not.
+  // Invariant: page `low` starts before the result (assumed for the first page) and page `high` does not.
   let low = pageIndexOf(min)
   let high = pageIndexOf(next - 1) + 1
   while (high - low > 1) {

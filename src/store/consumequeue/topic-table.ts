@@ -1,20 +1,20 @@
 /**
- * Topics by their bytes: a record carries its topic in UTF-8, and with many topics making a string for each record to look
- * it up costs more than all else that finds its queue. Open addressing, linear probing, at most half full.
+ * A hash table of topics keyed by their UTF-8 bytes. With many topics, decoding a string per record would dominate the
+ * queue lookup. Uses open addressing with linear probing and a load factor of at most 0.5.
  *
- * Of thousands of rows none is in the processor's cache. So what is compared lies close together, names too, in a copy.
+ * Hashes and copies of the names are stored contiguously, for CPU cache locality.
  */
 import { javaHashCodeOfBytes } from '../../message/tags-code.ts'
 
 export interface TopicRow {
-  /** The topic in UTF-8, as records carry it. */
+  /** The topic name in UTF-8, as stored in records. */
   readonly bytes: Buffer
   /** Java's hash code of the topic. */
   readonly hash: number
 }
 
 const SLOTS_MIN = 64
-/** Of each slot: the hash, where the name begins in `#names`, its length. */
+/** Integers per slot: the hash, the name's offset in `#names`, and its length. */
 const KEY_NUMBERS = 3
 
 export class TopicTable<Row extends TopicRow> {
@@ -24,7 +24,7 @@ export class TopicTable<Row extends TopicRow> {
   #namesEnd = 0
   #count = 0
 
-  /** The topic `bytes[start, start + length)`; `hash` is `topicHash` of it. */
+  /** Finds the topic named `bytes[start, start + length)`, whose `topicHash` is `hash`. */
   find(bytes: Buffer, start: number, length: number, hash: number): Row | undefined {
     const mask = this.#rows.length - 1
     for (let slot = spread(hash) & mask; ; slot = (slot + 1) & mask) {
@@ -36,13 +36,12 @@ export class TopicTable<Row extends TopicRow> {
     }
   }
 
-  /** Adds a topic that is not there. */
+  /** The topic must not be present yet. */
   add(row: Row): void {
     if (this.#count * 2 >= this.#rows.length) this.#rebuild(this.#rows.length * 2)
     this.#place(row)
   }
 
-  /** Takes a topic out. */
   remove(row: Row): void {
     this.#rebuild(this.#rows.length, row)
   }
@@ -64,7 +63,7 @@ export class TopicTable<Row extends TopicRow> {
     this.#count++
   }
 
-  /** Returns where it begins. */
+  /** Copies the name into `#names` and returns its offset. */
   #keepName(name: Buffer): number {
     const at = this.#namesEnd
     this.#namesEnd += name.length
@@ -95,13 +94,13 @@ export function topicHash(bytes: Buffer, start: number, length: number): number 
   return javaHashCodeOfBytes(bytes, start, start + length)
 }
 
-/** Whether `length` bytes of `one` and of `other` are equal. From the end: that is where the names of many topics differ. */
+/** Compares `length` bytes, starting from the end, where generated topic names usually differ. */
 export function isSame(one: Uint8Array, oneAt: number, other: Uint8Array, otherAt: number, length: number): boolean {
   for (let i = length - 1; i >= 0; i--) if (one[oneAt + i] !== other[otherAt + i]) return false
   return true
 }
 
-/** Names that differ in their last digits lie side by side otherwise. */
+/** Mixes the hash, so that names that differ only in their last digits do not cluster. */
 function spread(hash: number): number {
   return Math.imul(hash ^ (hash >>> 15), 0x2c1b3c6d) >>> 12
 }

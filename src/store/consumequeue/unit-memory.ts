@@ -1,4 +1,4 @@
-/** The units that queues have in memory: what they take, and their way out of it once pages hold them. */
+/** Accounts for the memory of in-memory units and evicts them once they are written. */
 import type { Chunk, ConsumeQueue } from './consume-queue.ts'
 import { UNITS_PER_PAGE, pageIndexOf } from '../pages/page-layout.ts'
 import type { PageStore } from '../pages/page-store.ts'
@@ -21,17 +21,19 @@ export class UnitMemory {
     this.#bytes += bytes
   }
 
-  /** The queue is about to end. A checkpoint may be writing its chunks: they are the collector's. */
+  /**
+   * Call before deleting a queue. Its chunks are left to the garbage collector, as a checkpoint may be writing them.
+   */
   forget(queue: ConsumeQueue): void {
     this.#bytes -= bytesOf(queue)
   }
 
-  /** Lets go of what was written of `queues` but their newest units; whole pages go to the cache. */
+  /** Evicts the written chunks of `queues` except the newest, and moves full pages to the page cache. */
   dropFull(queues: Iterable<ConsumeQueue>): void {
     for (const queue of queues) this.#bytes -= queue.dropWrittenChunks(false, (chunk) => this.#toCache(queue, chunk))
   }
 
-  /** Lets go of all that was written of `queues`. */
+  /** Evicts all written chunks of `queues`. */
   dropAll(queues: Iterable<ConsumeQueue>): void {
     for (const queue of queues) this.#bytes -= queue.dropWrittenChunks(true)
   }

@@ -1,19 +1,19 @@
 /**
- * A node whose data its group has gone on without begins anew, and keeps them: all but `lost` and `early` moves to `former`, until the
- * next time.
+ * Archives the data of a node whose log has diverged from its group, so that it can resync from scratch. Everything
+ * except `lost` and `early` is moved to `former`, which is kept until the next archiving.
  *
- *     anew         the folder is to begin anew: made when the node ends, taken away when everything has moved
- *     former/      what was here before
+ *     anew         marker: created before the node stops, removed once everything has moved
+ *     former/      the archived data
  */
 import { errorCode } from '../../lib/errors.ts'
 import type { FileSystem } from '../fs/file-system.ts'
 
 const MARKER = 'anew'
 const FORMER = 'former'
-/** Who works on the folder stays, what is to be sent again and told, and what is the system's where the folder is the root of a disk. */
+/** Files that stay: the lock, lost messages and their reports, and `lost+found` at the root of a file system. */
 const STAYS = /^(?:lock.*|lost|lost\+found|early.*|former|anew)$/
 
-/** Durable when it resolves: the next start begins anew. */
+/** Durably marks the directory for archiving at the next start. */
 export async function leaveForNew(fileSystem: FileSystem, folders: readonly string[]): Promise<void> {
   for (const folder of folders) await fileSystem.removeFolder(`${folder}/${FORMER}`)
   const [folder = ''] = folders
@@ -25,21 +25,24 @@ export async function isLeftForNew(fileSystem: FileSystem, folder: string): Prom
   return (await fileSystem.stat(`${folder}/${MARKER}`)) !== undefined
 }
 
-/** `folders`: the data folder, and that of the log where it lies elsewhere. A crash in between is gone on from. */
+/**
+ * Archives a marked directory, resuming after a crash. `directories`: the data directory and any separate log
+ * directory.
+ */
 export async function moveFormer(fileSystem: FileSystem, folders: readonly string[]): Promise<void> {
   const [own = ''] = folders
   if (!(await isLeftForNew(fileSystem, own))) return
   for (const folder of folders) {
-    // Where a link leads nowhere its disk is missing: nothing begins on another one.
+    // A dangling symlink means that its disk is missing. It must fail here rather than continue on another disk.
     if ((await fileSystem.stat(folder)) === undefined && !(await fileSystem.isLink(folder))) continue
     await fileSystem.mkdir(`${folder}/${FORMER}`)
     for (const name of await fileSystem.readdir(folder)) {
       if (STAYS.test(name)) continue
       const path = `${folder}/${name}`
-      // It leads to a disk of its own, and would take it along.
+      // Leave a symlink to a separate log disk in place.
       if (folders.includes(path) && (await fileSystem.isLink(path))) continue
       await fileSystem.rename(path, `${folder}/${FORMER}/${name}`).catch((error: unknown) => {
-        // A disk of its own is mounted there: what it holds moves within it, as the next of the folders.
+        // A mount point cannot be renamed. Its contents are archived inside it, as the next entry of `directories`.
         if (errorCode(error) !== 'EBUSY' || !folders.includes(path)) throw error
       })
     }

@@ -1,11 +1,11 @@
 /**
- * A node's data folder: who works on it, whose it is, and whether it was left in order.
+ * A node's data directory: its lock, its owner and its shutdown state.
  *
  *     lock         the operating-system lock (`directory-lock.ts`)
- *     identity     whose it is (slot file): JSON {"format":1,"nodeId":…,"group":…,"clusterId":…|null}
- *     clean        left in order: JSON {"end":[offset,index,term,crc,timestampMs],"crc":…}; taken away before anything is
- *                  written
- *     anew         it begins anew at the next start (`archived-data.ts`)
+ *     identity     the owner (slot file): JSON {"format":1,"nodeId":…,"group":…,"clusterId":…|null}
+ *     clean        clean-shutdown marker: JSON {"end":[offset,index,term,crc,timestampMs],"crc":…};
+ *                  removed before the first write
+ *     anew         archive the data at the next start (`archived-data.ts`)
  */
 import { crc32 } from 'node:zlib'
 import { assert } from '../../lib/assert.ts'
@@ -19,7 +19,7 @@ import { type LogPosition, asPosition, positionFields } from '../common/log-posi
 import { segmentOffset } from '../segment/segment.ts'
 import { SlotFile } from '../fs/slot-file.ts'
 
-/** Of everything in the folder: raised when an older version could no longer read it. */
+/** The format version of the whole directory. Incremented when older versions can no longer read it. */
 const FOLDER_FORMAT = 1
 
 export interface FolderOwner {
@@ -30,7 +30,7 @@ export interface FolderOwner {
 export interface FolderDeps {
   readonly fileSystem: FileSystem
   readonly path: string
-  /** Where the segments lie, when not in `commitlog` of the folder (RocketMQ storePathCommitLog). */
+  /** The segment directory, if it is not `commitlog` in the data directory (RocketMQ storePathCommitLog). */
   readonly segmentFolder?: string | undefined
   readonly owner: FolderOwner
 }
@@ -50,7 +50,7 @@ export class DataFolder {
   readonly #lock: FolderLock
   #identity: Identity | undefined
   #wasLeftInOrder = false
-  /** One save after the other: joining may be asked for again while it is under way. */
+  /** Serializes saves, because `join` may be called concurrently. */
   #saving: Promise<void> = Promise.resolve()
 
   private constructor(deps: FolderDeps, lock: FolderLock, slots: SlotFile, identity: Identity | undefined) {
@@ -63,8 +63,8 @@ export class DataFolder {
   }
 
   /**
-   * Takes the folder, making it when it is not there. Throws `STORE_LOCKED`, `STORE_FOREIGN_FOLDER`,
-   * `STORE_NAMELESS_LOG`, `STORE_NEWER_FORMAT`, `STORE_SLOTS_CORRUPT`, or what the disk says.
+   * Locks and opens the directory, creating it if necessary. Throws `STORE_LOCKED`, `STORE_WRONG_OWNER`,
+   * `STORE_IDENTITY_MISSING`, `STORE_NEWER_FORMAT`, `STORE_SLOTS_CORRUPT` or a file system error.
    */
   static async open(deps: FolderDeps): Promise<DataFolder> {
     await deps.fileSystem.mkdir(deps.path)
@@ -87,7 +87,7 @@ export class DataFolder {
     }
   }
 
-  /** Whose the folder at `path` is, without taking it; undefined where none was begun. Throws `STORE_SLOTS_CORRUPT`. */
+  /** Reads the owner without locking; undefined for an uninitialized directory. Throws `STORE_SLOTS_CORRUPT`. */
   static async ownerOf(fileSystem: FileSystem, path: string): Promise<FolderOwner | undefined> {
     const value = await SlotFile.peek(fileSystem, `${path}/identity`)
     if (value === undefined || (await isLeftForNew(fileSystem, path))) return undefined
@@ -95,13 +95,13 @@ export class DataFolder {
     return { nodeId: String(field(fields, 'nodeId')), group: String(field(fields, 'group')) }
   }
 
-  /** Room where the folder lies, and where the log's segments do: they may have a disk of their own. */
+  /** Disk space for the data directory and for the segments, which may be on a separate disk. */
   async space(): Promise<{ readonly data: DiskSpace; readonly log: DiskSpace }> {
     const { path, segmentFolder = path } = this.#deps
     return { data: await this.fileSystem.space(path), log: await this.fileSystem.space(segmentFolder) }
   }
 
-  /** Nothing was ever acknowledged out of it: it was not begun, or its making did not end. */
+  /** True until initialization has completed. Nothing has been acknowledged from a new directory. */
   get isNew(): boolean {
     return this.#identity === undefined
   }
@@ -111,18 +111,18 @@ export class DataFolder {
     return this.#identity?.clusterId ?? null
   }
 
-  /** The folder's files are made: from now on each of them must be there. */
+  /** Completes initialization. From now on a missing file is an error. */
   async begun(): Promise<void> {
-    assert(this.isNew, 'a folder is begun once')
+    assert(this.isNew, 'the directory is already initialized')
     await this.fileSystem.fsyncFolder(this.path)
     await this.#save({ format: FOLDER_FORMAT, ...this.#deps.owner, clusterId: null })
   }
 
-  /** Joins a cluster, for good. Throws `STORE_FOREIGN_FOLDER` when the folder belongs to another one. */
+  /** Records the cluster id permanently. Throws `STORE_WRONG_OWNER` if the directory belongs to another cluster. */
   join(clusterId: string): Promise<void> {
     const joined = this.#saving.then(async () => {
       const identity = this.#identity
-      assert(identity !== undefined, 'a folder is begun before it joins')
+      assert(identity !== undefined, 'the directory must be initialized before joining a cluster')
       if (identity.clusterId === clusterId) return
       if (identity.clusterId !== null) throw foreign(this.path, 'cluster', identity.clusterId, clusterId)
       await this.#save({ ...identity, clusterId })
@@ -131,12 +131,12 @@ export class DataFolder {
     return joined
   }
 
-  /** Whether the last stop was in order: known once the marker was taken. */
+  /** Whether the last shutdown was clean. Valid after `takeCleanMarker`. */
   get wasLeftInOrder(): boolean {
     return this.#wasLeftInOrder
   }
 
-  /** Reads the marker of an orderly stop and takes it away, durably. Undefined when the last stop was none. */
+  /** Reads and durably removes the clean-shutdown marker. Returns undefined after an unclean shutdown. */
   async takeCleanMarker(): Promise<LogPosition | undefined> {
     const path = `${this.path}/clean`
     const bytes = await readFile(this.fileSystem, path, givenBy)
@@ -148,7 +148,10 @@ export class DataFolder {
     return marker
   }
 
-  /** Everything is durable, the log ends at `end`: the next start need not look. On a full disk it looks for itself. */
+  /**
+   * Records a clean shutdown with the log durable up to `end`. Skipped on a full disk; the next start then scans the
+   * log.
+   */
   async leaveCleanMarker(end: LogPosition): Promise<void> {
     try {
       await this.#writeCleanMarker(end)
@@ -157,12 +160,12 @@ export class DataFolder {
     }
   }
 
-  /** The next start begins with an empty folder, and keeps what was here (`archived-data.ts`). */
+  /** Makes the next start archive the data and begin with an empty directory (`archived-data.ts`). */
   async leaveForNew(): Promise<void> {
     await leaveForNew(this.fileSystem, foldersOf(this.#deps))
   }
 
-  /** Lets the folder go. */
+  /** Releases the lock. */
   async close(): Promise<void> {
     await this.#saving
     await this.#slots.close()
@@ -188,10 +191,7 @@ export class DataFolder {
   }
 }
 
-/**
- * With the folder that of the segments, where it lies elsewhere: a file may name another node's, and two that begin there together
- * would take the log from each other.
- */
+/** Also locks a separate segment directory, which two misconfigured nodes could otherwise share. */
 async function lockAll({ fileSystem, path, segmentFolder }: FolderDeps): Promise<FolderLock> {
   const own = await fileSystem.lock(path)
   if (segmentFolder === undefined || isWithin(path, segmentFolder)) return own
@@ -224,7 +224,7 @@ function decodeIdentity(value: Buffer, { path, owner }: FolderDeps): Identity {
   if (typeof format !== 'number' || format > FOLDER_FORMAT) {
     throw storeErrors.create(
       'STORE_NEWER_FORMAT',
-      `${path} has format ${String(format)}, this version knows ${FOLDER_FORMAT}`,
+      `${path} has format ${String(format)}, but this version supports only ${FOLDER_FORMAT}`,
     )
   }
   const nodeId = String(field(fields, 'nodeId'))
@@ -232,19 +232,21 @@ function decodeIdentity(value: Buffer, { path, owner }: FolderDeps): Identity {
   const clusterId = field(fields, 'clusterId')
   if (nodeId !== owner.nodeId) {
     const way =
-      clusterId === null ? '; it never was in a group: if its file named a wrong id before, delete the folder' : ''
-    throw foreign(path, 'node', nodeId, `${owner.nodeId} (dLegerSelfId of its file)${way}`)
+      clusterId === null
+        ? '; it has never joined a cluster, so delete the directory if the earlier id was a mistake'
+        : ''
+    throw foreign(path, 'node', nodeId, `${owner.nodeId} (dLegerSelfId)${way}`)
   }
   if (group !== owner.group) {
-    const source = 'dLegerGroup or brokerName of its file, else the name of the host, which may be another one now'
+    const source = 'dLegerGroup, brokerName or by default the host name, which may have changed'
     throw foreign(path, 'group', group, `${owner.group} (${source})`)
   }
   return { format, nodeId, group, clusterId: typeof clusterId === 'string' ? clusterId : null }
 }
 
 /**
- * A log without an identity is that of a broker of RocketMQ, or the identity got lost: beginning anew would empty it.
- * Between the making of our log and that of its identity no byte is written to a segment.
+ * Rejects a log without an identity, which initialization would erase: it is a RocketMQ store, or the identity was
+ * lost. Our own initialization writes no segment data before the identity.
  */
 async function refuseLogOfOthers({ fileSystem, path, segmentFolder = `${path}/commitlog` }: FolderDeps): Promise<void> {
   if ((await fileSystem.stat(segmentFolder))?.isFolder !== true) return
@@ -253,8 +255,8 @@ async function refuseLogOfOthers({ fileSystem, path, segmentFolder = `${path}/co
     if (segmentOffset(name) === undefined || file === undefined || file.size === 0) continue
     throw storeErrors.create(
       'STORE_NAMELESS_LOG',
-      `${segmentFolder} holds a CommitLog, and ${path} has no identity: it is the store of a broker of RocketMQ, or its ` +
-        'file identity got lost; nothing was touched',
+      `${segmentFolder} contains a CommitLog, but ${path} has no identity file: it is a RocketMQ store, or the ` +
+        'file was lost; nothing was modified',
     )
   }
 }
@@ -274,7 +276,7 @@ function decodeMarker(bytes: Buffer): LogPosition | undefined {
     if (crc32(Buffer.from(JSON.stringify(fields.end))) !== fields.crc) return undefined
     return asPosition(fields.end)
   } catch {
-    // Torn: as good as none.
+    // A torn marker counts as missing.
     return undefined
   }
 }

@@ -1,7 +1,7 @@
 /**
  * An exclusive operating-system lock on a directory. Node.js has no flock, so this opens an empty LevelDB database in
- * `<folder>/lock`, which takes one (fcntl; a share mode on Windows). The kernel releases it when the process ends, and it
- * holds across PID namespaces, so there are no stale locks to detect.
+ * `<directory>/lock`, which takes one (fcntl; a share mode on Windows). The kernel releases it when the process ends,
+ * and it holds across PID namespaces, so there are no stale locks to detect.
  */
 import { readdir, readFile, rm, stat, unlink, writeFile } from 'node:fs/promises'
 import { pid } from 'node:process'
@@ -65,5 +65,5 @@ const isLocked = (error: unknown): boolean => errorCode(causeOf(error)) === 'LEV
 
 function inUse(folder: string, holderPid: string): Error {
   const holder = holderPid === '' ? 'another process' : `process ${holderPid}`
-  return storeErrors.create('STORE_LOCKED', `${folder} is in use by ${holder}: end that, or choose another folder`)
+  return storeErrors.create('STORE_LOCKED', `${folder} is in use by ${holder}; stop it or choose another directory`)
 }

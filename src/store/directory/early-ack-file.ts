@@ -1,21 +1,23 @@
 /**
- * The last term in which this node, leading, acknowledged messages before they were committed. Slot file `early`: JSON
- * {"term":7,"all":true,"rotten":[offset,end]}. Durable before the first such acknowledgement of a term leaves: by it a
- * node knows which entries it may have acknowledged when another leader cuts them off, also after a restart.
+ * The last term in which this node, as leader, acknowledged messages before they were committed. Slot file `early` with
+ * the JSON value {"term":7,"all":true,"rotten":[offset,end]}.
+ *
+ * It is durable before the first early acknowledgement of a term. When a new leader truncates the log, even after a
+ * restart, it identifies the entries that may have been acknowledged.
  */
 import type { FileSystem } from '../fs/file-system.ts'
 import { openSlots, type SlotFile } from '../fs/slot-file.ts'
 
 export interface Early {
-  /** 0: none that has not been accounted for. */
+  /** 0 if no early acknowledgement is unaccounted for. */
   readonly term: number
-  /** All messages of the term (async replication), or only those that do not wait (`WAIT=false`). */
+  /** Whether all messages were acknowledged early (async replication), or only those with `WAIT=false`. */
   readonly all: boolean
-  /** Between which offsets what was to be set aside had rotted, or may have gone with the power; absent where all of it was there. */
+  /** The range that could not be archived because of corruption or a power loss, if any. */
   readonly rotten?: RottenSpan
 }
 
-/** Offsets in the log: a bound, as sound bytes may lie between two places that have rotted. */
+/** A range of log offsets that bounds all corrupt bytes. It may include valid ones. */
 export type RottenSpan = readonly [offset: number, end: number]
 
 export class EarlyAckFile {
@@ -33,23 +35,23 @@ export class EarlyAckFile {
     return new EarlyAckFile(slots, value ?? { term: 0, all: false })
   }
 
-  /** What is durable. */
+  /** The durable value. */
   get value(): Early {
     return this.#value
   }
 
-  /** Resolves when it is durable. A rejection ends the node. */
+  /** Resolves when the value is durable. A rejection stops the node. */
   save(value: Early): Promise<void> {
     const done = this.#saving.then(async () => {
       await this.#slots.save(Buffer.from(JSON.stringify(value)))
       this.#value = value
     })
-    // After a failure nothing more is written: every later call fails with it.
+    // A failure is sticky: all later calls reject with it.
     this.#saving = done
     return done
   }
 
-  /** These bytes cannot be set aside: they are gone. Resolves when that is durable; said again it changes nothing. */
+  /** Durably records that a byte range is lost and cannot be archived. Idempotent. */
   async rotted(offset: number, end: number): Promise<void> {
     const { rotten } = this.#value
     const span: RottenSpan = [Math.min(offset, rotten?.[0] ?? offset), Math.max(end, rotten?.[1] ?? end)]

@@ -1,13 +1,12 @@
 /**
- * What Raft must not forget before it answers: term, vote, and what its driver adds. A slot file (`slot-file.ts`): both
- * copies are durable before `save` resolves, so no single fault brings an older vote back; when both are damaged the
- * folder is refused, never started anew.
+ * Raft's hard state in a slot file (`slot-file.ts`). Both copies are durable before `save` resolves, so no single fault
+ * restores an older vote. If both are corrupt, the node refuses to start.
  */
 import { storeErrors } from '../common/errors.ts'
 import type { DataFolder } from './data-directory.ts'
 import { SlotFile } from '../fs/slot-file.ts'
 
-/** Values that JSON keeps exactly. */
+/** Values that survive a JSON round trip. */
 export type HardStateFields = Readonly<Record<string, string | number | boolean | null>>
 
 export class HardStateFile {
@@ -21,8 +20,8 @@ export class HardStateFile {
   }
 
   /**
-   * Opens the file, or makes it with `initial` in a new folder. Throws `STORE_FILE_MISSING` when a folder that was begun
-   * has none, `STORE_SLOTS_CORRUPT` when both copies are damaged.
+   * Opens the file, or creates it with `initial` in a new directory. Throws `STORE_FILE_MISSING` if an initialized
+   * directory lacks it, and `STORE_SLOTS_CORRUPT` if both copies are corrupt.
    */
   static async open(folder: DataFolder, initial: HardStateFields): Promise<HardStateFile> {
     const path = `${folder.path}/hard-state`
@@ -30,7 +29,7 @@ export class HardStateFile {
     try {
       if (slots.value !== undefined && !folder.isNew) return new HardStateFile(slots, decode(slots.value, path))
       if (!folder.isNew)
-        throw storeErrors.create('STORE_FILE_MISSING', `${path} is gone: what this node voted is not known`)
+        throw storeErrors.create('STORE_FILE_MISSING', `${path} is missing, so the node's term and vote are unknown`)
       const file = new HardStateFile(slots, initial)
       await file.save(initial)
       return file
@@ -44,14 +43,14 @@ export class HardStateFile {
     return this.#value
   }
 
-  /** Resolves when both copies are durable. Calls are done in their order. A rejection ends the node. */
+  /** Resolves when both copies are durable. Calls run in order. A rejection stops the node. */
   save(value: HardStateFields): Promise<void> {
     const bytes = Buffer.from(JSON.stringify(value))
     const done = this.#saving.then(async () => {
       await this.#slots.save(bytes)
       this.#value = value
     })
-    // After a failure nothing more is written: every later save fails with it.
+    // A failure is sticky: all later calls reject with it.
     this.#saving = done
     return done
   }
@@ -69,8 +68,8 @@ function decode(value: Buffer, path: string): HardStateFields {
     const isPlain = entries.every(
       ([, field]) => field === null || ['string', 'number', 'boolean'].includes(typeof field),
     )
-    // Checked just now, field by field.
+    // Every field was validated above.
     if (isPlain) return Object.fromEntries(entries) as HardStateFields
   }
-  throw storeErrors.create('STORE_NEWER_FORMAT', `${path} is of a form that this version does not know`)
+  throw storeErrors.create('STORE_NEWER_FORMAT', `${path} has an unsupported format`)
 }

@@ -1,12 +1,11 @@
 /**
- * Whether this node has answered for bytes that were not on the medium, and in which boot of its machine. What such an
- * answer stood on survives the death of the process in the page cache, and not the machine's.
+ * Records whether this node has acknowledged unsynced bytes, and under which boot id. Such bytes survive a process
+ * crash in the page cache, but not a power loss.
  *
- * It also tells whether the machine went down since this node last ran: bytes of the log that a write has taken cannot be
- * missing or torn while the machine stayed up, unless the disk damaged them.
+ * The boot id also shows whether the machine restarted. If it did not, missing or torn bytes indicate disk corruption.
  *
- * A slot file, `trust`: JSON {"bootId":"…"|null,"unsynced":true|false}. `true` is durable before the first such answer
- * leaves; `false` is written once everything is durable again.
+ * Slot file `trust` with the JSON value {"bootId":"…"|null,"unsynced":true|false}. `true` is durable before the first
+ * such acknowledgement; `false` is written once everything is durable again.
  */
 import type { FileSystem } from '../fs/file-system.ts'
 import { openSlots, type SlotFile } from '../fs/slot-file.ts'
@@ -16,7 +15,7 @@ interface Trust {
   readonly unsynced: boolean
 }
 
-/** How the node before this one ended: in order (`clean`), or not. */
+/** How the previous process stopped. */
 export type LastStop = 'clean' | 'unclean'
 
 export class TrustFile {
@@ -33,30 +32,30 @@ export class TrustFile {
     this.#current = found
   }
 
-  /** `bootId`: of the machine as it runs now; null where it tells none, and then only a clean stop is trusted. */
+  /** `bootId` is the current boot id, or null if the system has none; then only a clean shutdown is trusted. */
   static async open(fileSystem: FileSystem, path: string, bootId: string | null): Promise<TrustFile> {
     const { slots, value } = await openSlots(fileSystem, path, decode)
     return new TrustFile(slots, bootId, value ?? { bootId: null, unsynced: false })
   }
 
-  /** Whether the log that was found may lack what this node answered for. */
+  /** Whether the log may lack entries that this node acknowledged. */
   isInDoubt(lastStop: LastStop): boolean {
     const { bootId, unsynced } = this.#found
     if (!unsynced || lastStop === 'clean') return false
     return bootId === null || bootId !== this.#bootId
   }
 
-  /** Whether the node before this one ran in this very boot of the machine. */
+  /** Whether the previous process ran in the current boot. */
   get isSameBoot(): boolean {
     return this.#bootId !== null && this.#found.bootId === this.#bootId
   }
 
-  /** Resolves when answers that stand on unsynced bytes may leave. A rejection ends the node. */
+  /** Resolves when unsynced bytes may be acknowledged. A rejection stops the node. */
   beginUnsynced(): Promise<void> {
     return this.#set(true)
   }
 
-  /** Everything that was answered for is durable, and all that follows will be. */
+  /** Records that all past and future acknowledgements cover durable data. */
   endUnsynced(): Promise<void> {
     return this.#set(false)
   }
@@ -73,7 +72,7 @@ export class TrustFile {
       await this.#slots.save(Buffer.from(JSON.stringify(next)))
       this.#current = next
     })
-    // After a failure nothing more is written: every later call fails with it.
+    // A failure is sticky: all later calls reject with it.
     this.#saving = done
     return done
   }

@@ -1,6 +1,6 @@
 /**
- * Open files of the log for reading, bounded: the ones used last stay open. A lack of descriptors is answered by closing
- * the idle ones; then the reader is told, never the writer.
+ * A bounded LRU pool of read-only segment descriptors. When descriptors run out, idle ones are closed first; if that
+ * does not help, the reader fails, never the writer.
  */
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
@@ -9,14 +9,14 @@ import type { FileSystem, OpenFile } from './file-system.ts'
 interface Descriptor {
   readonly file: Promise<OpenFile>
   users: number
-  /** No longer in the pool: whoever uses it last closes it. */
+  /** Evicted from the pool; the last user closes it. */
   isForgotten: boolean
 }
 
 export interface DescriptorPoolDeps {
   readonly fileSystem: FileSystem
   readonly clock: Clock
-  /** The path of the file that begins at an offset. */
+  /** The path of the segment that starts at `offset`. */
   readonly pathOf: (offset: number) => string
   readonly maxOpen: number
 }
@@ -26,7 +26,7 @@ const RETRY_MS = 20
 
 export class DescriptorPool {
   readonly #deps: DescriptorPoolDeps
-  /** By offset of the file's first byte; in order of use, oldest first. */
+  /** By segment start offset, least recently used first. */
   readonly #open = new Map<number, Descriptor>()
 
   constructor(deps: DescriptorPoolDeps) {
@@ -37,17 +37,17 @@ export class DescriptorPool {
     return this.#open.size
   }
 
-  /** Runs `work` with the file open. Rejects with the error of opening it, too. */
+  /** Runs `work` with the open file. Also rejects if opening fails. */
   async use<T>(offset: number, work: (file: OpenFile) => Promise<T>): Promise<T> {
     const descriptor = this.#open.get(offset) ?? { file: this.#openFile(offset), users: 0, isForgotten: false }
-    // Taken out and put back: the map's order is the order of use.
+    // Reinsert to mark it as most recently used.
     this.#open.delete(offset)
     this.#open.set(offset, descriptor)
     descriptor.users++
     try {
       return await work(await descriptor.file)
     } catch (error) {
-      // One that never opened is not worth keeping.
+      // Do not cache a failed open.
       await descriptor.file.catch(() => this.#drop(offset, descriptor))
       throw error
     } finally {
@@ -57,7 +57,7 @@ export class DescriptorPool {
     }
   }
 
-  /** The file is gone or was replaced: the next use opens it anew. */
+  /** Evicts the descriptor of a deleted or replaced file. */
   forget(offset: number): void {
     const descriptor = this.#open.get(offset)
     if (descriptor !== undefined) this.#drop(offset, descriptor)
@@ -67,7 +67,7 @@ export class DescriptorPool {
     this.#shrink(0)
   }
 
-  /** Closes all; those in use are closed by their users. */
+  /** Closes all descriptors. Those in use are closed by their last user. */
   close(): void {
     for (const [offset, descriptor] of this.#open) this.#drop(offset, descriptor)
   }
@@ -101,7 +101,7 @@ export class DescriptorPool {
 
   #release(descriptor: Descriptor): void {
     if (descriptor.users > 0) return
-    // Nothing was written through it: a failure to close loses nothing.
+    // The descriptor is read-only, so a failed close loses nothing.
     descriptor.file.then((file) => file.close()).catch(() => undefined)
   }
 }

@@ -1,39 +1,39 @@
 /**
- * What the store needs of a disk, as a port. `node-file-system.ts` is the machine's; `test/support/faulty-file-system.ts`
- * loses, tears and reorders what was not synced. One contract suite runs on both (`test/suites/file-system.ts`).
+ * The store's file system interface. `node-file-system.ts` implements it on the real disk; the test implementation
+ * loses, tears and reorders unsynced writes. Both pass one contract suite.
  *
- * What a crash may do (see "Assumptions about media" in `docs/internals/store.md`): bytes written and a length changed since the
- * file's last sync may be there, not there, or there in part; a name created, renamed or removed since the folder's last
- * sync may be as before or as after. Errors carry Node's codes (`ENOSPC`, `EIO`, `ENOENT`, …).
+ * Crash model (see docs/internals/store.md): writes and length changes since a file's last fsync may persist fully,
+ * partly or not at all. Creations, renames and removals since a directory's last fsync may or may not persist. Errors
+ * carry Node.js codes (`ENOSPC`, `EIO`, `ENOENT`, …).
  */
 
-/** A disk writes no less at once, and a loss of power tears a write nowhere else. */
+/** The atomic write unit: a power loss tears writes only at sector boundaries. */
 export const SECTOR_BYTES = 512
 
 /**
- * - `read`: must exist
- * - `write`: must exist; read and write
- * - `create`: made when missing; read and write
- * - `createNew`: `EEXIST` when it is there; read and write
+ * - `read`: read-only; must exist
+ * - `write`: read-write; must exist
+ * - `create`: read-write; created if missing
+ * - `createNew`: read-write; fails with `EEXIST` if it exists
  */
 export type OpenMode = 'read' | 'write' | 'create' | 'createNew'
 
 export interface OpenFile {
-  /** Fills `target` from `position`; returns how many bytes there were, fewer only at the end of the file. */
+  /** Fills `target` from `position`. Returns the bytes read, which are fewer only at the end of the file. */
   pread(target: Uint8Array, position: number): Promise<number>
   /**
-   * Writes all buffers back to back from `position`, beyond the end too. Undefined: it is done already. After a rejection
-   * any part may be written.
+   * Writes the buffers consecutively at `position`, extending the file if needed. Returns undefined if it completed
+   * synchronously. After a rejection, any part may have been written.
    */
   writev(buffers: readonly Uint8Array[], position: number): Promise<void> | undefined
   /**
-   * As `writev`, and durable when it resolves: these bytes and the length needed to read them, not what was written
-   * before. One way to the disk where the system can do it (O_DSYNC), else a write and a sync.
+   * Like `writev`, but these bytes and the length needed to read them are durable on resolution; earlier writes need
+   * not be. Uses O_DSYNC where available, otherwise a write and an fsync.
    */
   writevDurable(buffers: readonly Uint8Array[], position: number): Promise<void>
-  /** Makes what was written before durable, with the length needed to read it. A rejection: nothing may be believed. */
+  /** Makes all earlier writes and the file length durable. After a rejection the contents are unknown. */
   fdatasync(): Promise<void>
-  /** Cuts or extends (with zeros) to `length`; durable after `fdatasync`. */
+  /** Truncates or zero-extends the file to `length`. Durable after `fdatasync`. */
   truncate(length: number): Promise<void>
   size(): Promise<number>
   /** Idempotent. */
@@ -49,56 +49,53 @@ export interface FolderLock {
 
 export interface FileSystem {
   /**
-   * Locks the folder exclusively, creating it if needed, until it is released or the process ends. Rejects with
-   * `STORE_LOCKED` while it is held, by this process or another.
+   * Locks the directory exclusively, creating it if needed, until the lock is released or the process ends. Rejects
+   * with `STORE_LOCKED` while it is held by this or another process.
    */
   lock(path: string): Promise<FolderLock>
   open(path: string, mode: OpenMode): Promise<OpenFile>
-  /** Makes the folder and those above it, durably; nothing when it is there. */
+  /** Durably creates the directory and its parents if they are missing. */
   mkdir(path: string): Promise<void>
-  /**
-   * As `pread` of the file at `path`, at once. For the one place that must not wait: cutting the log at an entry that is no
-   * longer in memory.
-   */
+  /** A synchronous `pread` by path, for truncating the log at an entry that is not in memory. */
   readSync(path: string, target: Uint8Array, position: number): number
-  /** Names in the folder, sorted. */
+  /** The sorted names in the directory. */
   readdir(path: string): Promise<string[]>
-  /** Undefined when nothing has this name. */
+  /** Undefined if the path does not exist. */
   stat(path: string): Promise<{ readonly size: number; readonly isFolder: boolean } | undefined>
-  /** Whether the name is a link: what it leads to lies elsewhere, and may not be there. */
+  /** Whether the path is a symbolic link, possibly dangling. */
   isLink(path: string): Promise<boolean>
-  /** Replaces what has the name `to`. */
+  /** Overwrites `to` if it exists. */
   rename(from: string, to: string): Promise<void>
-  /** Nothing when it is gone already. */
+  /** Succeeds if the file does not exist. */
   unlink(path: string): Promise<void>
-  /** Removes a folder with all in it; nothing when it is gone already. */
+  /** Removes a directory recursively. Succeeds if it does not exist. */
   removeFolder(path: string): Promise<void>
-  /** Makes names created, renamed and removed in the folder durable. */
+  /** Makes creations, renames and removals in the directory durable. */
   fsyncFolder(path: string): Promise<void>
-  /** Room on the disk that holds `path`. */
+  /** The capacity of the file system that contains `path`. */
   space(path: string): Promise<DiskSpace>
 }
 
 export interface DiskSpace {
-  /** Used, by whomever, and free. */
+  /** Used plus available bytes. */
   readonly totalBytes: number
-  /** What this process may still fill. */
+  /** Bytes available to this process. */
   readonly freeBytes: number
 }
 
-/** How much of a disk is used, from 0 to 1. */
+/** Disk usage as a fraction from 0 to 1. */
 export function usedRatio({ totalBytes, freeBytes }: DiskSpace): number {
   return totalBytes === 0 ? 0 : 1 - freeBytes / totalBytes
 }
 
-/** Reads exactly `length` bytes, or undefined when the file ends before. */
+/** Reads exactly `length` bytes; undefined if the file is too short. */
 export async function readExactly(file: ReadableFile, position: number, length: number): Promise<Buffer | undefined> {
   const buffer = Buffer.allocUnsafe(length)
   const got = await file.pread(buffer, position)
   return got === length ? buffer : undefined
 }
 
-/** The whole file, or undefined when it does not exist. `through` is what it is read through (`tolerant-read.ts`). */
+/** Reads the whole file; undefined if it does not exist. `wrap` can add error handling (`tolerant-read.ts`). */
 export async function readFile(
   fileSystem: FileSystem,
   path: string,

@@ -1,4 +1,4 @@
-/** The machine's disk. With `directory-lock.ts`, the only file of the store that imports `node:fs`. */
+/** The `FileSystem` implementation on `node:fs`. */
 import fs from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import { platform } from 'node:process'
@@ -16,18 +16,18 @@ const FLAGS: Readonly<Record<OpenMode, number>> = {
   createNew: fs.constants.O_RDWR | fs.constants.O_CREAT | fs.constants.O_EXCL,
 }
 
-/** POSIX promises at least 16 buffers in one call, Linux and macOS take 1,024. */
+/** POSIX guarantees at least 16 buffers per call; Linux and macOS accept 1,024. */
 const BUFFERS_PER_CALL = 1024
 
-/** Not on macOS: there only fcntl(F_FULLFSYNC), which Node's fdatasync calls, reaches the medium. Windows has no such flag. */
+/** Linux only. On macOS, durability needs fcntl(F_FULLFSYNC), which Node's fdatasync calls. Windows has no O_DSYNC. */
 const DURABLE_FLAGS = platform === 'linux' ? fs.constants.O_WRONLY | fs.constants.O_DSYNC : undefined
 
 class NodeFile implements OpenFile {
   readonly #fd: number
   readonly #path: string
-  /** Undefined where a write waits for the medium. */
+  /** Undefined for O_DSYNC descriptors, whose writes always block on the disk. */
   readonly #small: SmallWrites | undefined
-  /** The same file, opened for durable writes at the first of them. */
+  /** A second descriptor with O_DSYNC, opened on the first durable write. */
   #durable: NodeFile | undefined
   #opening: Promise<NodeFile> | undefined
   #closed = false
@@ -85,18 +85,19 @@ class NodeFile implements OpenFile {
       return
     }
     this.#opening ??= openFlags(this.#path, DURABLE_FLAGS, undefined)
-    // Waited for at first alone: the medium works while the rest of this turn applies what was committed before.
+    // Only the first write awaits the open. Later ones start in the same turn and overlap with applying committed
+    // entries.
     try {
       this.#durable = await this.#opening
     } catch (error) {
-      // No descriptor was left: that passes, and who waits for it writes again.
+      // Running out of descriptors is transient, so let the retry open the file again.
       this.#opening = undefined
       throw error
     }
     await this.#durable.writev(buffers, position)
   }
 
-  /** A short write (a disk that fills, a signal): the rest is tried again and brings the reason, if there is one. */
+  /** Completes a short write (full disk, signal). Retrying the remainder surfaces the error, if there is one. */
   async #finish(buffers: readonly Uint8Array[], skip: number, position: number): Promise<void> {
     let at = position
     let left = skip
@@ -115,7 +116,7 @@ class NodeFile implements OpenFile {
     }
   }
 
-  /** How many of the `length` bytes were written. */
+  /** Returns the number of bytes written. */
   #write(buffers: readonly Uint8Array[], length: number, position: number): Promise<number> {
     return new Promise((resolve, reject) => {
       const ended = (error: Error | null, written: number): void => (error === null ? resolve(written) : reject(error))
@@ -169,7 +170,7 @@ function done(call: (callback: (error: NodeJS.ErrnoException | null) => void) =>
   })
 }
 
-/** Undefined in place of ENOENT. */
+/** Maps ENOENT to undefined. */
 async function ifThere<T>(work: Promise<T>): Promise<T | undefined> {
   try {
     return await work
@@ -179,7 +180,7 @@ async function ifThere<T>(work: Promise<T>): Promise<T | undefined> {
   }
 }
 
-/** Nodes that start at once make the folder above theirs together. */
+/** Tolerates EEXIST, because nodes that start together may race to create a shared parent. */
 async function mkdirUnlessThere(path: string): Promise<void> {
   try {
     await fs.promises.mkdir(path, PRIVATE_DIRECTORY)
@@ -206,7 +207,7 @@ export const nodeFileSystem: FileSystem = {
     }
   },
   async mkdir(path) {
-    // Folder by folder: Node's recursive mkdir never ends where a parent takes no folders (/proc on Linux).
+    // One level at a time: Node's recursive mkdir loops forever under a parent such as /proc on Linux.
     const missing: string[] = []
     let folder = resolve(path)
     let stats = await ifThere(fs.promises.stat(folder))
@@ -217,7 +218,7 @@ export const nodeFileSystem: FileSystem = {
     if (stats?.isDirectory() !== true) missing.push(folder)
     for (const name of missing.toReversed()) {
       await mkdirUnlessThere(name)
-      // A folder is as durable as its name in the one above.
+      // A directory is durable only once its entry in the parent is.
       await this.fsyncFolder(dirname(name))
     }
   },
@@ -237,7 +238,7 @@ export const nodeFileSystem: FileSystem = {
   },
   removeFolder: (path) => fs.promises.rm(path, { recursive: true, force: true }),
   async fsyncFolder(path) {
-    // Windows opens no folders; its file systems journal names on their own.
+    // Windows cannot open directories; its file systems journal directory changes.
     const fd = await ifThere(fs.promises.open(path, 'r')).catch((error: unknown) => {
       if (['EISDIR', 'EPERM'].includes(errorCode(error) ?? '')) return undefined
       throw error
@@ -251,14 +252,14 @@ export const nodeFileSystem: FileSystem = {
   },
   async space(path) {
     const { blocks, bfree, bavail, bsize } = await fs.promises.statfs(path)
-    // What is free and kept for root or for others is neither used nor ours, as in the percentages of df and of RocketMQ.
+    // Reserved blocks count as neither used nor available, as in df and RocketMQ.
     return { totalBytes: (blocks - bfree + bavail) * bsize, freeBytes: bavail * bsize }
   },
 }
 
 const BOOT_ID_PATH = '/proc/sys/kernel/random/boot_id'
 
-/** New at every start of the machine's operating system; null where it tells none. */
+/** An id that changes on every boot; null if the operating system provides none. */
 export function nodeBootId(): string | null {
   try {
     const text = fs.readFileSync(BOOT_ID_PATH, 'utf8').trim()

@@ -1,13 +1,13 @@
-/** Waiting out what passes: no room on the disk, no descriptor left. Every other error is the caller's. */
+/** Retries operations while disk space or file descriptors are exhausted. Other errors propagate. */
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
 
-/** Errors that pass. */
+/** Transient resource exhaustion errors. */
 export const LACK_OF_ROOM: ReadonlySet<string> = new Set(['ENOSPC', 'EDQUOT', 'EMFILE', 'ENFILE'])
 
 const RETRY_MS = 500
 
-/** Does `step`, again and again while there is no room for it. Rejects with any other error. */
+/** Runs `step`, retrying while resources are exhausted. Rejects with any other error. */
 export async function untilThereIsRoom(clock: Clock, step: () => Promise<void>): Promise<void> {
   for (;;) {
     try {
@@ -21,11 +21,11 @@ export async function untilThereIsRoom(clock: Clock, step: () => Promise<void>):
 
 export interface ResourceRetryDeps {
   readonly clock: Clock
-  /** How often a step is tried again. */
+  /** Retry interval. */
   readonly retryMs: number
-  /** The disk is full (true) or has room again (false). */
+  /** The disk became full (true) or has free space again (false). */
   readonly onDiskFull: (full: boolean) => void
-  /** Ends the waiting, with an error. */
+  /** Aborts the retries with an error. */
   readonly signal: AbortSignal
 }
 
@@ -37,12 +37,12 @@ export class ResourceRetry {
     this.#deps = deps
   }
 
-  /** Whether a step waits for room now. */
+  /** Whether an operation is being retried. */
   get isLacking(): boolean {
     return this.#isLacking
   }
 
-  /** Does `step`, again and again while there is no room for it. Throws any other error. Undefined: it is done already. */
+  /** Runs `step`, retrying while resources are exhausted. Returns undefined if it completed synchronously. */
   waitedOut(step: () => Promise<void> | undefined): Promise<void> | undefined {
     const work = step()
     if (work !== undefined) return this.#waitedOut(work, step)

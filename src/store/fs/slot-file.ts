@@ -1,6 +1,6 @@
 /**
- * A small value that must survive anything but the loss of both its copies: two slots, each with a checksum and a
- * sequence number. Big-endian.
+ * A small value stored in two slots, each with a checksum and a sequence number, so that it survives the loss of
+ * either. Big-endian.
  *
  *     at     bytes  field                     slot 0 begins at 0, slot 1 at 4096
  *     0      4      magic 'RMQS'
@@ -10,9 +10,9 @@
  *     16     8      sequence, from 1
  *     24     n      the value
  *
- * `save` writes one slot, syncs, writes the other, syncs. So a crash tears at most one slot, and a slot that rots after
- * `save` resolved leaves the same value in the other one: no single fault brings an older value back.
- * Both slots are laid out when the file is made: a full disk does not stop them later.
+ * `save` writes and fsyncs one slot after the other. A crash tears at most one, and later corruption of one leaves the
+ * same value in the other, so no single fault restores an older value. Both slots are preallocated, so a full disk does
+ * not block saves.
  */
 import { crc32 } from 'node:zlib'
 import { assert } from '../../lib/assert.ts'
@@ -35,10 +35,10 @@ export class SlotFile {
   readonly #file: OpenFile
   #value: Buffer | undefined
   #sequence: number
-  /** The slot that the next `advance` writes: never the one that holds the newest value alone. */
+  /** The slot that `advance` writes next; never the only one holding the newest value. */
   #next: number
   #busy = false
-  /** A file that failed once, and not for a lack of room, is not written again. */
+  /** Any failure other than resource exhaustion blocks further writes. */
   #failure: { readonly error: unknown } | undefined
 
   private constructor(file: OpenFile, slots: readonly Slot[]) {
@@ -49,10 +49,7 @@ export class SlotFile {
     this.#next = newest === undefined ? 0 : 1 - newest.at
   }
 
-  /**
-   * Opens the file, making it when it is not there. Throws `STORE_SLOTS_CORRUPT` when a value was saved once and none
-   * can be read.
-   */
+  /** Opens or creates the file. Throws `STORE_SLOTS_CORRUPT` if both slots are corrupt. */
   static async open(fileSystem: FileSystem, path: string): Promise<SlotFile> {
     const file = await fileSystem.open(path, 'create')
     try {
@@ -64,8 +61,8 @@ export class SlotFile {
         await file.fdatasync()
       }
       const slotFile = new SlotFile(file, slots)
-      // What a killed process wrote and never synced is read from the cache and may still be lost: nothing may stand on
-      // it before it is durable. It also heals a damaged copy.
+      // The value may have been read from unsynced page cache left by a killed process, so make it durable before use.
+      // This also repairs a corrupt copy.
       if (slotFile.value !== undefined) await slotFile.save(slotFile.value)
       return slotFile
     } catch (error) {
@@ -74,7 +71,7 @@ export class SlotFile {
     }
   }
 
-  /** The value saved last, by whomever: read and nothing else. Throws as `open`. */
+  /** Reads the last saved value without modifying the file. Throws like `open`. */
   static async peek(fileSystem: FileSystem, path: string): Promise<Buffer | undefined> {
     const content = Buffer.alloc(2 * SLOT_BYTES)
     const found = await readFile(fileSystem, path, givenBy)
@@ -82,25 +79,22 @@ export class SlotFile {
     return newestOf(readSlots(content, path))?.value
   }
 
-  /** The value saved last; undefined when none ever was. */
+  /** The last saved value, if any. */
   get value(): Buffer | undefined {
     return this.#value
   }
 
-  /**
-   * Resolves when both copies are durable. One call at a time. After a failure every further one fails in the same way, unless it was a
-   * lack of room (`LACK_OF_ROOM`).
-   */
+  /** Resolves when both copies are durable. Calls must not overlap. Failures are sticky, except `EXHAUSTION_CODES`. */
   async save(value: Buffer): Promise<void> {
     await this.advance(value)
     await this.advance(value)
   }
 
-  /** Writes one copy only: after a fault of that copy an earlier value may come back. One call at a time. */
+  /** Writes one copy only, so losing it may restore an earlier value. Calls must not overlap. */
   async advance(value: Buffer): Promise<void> {
     assert(value.length <= SLOT_VALUE_BYTES_MAX, 'a value of % bytes does not fit its slot', value.length)
     if (this.#failure !== undefined) throw this.#failure.error
-    assert(!this.#busy, 'one save at a time')
+    assert(!this.#busy, 'a save is already in progress')
     this.#busy = true
     const slot = Buffer.alloc(HEADER_BYTES + value.length)
     writeInt32(slot, 0, MAGIC)
@@ -114,7 +108,8 @@ export class SlotFile {
       isWritten = true
       await this.#file.fdatasync()
     } catch (error) {
-      // A file system that copies what changes may lack room even here. The other slot has the newest value: this one is written again.
+      // A copy-on-write file system can run out of space even here. The other slot is intact, so the write can be
+      // retried.
       if (isWritten || !LACK_OF_ROOM.has(errorCode(error) ?? '')) this.#failure = { error }
       throw error
     } finally {
@@ -132,9 +127,9 @@ export class SlotFile {
 
 function readSlots(content: Buffer, path: string): readonly Slot[] {
   const slots = [readSlot(content.subarray(0, SLOT_BYTES)), readSlot(content.subarray(SLOT_BYTES))]
-  // A blank slot beside a bad one is a first save that was torn: nothing stands on it yet.
+  // A blank slot next to a corrupt one is a torn first save, which nothing depends on.
   const isLost = slots.every((slot) => slot === 'bad')
-  if (isLost) throw storeErrors.create('STORE_SLOTS_CORRUPT', `both copies in ${path} are damaged`)
+  if (isLost) throw storeErrors.create('STORE_SLOTS_CORRUPT', `both copies in ${path} are corrupt`)
   return slots
 }
 
@@ -154,10 +149,7 @@ function readSlot(slot: Buffer): Slot {
   return { sequence: readInt64(slot, 16), value: Buffer.from(slot.subarray(HEADER_BYTES, HEADER_BYTES + length)) }
 }
 
-/**
- * Opens the file as `SlotFile.open` does, and reads its value. Throws `STORE_NEWER_FORMAT` when `decode` does not know the
- * form of it (undefined).
- */
+/** Opens a slot file and decodes its value. Throws `STORE_NEWER_FORMAT` if `decode` returns undefined. */
 export async function openSlots<T>(
   fileSystem: FileSystem,
   path: string,
@@ -168,5 +160,5 @@ export async function openSlots<T>(
   const value = decode(slots.value)
   if (value !== undefined) return { slots, value }
   await slots.close()
-  throw storeErrors.create('STORE_NEWER_FORMAT', `${path} is of a form that this version does not know`)
+  throw storeErrors.create('STORE_NEWER_FORMAT', `${path} has an unsupported format`)
 }

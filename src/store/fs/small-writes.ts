@@ -1,16 +1,15 @@
 /**
- * Which writes of a file are done at once, in the turn that asks for them, and not in libuv's thread pool. Into the page
- * cache a small write is a copy of some microseconds; the way to a thread and back wakes both, and each waits for a
- * processor. But the system lets a writer wait while it syncs the file, and while more is dirty than it allows: there
- * the event loop would wait with it.
+ * Decides which writes run synchronously instead of in the libuv thread pool. A small write to the page cache takes
+ * microseconds, less than two thread wake-ups. However, the kernel blocks writers during an fsync and above its dirty
+ * page limit, which would block the event loop.
  */
 import type { Clock } from '../../lib/clock.ts'
 
-/** Larger writes are worth the way to a thread. */
+/** Larger writes use the thread pool. */
 const MAX_BYTES = 16_384
-/** A write that took this long waited for something. */
+/** A write that takes this long was blocked. */
 const SLOW_MS = 5
-/** After a slow one, small writes go to a thread for so long. */
+/** After a slow write, all writes use the thread pool for this long. */
 const REST_MS = 2_000
 
 export class SmallWrites {
@@ -22,12 +21,12 @@ export class SmallWrites {
     this.#clock = clock
   }
 
-  /** Whether a write of `bytes` is done at once. */
+  /** Whether a write of `bytes` should run synchronously. */
   isAtOnce(bytes: number): boolean {
     return bytes <= MAX_BYTES && this.#syncs === 0 && this.#clock.monotonicMs() >= this.#restUntilMs
   }
 
-  /** Does a write at once, and sees how long it takes. */
+  /** Runs a synchronous write and backs off if it is slow. */
   measured<T>(write: () => T): T {
     const beganMs = this.#clock.monotonicMs()
     try {
@@ -38,7 +37,7 @@ export class SmallWrites {
     }
   }
 
-  /** While `sync` is under way no write is done at once. */
+  /** Disables synchronous writes while `sync` is in flight. */
   async during(sync: () => Promise<void>): Promise<void> {
     this.#syncs++
     try {

@@ -1,10 +1,10 @@
 /**
- * Room that is kept back beside the segments, in a file of its own. On a disk that something else has filled to the last byte not
- * even the entry could be written by which old segments go, nor what has to be on disk before they do, nor what a node writes when
- * it starts: then it is given away. The file stays, empty, until there is other room: it says so to the next process.
+ * Disk space reserved in a file next to the segments. On a completely full disk the node could not write the retention
+ * entry, the checkpoint that must precede a deletion, or its startup files, so the reserve is released. The empty file
+ * remains until there is free space again, which signals this state to the next process.
  *
- * Where the log has a single segment, half of it is released instead, so that offset commits, POP and elections continue; the other half is
- * kept for a start.
+ * If the log has a single segment, only half is released, so that offset commits, POP and elections continue. The other
+ * half is kept for startup.
  */
 import { createCipheriv } from 'node:crypto'
 import { errorCode } from '../../lib/errors.ts'
@@ -12,22 +12,24 @@ import type { FileSystem } from './file-system.ts'
 import { LACK_OF_ROOM } from './resource-retry.ts'
 
 const NAME = 'reserve'
-/** What is written at once: the log's own writes wait no longer than for that. */
+/** Bytes per write, which bounds the delay for the log's own writes. */
 const STEP_BYTES = 1 << 20
-/** By one call of `grow`, which is made every second: a disk that fills up again soon finds it whole. */
+/** Writes per call of `grow`, which runs every second. Refills the reserve before the disk can fill up again. */
 const STEPS = 16
-/** What a start may write: a lock, and what databases make anew when they are opened. */
+/** The share needed at startup, for the lock and the files that LevelDB rewrites. */
 const START_SHARE = 1 / 4
-/** While no segment could go: twice the largest message by default, which may be waiting when half is released. */
+/**
+ * The size while the log has one segment: twice the default maximum message, one of which may be pending on release.
+ */
 const SMALL_BYTES = 8 << 20
-/** Of a small disk, at most. */
+/** The maximum share of a small disk. */
 const DISK_SHARE = 1 / 8
 
 export interface SpaceReserveDeps {
   readonly fileSystem: FileSystem
-  /** Where the segments lie. */
+  /** The segment directory. */
   readonly folder: string
-  /** No more than a segment: one that goes makes room for it. */
+  /** At most one segment, so that deleting a segment frees enough space to refill it. */
   readonly bytes: number
 }
 
@@ -41,23 +43,23 @@ export class SpaceReserve {
     this.#deps = deps
   }
 
-  /** It was given away, and the disk has no other room yet: what is left is for letting go of segments. */
+  /** The reserve was released and the disk has no other free space. What remains is needed for deleting segments. */
   get isGiven(): boolean {
     return this.#isGiven
   }
 
-  /** What room there is, is needed to let go of segments: the log takes no more entries of a leader. */
+  /** The free space is being used to delete segments, so the log accepts no entries from the leader. */
   get isLent(): boolean {
     return this.#isLent
   }
 
-  /** Keeps the log from taking the room that `work` needs to let go of segments, until it is done. */
+  /** Keeps the log from consuming the space that `work` needs to delete segments. */
   async lend(work: () => Promise<void>): Promise<void> {
     this.#isLent = true
     await work().finally(() => (this.#isLent = false))
   }
 
-  /** At the start of a node, before anything is written: takes up what there is, and gives it away where a start finds no room. */
+  /** Call at startup before any write. Loads the reserve, and releases it if there is too little space to start. */
   async open(): Promise<void> {
     const { fileSystem, folder, bytes } = this.#deps
     const found = await fileSystem.stat(`${folder}/${NAME}`)
@@ -66,7 +68,7 @@ export class SpaceReserve {
     else if ((await fileSystem.space(folder)).freeBytes < Math.min(found.size, bytes * START_SHARE)) await this.give()
   }
 
-  /** Writes some of it, unless it is whole or the disk has room for little else. `isSmall`: the log has a single segment. */
+  /** Grows the reserve unless it is complete or space is short. `isSmall`: the log has a single segment. */
   async grow(isSmall = false): Promise<void> {
     const bytes = Math.min(this.#deps.bytes, isSmall ? SMALL_BYTES : Infinity)
     for (let step = 0; step < STEPS && this.#length < bytes; step++) if (!(await this.#step(bytes))) return
@@ -76,7 +78,7 @@ export class SpaceReserve {
     const { fileSystem, folder } = this.#deps
     const { freeBytes, totalBytes } = await fileSystem.space(folder)
     const bytes = Math.min(wantedBytes, Math.floor(totalBytes * DISK_SHARE))
-    // What was given away, and is not used up yet, is no room.
+    // The released reserve itself does not count as free space.
     if (freeBytes < 1.5 * bytes) return false
     this.#isGiven = false
     const file = await fileSystem.open(`${folder}/${NAME}`, 'create')
@@ -94,12 +96,14 @@ export class SpaceReserve {
     }
   }
 
-  /** False: there is none. */
+  /** Releases the reserve. Returns false if it is already empty. */
   give(): Promise<boolean> {
     return this.#shrink(0)
   }
 
-  /** Releases half, once per full disk. False: nothing was released; under a quota or without inodes it would not help. */
+  /**
+   * Releases half, once per full disk. Returns false if nothing was released, as under a quota or without free inodes.
+   */
   async giveHalf(): Promise<boolean> {
     const { fileSystem, folder } = this.#deps
     if (this.#isGiven) return false
@@ -124,7 +128,7 @@ export class SpaceReserve {
   }
 }
 
-/** Where a file system compresses (ZFS, Btrfs), zeros take no room, and giving them away makes none: they are enciphered. */
+/** Incompressible filler. On a compressing file system (ZFS, Btrfs), zeros would reserve no space. */
 function noise(bytes: number, position: number): Buffer {
   const start = Buffer.alloc(16)
   start.writeBigUInt64BE(BigInt(position))

@@ -1,16 +1,16 @@
 /**
- * Reading where a medium fails here and there. What it does not give back counts as rotted: whoever reads finds that by a checksum,
- * and one bad sector takes nothing from its neighbours.
+ * Reads past bad sectors. Unreadable pages are replaced with filler, so that checksums report them as corrupt while the
+ * neighbouring data stays readable.
  */
 import { errorCode } from '../../lib/errors.ts'
 import type { ReadableFile } from './file-system.ts'
 
-/** What systems read at once: a bad sector fails all of it. */
+/** The kernel's read unit: one bad sector fails the whole page. */
 const PAGE_BYTES = 4096
-/** Stands for what is not given. No zeros: those are what nobody ever wrote. */
+/** Filler for unreadable pages. Not zero, which would look like unwritten space. */
 const NOT_GIVEN = 0xff
 
-/** `file`, read on where a read fails with EIO. */
+/** Wraps `file` so that reads continue past EIO. */
 export function givenBy(file: ReadableFile): ReadableFile {
   return {
     async pread(target, position) {
@@ -32,7 +32,7 @@ async function byPage(file: ReadableFile, target: Uint8Array, position: number):
   return target.length
 }
 
-/** Undefined: the medium does not give all of it. */
+/** Returns undefined on EIO. */
 async function given(file: ReadableFile, target: Uint8Array, position: number): Promise<number | undefined> {
   try {
     return await file.pread(target, position)

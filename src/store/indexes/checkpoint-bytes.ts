@@ -1,11 +1,11 @@
-/** A growing buffer, and a checked reader: the checkpoint's integers and texts. Big-endian. */
+/** A growable writer and a bounds-checked reader for checkpoint records. Big-endian. */
 import { readInt64, writeInt32, writeInt64 } from '../../message/int64.ts'
 
 export class ByteWriter {
   #bytes: Buffer
   #length = 0
 
-  /** `expectedBytes`: what it will hold, about; with more it moves. */
+  /** `expectedBytes` is the initial capacity. */
   constructor(expectedBytes = 4096) {
     this.#bytes = Buffer.allocUnsafeSlow(expectedBytes)
   }
@@ -36,7 +36,7 @@ export class ByteWriter {
     this.#length += 8
   }
 
-  /** 2 + n bytes of UTF-8. */
+  /** Writes a 2-byte length followed by UTF-8. */
   text(value: string): void {
     const length = Buffer.byteLength(value)
     this.#room(2 + length)
@@ -63,7 +63,7 @@ export class ByteWriter {
   }
 }
 
-/** Reads in order; a `RangeError` when the bytes end too early or a number is no safe integer. */
+/** Reads sequentially. Throws a `RangeError` on truncated input or an unsafe integer. */
 export class ByteReader {
   readonly #bytes: Buffer
   #at = 0
@@ -90,7 +90,7 @@ export class ByteReader {
 
   i64(): number {
     const value = readInt64(this.#bytes, this.#advance(8))
-    if (Number.isNaN(value)) throw new RangeError('a number is no safe integer')
+    if (Number.isNaN(value)) throw new RangeError('the value is not a safe integer')
     return value
   }
 
@@ -111,7 +111,7 @@ export class ByteReader {
 
   #advance(length: number): number {
     const at = this.#at
-    if (length > this.#bytes.length - at) throw new RangeError('the bytes end too early')
+    if (length > this.#bytes.length - at) throw new RangeError('unexpected end of input')
     this.#at = at + length
     return at
   }

@@ -26,7 +26,7 @@ export const UNKNOWN_CLOCK_HISTORY: ClockHistory = { lastTimestampMs: Number.MAX
 
 /** A timestamp this far ahead of the local clock is ordinary skew between machines. */
 export const CLOCK_SKEW_MS = 5_000
-/** Beyond this the smallest step is forgotten, which makes searches near it inexact by its size. */
+/** Beyond this count the smallest step is dropped, which makes searches near it inexact by its size. */
 const STEPS_MAX = 256
 
 /** Returns `history` after the entry at `offset`. */
@@ -44,16 +44,16 @@ function sizeMs({ fromMs, toMs }: ClockStep): number {
   return fromMs - toMs
 }
 
-/** The steps of the log as one query sees them. */
+/** The clock steps of the log from the perspective of one query. */
 export class Timeline {
-  /** Each step ends a sorted run of the log; the last one stands for the end of the log. */
+  /** Each step ends a sorted run of the log. The last step represents the end of the log. */
   readonly steps: readonly ClockStep[]
   /** Later timestamps were written by a clock that was ahead. */
   readonly horizonMs: number
 
   /**
-   * `appliedMs`: when the last entry was applied, by the current clock. `askedMs`: the time that is looked for. If that is in the
-   * future too, the local clock may be the wrong one, and all timestamps are taken literally.
+   * `appliedMs` is when the last entry was applied, by the current clock. `queryMs` is the time searched for. If that
+   * is in the future too, the local clock may be the wrong one, and all timestamps are taken literally.
    */
   constructor(history: ClockHistory, times: { nowMs: number; appliedMs: number; askedMs: number }) {
     const { nowMs, appliedMs, askedMs } = times
@@ -61,7 +61,7 @@ export class Timeline {
     this.horizonMs = askedMs > nowMs + CLOCK_SKEW_MS ? Infinity : Math.max(nowMs, askedMs) + CLOCK_SKEW_MS
   }
 
-  /** The latest time at which a record can have been stored that is stamped `timestampMs` and ends at or before `offset`. */
+  /** The latest possible store time of a record that is stamped `timestampMs` and ends at or before `offset`. */
   latestMs(offset: number, timestampMs: number): number {
     if (timestampMs <= this.horizonMs) return timestampMs
     return this.steps.find((step) => step.offset >= offset && step.toMs <= this.horizonMs)?.toMs ?? timestampMs

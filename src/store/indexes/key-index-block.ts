@@ -1,13 +1,13 @@
 /**
- * A block of the key index: 65,536 entries (hash, offset), sorted into 4,096 buckets by the top bits of the hash. On disk,
+ * A key index block: 65,536 (hash, offset) entries, grouped into 4,096 buckets by the top bits of the hash. On disk,
  * big-endian, 675,840 bytes:
  *
  *     at       bytes    field
- *     0        16,388   where each bucket begins (an entry's place), and the end: 4,097 × 4
- *     16,388   655,360  entries: hash (4), offset of the record (6); within a bucket in the order of the log
+ *     0        16,388   index of each bucket's first entry, plus the end: 4,097 × 4
+ *     16,388   655,360  entries: hash (4), record offset (6); in log order within a bucket
  *     671,748  4,092    0
  *
- * The hash is Java's hash code of `topic#key`, spread over all bits: short keys leave its top bits empty.
+ * The hash is the Java hash code of `topic#key`, mixed because short keys leave its top bits empty.
  */
 import { present } from '../../lib/assert.ts'
 import type { Block } from '../../lib/buffer-pool.ts'
@@ -16,7 +16,7 @@ import { offsetFrom, writeInt32 } from '../../message/int64.ts'
 export const BLOCK_ENTRIES = 65_536
 export const BLOCK_BYTES = 675_840
 export const ENTRY_BYTES = 10
-/** Of an `OpenBlock`. */
+/** The memory size of an `OpenBlock`. */
 export const BLOCK_MEMORY_BYTES = BLOCK_ENTRIES * 12
 
 const BUCKETS = 4096
@@ -24,7 +24,7 @@ const BUCKET_SHIFT = 20
 const ENTRIES_AT = (BUCKETS + 1) * 4
 const TWO_32 = 4294967296
 
-/** What is known of a block without reading it. */
+/** Block metadata, kept in memory. */
 export interface BlockMeta {
   readonly sequence: number
   readonly minTimestampMs: number
@@ -33,7 +33,7 @@ export interface BlockMeta {
   readonly maxOffset: number
 }
 
-/** Spreads a hash code over 32 bits (the finalizer of MurmurHash3: a bijection). */
+/** Mixes a hash code over 32 bits with the MurmurHash3 finalizer, a bijection. */
 export function spreadHash(hash: number): number {
   let spread = hash ^ (hash >>> 16)
   spread = Math.imul(spread, 0x85ebca6b)
@@ -42,13 +42,13 @@ export function spreadHash(hash: number): number {
   return (spread ^ (spread >>> 16)) >>> 0
 }
 
-/** The block that is being filled, or is full and not written yet. Entries in the order of the log. */
+/** An in-memory block, either filling or full but unwritten. Entries are in log order. */
 export class OpenBlock {
   readonly sequence: number
-  /** Of any content from `count` on. */
+  /** Uninitialized from `count` on. */
   readonly hashes: Uint32Array
   readonly offsets: Float64Array
-  /** Where they lie, if that is used again. */
+  /** The pooled buffer backing the arrays, if any. */
   readonly memory: Block | undefined
   count = 0
   minTimestampMs = 0
@@ -84,7 +84,7 @@ export class OpenBlock {
     }
   }
 
-  /** Offsets of the entries with this hash, the newest first. */
+  /** Offsets of the entries with this hash, newest first. */
   find(hash: number): number[] {
     const found: number[] = []
     for (let i = this.count - 1; i >= 0; i--) {
@@ -94,10 +94,7 @@ export class OpenBlock {
   }
 }
 
-/**
- * The block as it lies on disk, made in `room`, which is of any content: a counting sort by bucket, which keeps the order of the
- * log within each.
- */
+/** Encodes the block into the uninitialized `target` with a counting sort, which keeps log order within each bucket. */
 export function encodeBlock(block: OpenBlock, room: Buffer): Buffer {
   const { hashes, offsets, count } = block
   const bytes = room.subarray(0, BLOCK_BYTES).fill(0, ENTRIES_AT + count * ENTRY_BYTES)
@@ -111,19 +108,19 @@ export function encodeBlock(block: OpenBlock, room: Buffer): Buffer {
   for (let i = 0; i < count; i++) {
     const hash = hashes[i] ?? 0
     const bucket = hash >>> BUCKET_SHIFT
-    const place = present(places[bucket], 'place of a bucket')
+    const place = present(places[bucket], 'bucket position')
     places[bucket] = place + 1
     writeEntry(bytes, ENTRIES_AT + place * ENTRY_BYTES, hash, offsets[i] ?? 0)
   }
   return bytes
 }
 
-/** Where in a block the two numbers stand that say where the hash's bucket begins and ends. */
+/** The position in a block of the start and end indexes of the hash's bucket. */
 export function bucketPlace(hash: number): number {
   return (hash >>> BUCKET_SHIFT) * 4
 }
 
-/** Which bytes of the block hold the bucket; undefined when these two numbers cannot be right. */
+/** The byte range of a bucket; undefined if its bounds are invalid. */
 export function bucketRange(bounds: Buffer): { readonly at: number; readonly length: number } | undefined {
   const from = bounds.readUInt32BE(0)
   const to = bounds.readUInt32BE(4)
@@ -131,7 +128,7 @@ export function bucketRange(bounds: Buffer): { readonly at: number; readonly len
   return { at: ENTRIES_AT + from * ENTRY_BYTES, length: (to - from) * ENTRY_BYTES }
 }
 
-/** Offsets of the entries with this hash in the bytes of a bucket, the newest first; `minOffset` is that of their block. */
+/** Offsets of the entries with this hash in a bucket, newest first. `minOffset` is the block's lowest offset. */
 export function findInBucket(bucket: Buffer, hash: number, minOffset: number): number[] {
   const found: number[] = []
   for (let at = bucket.length - ENTRY_BYTES; at >= 0; at -= ENTRY_BYTES) {
@@ -148,7 +145,7 @@ export function writeEntry(bytes: Uint8Array, at: number, hash: number, offset: 
   writeInt32(bytes, at + 6, offset)
 }
 
-/** Its low 48 bits. */
+/** Reads the low 48 bits of an entry's offset. */
 export function readEntryOffset(bytes: Buffer, at: number): number {
   return bytes.readUInt16BE(at + 4) * TWO_32 + bytes.readUInt32BE(at + 6)
 }

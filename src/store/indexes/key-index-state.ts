@@ -1,12 +1,12 @@
 /**
- * The key index's part of a checkpoint record. Big-endian:
+ * The key index section of a checkpoint record. Big-endian:
  *
- *     4  the first block kept (those before were dropped with the log's start)
- *     4  blocks finished, then for each: 4 sequence, 8 + 8 lowest and highest store time, 8 + 8 first and last offset
- *     4  the block being filled    8 + 8 its lowest and highest store time
- *     4  place of the first entry that follows   4  entries, then each: 4 hash, 6 offset
+ *     4  first retained block (earlier ones were dropped by retention)
+ *     4  finished block count, then per block: 4 sequence, 8 + 8 min and max store time, 8 + 8 first and last offset
+ *     4  sequence of the open block    8 + 8 its min and max store time
+ *     4  index of the first listed entry   4  entry count, then per entry: 4 hash, 6 offset
  *
- * In a change, only what the record before does not say: entries go on from the place named.
+ * A delta lists only the blocks and entries added since the previous record.
  */
 import { offsetUntil } from '../../message/int64.ts'
 import { ByteReader, ByteWriter } from './checkpoint-bytes.ts'
@@ -23,7 +23,7 @@ export interface KeyIndexPart {
   readonly firstSequence: number
   readonly finished: readonly BlockMeta[]
   readonly open: OpenBlock
-  /** Entries of `open` from here on are in the part. */
+  /** The index of the first entry of `open` to encode. */
   readonly from: number
 }
 
@@ -58,8 +58,8 @@ export function encodeKeyPart(part: KeyIndexPart): Buffer {
 }
 
 /**
- * What the parts of a whole record and of the changes after it say together; undefined when they do not fit. No entry lies
- * behind `endOffset`.
+ * Replays the sections of a full record and its deltas; undefined if they are inconsistent. All entries precede
+ * `endOffset`.
  */
 export function decodeKeyParts(parts: readonly Buffer[], endOffset: number): KeyIndexState | undefined {
   let blocks: BlockMeta[] = []

@@ -1,7 +1,7 @@
 /**
- * Keys → records: `topic#key` for each of a message's KEYS and for its UNIQ_KEY, and `topic#T#tag` (RocketMQ
- * IndexService). Entries gather in memory; a full block is written once, at the next checkpoint, and never changed. The block being filled rides in the
- * checkpoint itself. An entry is a hash and an offset: whoever asks looks at the record, so a collision costs a read.
+ * Maps keys to records: `topic#key` for each of a message's KEYS and its UNIQ_KEY, and `topic#T#tag` (RocketMQ
+ * IndexService). Entries accumulate in memory. A full block is written once, at the next checkpoint; the open block is
+ * stored in the checkpoint record. Entries hold only a hash and an offset, so a collision costs one extra read.
  */
 import { present } from '../../lib/assert.ts'
 import type { BufferPool } from '../../lib/buffer-pool.ts'
@@ -20,15 +20,15 @@ import { encodeKeyPart, type KeyIndexState } from './key-index-state.ts'
 import type { KeySink } from '../consumequeue/dispatcher.ts'
 import type { PageFiles } from '../pages/page-files.ts'
 
-/** Blocks of one file: 43 MB. */
+/** Blocks per file: 43 MB. */
 const BLOCKS_PER_FILE = 64
 
-/** What one checkpoint does for the key index. */
+/** The key index state captured for one checkpoint. */
 export interface KeyIndexCut {
   readonly part: Buffer
-  /** Writes and syncs the blocks that the part calls finished. */
+  /** Writes and fsyncs the finished blocks. */
   write(): Promise<void>
-  /** The checkpoint is durable. */
+  /** Called once the checkpoint is durable. */
   saved(): Promise<void>
 }
 
@@ -41,7 +41,7 @@ export class KeyIndex implements KeySink {
   #full: OpenBlock[] = []
   #open: OpenBlock
   #firstSequence: number
-  /** Entries of block `savedSequence` below this place are in the checkpoint, and all of the blocks before. */
+  /** The checkpoint covers all blocks before `savedSequence` and the first `savedEntries` entries of that block. */
   #savedSequence: number
   #savedEntries: number
   #lastOffset = 0
@@ -57,7 +57,7 @@ export class KeyIndex implements KeySink {
     this.#lastOffset = this.#open.count > 0 ? this.#open.meta().maxOffset : (this.#blocks.at(-1)?.maxOffset ?? 0)
   }
 
-  /** Memory of full blocks that wait for a checkpoint. */
+  /** Memory used by full blocks awaiting a checkpoint. */
   get waitingBytes(): number {
     return this.#full.length * BLOCK_MEMORY_BYTES
   }
@@ -82,14 +82,14 @@ export class KeyIndex implements KeySink {
   }
 
   /**
-   * Offsets of records that may have the key and lie in a block that `mayMatch`, the newest first. The caller checks the record
-   * itself.
+   * Yields candidate record offsets from the blocks accepted by `mayMatch`, newest first. The caller checks the
+   * records.
    */
   async *find(hash: number, mayMatch: (block: BlockMeta) => boolean): AsyncGenerator<number> {
     const spread = spreadHash(hash)
     const inMemory = [...this.#full, this.#open]
     const onDisk = [...this.#blocks]
-    // For good: while who asks reads a record, a checkpoint would give their memory to the next blocks.
+    // Pin the blocks permanently: a checkpoint could otherwise recycle them while the caller reads a record.
     for (const { memory } of inMemory) memory?.hold()
     for (const block of inMemory.toReversed()) {
       if (block.count > 0 && mayMatch(block.meta())) yield* block.find(spread)
@@ -99,7 +99,7 @@ export class KeyIndex implements KeySink {
     }
   }
 
-  /** Drops the blocks all of whose records lie below the log's start; their files go after the next checkpoint. */
+  /** Drops the blocks entirely below the log start. Their files are deleted after the next checkpoint. */
   moveLogStart(offset: number): void {
     this.#blocks = this.#blocks.filter((meta) => meta.maxOffset >= offset)
     this.#firstSequence = this.#blocks[0]?.sequence ?? this.#full[0]?.sequence ?? this.#open.sequence

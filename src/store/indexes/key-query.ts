@@ -1,4 +1,4 @@
-/** Messages by key (RocketMQ DefaultMessageStore.queryMessage): candidates of the key index, each looked at itself. */
+/** Finds messages by key (RocketMQ DefaultMessageStore.queryMessage) by checking each candidate from the key index. */
 import { findProperty, KEY_SEPARATOR, PropertyName } from '../../message/properties.ts'
 import { decodeRecord, recordProperties, recordStoreTimestampMs, recordTopic } from '../../message/record.ts'
 import { javaHashCode } from '../../message/tags-code.ts'
@@ -10,11 +10,11 @@ import type { KeyIndex } from './key-index.ts'
 
 export interface KeyQuery {
   readonly topic: string
-  /** One of a message's KEYS, or its unique id; with `isTag` its tag. */
+  /** One of a message's KEYS or its unique id; its tag if `isTag` is set. */
   readonly key: string
   readonly isTag?: boolean
   readonly maxCount: number
-  /** Store times, both included. */
+  /** Store time range, inclusive. */
   readonly beginMs: number
   readonly endMs: number
   /** Only records from this CommitLog offset on. Default: all. */
@@ -22,19 +22,19 @@ export interface KeyQuery {
 }
 
 export interface KeyResult {
-  /** In the order of the log. */
+  /** In log order. */
   readonly records: readonly Buffer[]
   readonly bytes: number
-  /** How far the index reaches: the newest entry of all. */
+  /** The time and offset of the newest entry in the index. */
   readonly lastUpdateTimestampMs: number
   readonly lastUpdateOffset: number
 }
 
-/** Candidates looked at for one query: a key that millions share must not read the whole log. */
+/** Maximum candidates per query, so that a very common key cannot trigger a scan of the whole log. */
 const CANDIDATES_MAX = 16_384
-/** As RocketMQ's maxMsgsNumBatch. */
+/** RocketMQ's maxMsgsNumBatch. */
 const RECORDS_MAX = 64
-/** Clients take frames of 16 MiB, with all that stands before the messages. */
+/** Leaves space for the header within the clients' 16 MiB frame limit. */
 const BYTES_MAX = 15 * 1024 * 1024
 
 export async function findByKey(
@@ -57,7 +57,7 @@ export async function findByKey(
     (minTimestampMs <= endMs || maxTimestampMs > timeline.horizonMs)
   for await (const offset of index.find(javaHashCode(`${topic}#${isTag ? TAG_PREFIX : ''}${key}`), mayMatch)) {
     if (offset < fromOffset || records.length >= maxCount || ++candidates > CANDIDATES_MAX) break
-    // A message whose key is its unique id too has two entries, one behind the other.
+    // A message whose key equals its unique id has two consecutive entries.
     if (offset === previous) continue
     previous = offset
     const record = await recordAt(offset).catch((error: unknown) => {
@@ -71,14 +71,16 @@ export async function findByKey(
     records.push(record)
     bytes += record.length
   }
-  // What was asked for may be what has rotted. Of others with its key it takes nothing.
+  // Report corruption only if nothing was found, since the corrupt record may be the requested one.
   if (records.length === 0 && damage !== undefined) throw damage
   records.reverse()
   const lastUpdateTimestampMs = timeline.latestMs(Infinity, last.timestampMs)
   return { records, bytes, lastUpdateTimestampMs, lastUpdateOffset: last.offset }
 }
 
-/** A record stamped in the future also matches by when it was really stored: after its creation, before the clock was corrected. */
+/**
+ * A record stamped in the future also matches by its real store time: between its creation and the clock correction.
+ */
 function isInRange(record: Buffer, { beginMs, endMs }: KeyQuery, timeline: Timeline): boolean {
   const stampedMs = recordStoreTimestampMs(record, 0)
   if (stampedMs >= beginMs && stampedMs <= endMs) return true

@@ -1,4 +1,4 @@
-/** When the messages of a queue were stored, and which of them a time means. */
+/** Converts between queueOffsets and store times. */
 import type { Clock } from '../../lib/clock.ts'
 import { recordStoreTimestampMs } from '../../message/record.ts'
 import type { ConsumeQueueReader } from '../consumequeue/consume-queue-reader.ts'
@@ -19,7 +19,7 @@ export class StoreTimestamps {
     this.#deps = deps
   }
 
-  /** The queueOffset for a time (`time-index.ts`), among the messages from queueOffset `from` on. */
+  /** The queueOffset for a time (`time-index.ts`), at or after `from`. */
   async queueOffset(queue: ConsumeQueue, query: TimeQuery, from: number): Promise<number> {
     const { next } = queue
     const min = Math.min(next, Math.max(queue.min, from))
@@ -33,8 +33,8 @@ export class StoreTimestamps {
   }
 
   /**
-   * Store time of a message; undefined when the queue has none there. One that has rotted has that of one behind it: it was
-   * stored no later, so that nobody who looks for a time passes over anything.
+   * The store time of a message; undefined if it does not exist. A corrupt message gets the time of a later one, so
+   * that a search by time never skips messages.
    */
   async of(queue: ConsumeQueue, queueOffset: number): Promise<number | undefined> {
     const { units, recordAt, clock } = this.#deps

@@ -7,20 +7,20 @@ import { pageIndexOf } from '../pages/page-layout.ts'
 import { searchQueue } from '../consumequeue/queue-search.ts'
 
 /**
- * Which end of a time is meant: `lower` is the first message stored at that time or later, `upper` the message before the first one
- * stored later. Between two timestamps, therefore, `lower` lies above `upper`.
+ * `lower` selects the first message stored at or after the time, `upper` the message before the first one stored after
+ * it. For a time between two messages, `lower` is therefore above `upper`.
  */
 export type TimeBoundary = 'lower' | 'upper'
 
 export interface QueueTimes {
   readonly min: number
-  /** One above the highest queueOffset. */
+  /** Exclusive. */
   readonly next: number
   /** Store time of the first unit of a page; `first` is its queueOffset. Undefined as for `timeOf`. */
   timeOfPage(pageIndex: number, first: number): Promise<number | undefined>
-  /** Store time of a message of the queue; undefined when it left the log. */
+  /** Store time of a message; undefined if it was deleted. */
   timeOf(queueOffset: number): Promise<number | undefined>
-  /** CommitLog offset of a message of the queue; undefined when it left the log. */
+  /** CommitLog offset of a message; undefined if it was deleted. */
   offsetOf(queueOffset: number): Promise<number | undefined>
 }
 
@@ -31,8 +31,8 @@ export interface TimeQuery {
 }
 
 /**
- * The queueOffset for `timestampMs`, in [min, next]: `next` when all messages are older than a `lower` time, the last one
- * for an `upper` time; `min` when all are newer.
+ * The queueOffset for `timestampMs`, in [min, next]. If all messages are older, it is `next` for `lower` and the last
+ * message for `upper`. If all are newer, it is `min`.
  */
 export async function searchQueueByTime(queue: QueueTimes, query: TimeQuery): Promise<number> {
   const { timestampMs, boundary, timeline } = query
@@ -52,7 +52,7 @@ async function firstNotBefore(queue: QueueTimes, timestampMs: number, timeline: 
       const time = await (isPageStart
         ? queue.timeOfPage(pageIndexOf(queueOffset), queueOffset)
         : queue.timeOf(queueOffset))
-      // What left the log is older than everything in it.
+      // Deleted messages are older than all retained ones.
       return (time ?? -Infinity) < timestampMs
     })
     if (first === next) continue

@@ -1,17 +1,17 @@
-/** What happened to timers since a cut, in memory: the newest word on an offset counts. */
+/** Unwritten timer changes. The latest change to an offset wins. */
 import type { DatabaseChange } from '../metadata/database.ts'
 import { type PendingTimer, rowsAdded, rowsRemoved } from '../metadata/timer-rows.ts'
 
-/** What an entry weighs, about. */
+/** Approximate memory per entry. */
 const ENTRY_BYTES = 200
 const CHANGES_PER_BATCH = 8_192
 
 export class TimerChanges {
   readonly #added = new Map<number, PendingTimer>()
   readonly #removed = new Map<number, PendingTimer>()
-  /** By hash: the last offset that was added with it. */
+  /** The last added offset for each key hash. */
   readonly #last = new Map<number, number>()
-  /** By offset: the one before it with the same hash, for those that have one. What was removed stays in between. */
+  /** Links each offset to the previous one with the same hash. Removed offsets stay in the chain. */
   readonly #before = new Map<number, number>()
 
   get bytes(): number {
@@ -22,12 +22,12 @@ export class TimerChanges {
     return this.#added.values()
   }
 
-  /** Whether there is a word on this offset: what older changes and the disk say of it is over. */
+  /** Whether this offset has a change that overrides older changes and the disk. */
   has(offset: number): boolean {
     return this.#added.has(offset) || this.#removed.has(offset)
   }
 
-  /** Offsets come in the order of the log; one that comes again is known already. */
+  /** Offsets arrive in log order; a repeated one is not linked again. */
   add(timer: PendingTimer): void {
     const { offset, keyHash } = timer
     this.#removed.delete(offset)
@@ -43,7 +43,7 @@ export class TimerChanges {
     this.#removed.set(timer.offset, timer)
   }
 
-  /** Added ones with this hash, the newest first. */
+  /** The added timers with this hash, newest first. */
   *withHash(keyHash: number): Generator<PendingTimer> {
     for (let offset = this.#last.get(keyHash); offset !== undefined; offset = this.#before.get(offset)) {
       const timer = this.#added.get(offset)
@@ -51,7 +51,7 @@ export class TimerChanges {
     }
   }
 
-  /** Both as one; `newer` came after these. */
+  /** Merges these changes with `newer` ones. */
   with(newer: TimerChanges): TimerChanges {
     const both = new TimerChanges()
     for (const changes of [this, newer]) {
@@ -61,7 +61,7 @@ export class TimerChanges {
     return both
   }
 
-  /** As rows, removals last: a batch torn off in between is derived again. */
+  /** The changes as database batches, removals last. If a crash interrupts them, the log is replayed. */
   *batches(): Generator<DatabaseChange[]> {
     let batch: DatabaseChange[] = []
     for (const { timers, rowsOf } of [

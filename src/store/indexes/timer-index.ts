@@ -1,11 +1,10 @@
 /**
- * Messages that wait for a time of their own, by that time and by their place in the log: on disk, with what is not
- * written down yet in memory. Derived from the log: a record of the timer topic adds itself, a command of the entry that
- * delivers it (or takes it back, or stores it again) removes it. Applying entries again changes nothing, so it may be
- * ahead of the checkpoint, but never behind (`checkpoint-writer.ts`).
+ * Pending timer messages, indexed by due time and log offset, on disk with an in-memory overlay. Derived from the log:
+ * a record on the timer topic adds a timer, and the command that delivers, recalls or rolls it over removes it. Replay
+ * is idempotent, so the index may be ahead of the checkpoint but never behind it (`checkpoint-writer.ts`).
  *
  *     t…, o…, k…    each timer in three orders (`timer-rows.ts`)
- *     index         the entry that all this stands at
+ *     index         the last entry applied
  */
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { databaseFailure, type Database, type DatabaseChange, type OpenDatabase } from '../metadata/database.ts'
@@ -16,7 +15,7 @@ import { hashKey, offsetKey, type PendingTimer, timeKey, timerOf } from '../meta
 interface Listing {
   readonly range: { readonly gte: string; readonly lt: string }
   readonly limit: number
-  /** What changes in memory may add: all of them, unless fewer are enough. */
+  /** Narrows the in-memory candidates. Default: all added timers. */
   readonly among?: (changes: TimerChanges) => Iterable<PendingTimer>
   readonly isWanted: (timer: PendingTimer) => boolean
   readonly order: (a: PendingTimer, b: PendingTimer) => number
@@ -24,7 +23,7 @@ interface Listing {
 
 const INDEX_KEY = 'index'
 
-/** Offsets removed while it is open: who reads, waits, and then acts, asks it before acting. */
+/** Collects the offsets removed while it is open, so that a reader can revalidate timers after an await. */
 export class RemovalWatch {
   readonly #removed = new Set<number>()
   readonly #close: (watch: RemovalWatch) => void
@@ -51,7 +50,7 @@ export class TimerIndex {
   readonly #database: Database
   #standsAt: number
   #current = new TimerChanges()
-  /** Being written: over what is on disk, under `#current`. */
+  /** Changes being written. They override the disk and are overridden by `#current`. */
   #writing: TimerChanges | undefined
   #earliestMs = -Infinity
   readonly #watches = new Set<RemovalWatch>()
@@ -62,13 +61,13 @@ export class TimerIndex {
     this.#standsAt = standsAt
   }
 
-  /** Throws STORE_UNREADABLE; the folder may then be removed, and is made again from the log. */
+  /** Throws `STORE_UNREADABLE`. The directory can then be deleted and is rebuilt from the log. */
   static async open(folder: string, openDatabase: OpenDatabase): Promise<TimerIndex> {
     try {
       const database = await openDatabase(folder)
       return new TimerIndex(folder, database, Number((await database.get(INDEX_KEY))?.toString() ?? 0))
     } catch (cause) {
-      const message = `the index of timers in ${folder} cannot be opened; it may be removed: ${errorMessage(cause)}`
+      const message = `cannot open the timer index in ${folder}; delete the directory to rebuild it: ${errorMessage(cause)}`
       throw storeErrors.create('STORE_UNREADABLE', message, cause)
     }
   }
@@ -78,12 +77,12 @@ export class TimerIndex {
     return this.#standsAt
   }
 
-  /** In memory alone: on a disk without room it is cut again and again, and none of it goes. */
+  /** Memory used by unwritten changes, including captured ones whose write failed. */
   get waitingBytes(): number {
     return this.#current.bytes + (this.#writing?.bytes ?? 0)
   }
 
-  /** Nothing is due before. */
+  /** A lower bound on the earliest due time. */
   get earliestMs(): number {
     return this.#earliestMs
   }
@@ -98,22 +97,22 @@ export class TimerIndex {
     for (const watch of this.#watches) watch.note(timer.offset)
   }
 
-  /** From now on the watch knows what is removed. It must be ended. */
+  /** Starts tracking removals. The caller must end the watch. */
   watch(): RemovalWatch {
     const watch = new RemovalWatch((ended) => this.#watches.delete(ended))
     this.#watches.add(watch)
     return watch
   }
 
-  /** Timers due until `untilMs`, the earliest `limit` of them, in their order. */
+  /** The earliest `limit` timers due by `untilMs`, in due order. */
   due(untilMs: number, limit: number): Promise<PendingTimer[]> {
     const range = { gte: timeKey(this.#earliestMs), lt: timeKey(untilMs + 1) }
     return this.#list({ range, limit, isWanted: ({ dueMs }) => dueMs <= untilMs, order: byDue })
   }
 
   /**
-   * Timers with the due time and the hash of `first`, from its offset on: at most `limit`, in the order of the log. However
-   * many are due in that millisecond, the others are not looked at.
+   * Up to `limit` timers with the due time and key hash of `first`, from its offset on, in log order. Other timers due
+   * in the same millisecond are not scanned.
    */
   withHash(first: PendingTimer, limit: number): Promise<PendingTimer[]> {
     const { dueMs, keyHash, offset } = first
@@ -126,11 +125,11 @@ export class TimerIndex {
     })
   }
 
-  /** Moves `earliestMs` to where it is: for who found nothing due, one at a time. */
+  /** Recomputes `earliestMs` after nothing was found due. Calls must not overlap. */
   async findEarliest(): Promise<void> {
     const beforeMs = this.#earliestMs
     const range = { gte: timeKey(beforeMs), lt: 'u' }
-    // What comes while this looks lowers it. Where the disk does not answer it stays where it was: what is due is looked for again.
+    // Timers added during the scan lower this. If the read fails, the old bound is restored.
     this.#earliestMs = Infinity
     let foundMs = beforeMs
     try {
@@ -141,19 +140,19 @@ export class TimerIndex {
     }
   }
 
-  /** Timers whose records lie before `offset`, the first `limit` of them, in the order of the log. */
+  /** The first `limit` timers whose records precede `offset`, in log order. */
   before(offset: number, limit: number): Promise<PendingTimer[]> {
     const range = { gte: offsetKey(0), lt: offsetKey(offset) }
     return this.#list({ range, limit, isWanted: (timer) => timer.offset < offset, order: byOffset })
   }
 
-  /** Takes what changed up to entry `index`; the function given writes it down. Not called, or failed: kept for the next. */
+  /** Captures the changes up to entry `index` and returns a function that writes them. Unwritten changes carry over. */
   cut(index: number): () => Promise<void> {
     this.#writing = this.#writing?.with(this.#current) ?? this.#current
     this.#current = new TimerChanges()
     const changes = this.#writing
     return async () => {
-      // The index last: what a crash leaves of the others is derived again.
+      // Write the index last, so that a partial write is replayed after a crash.
       for (const batch of changes.batches()) await this.#write(batch)
       await this.#write([{ type: 'put', key: INDEX_KEY, value: Buffer.from(String(index)) }])
       this.#standsAt = index
@@ -161,7 +160,7 @@ export class TimerIndex {
     }
   }
 
-  /** Forgets everything: what follows is derived from the log's start. */
+  /** Deletes all timers before a rebuild from the log start. */
   async clear(): Promise<void> {
     await this.#database.clear()
     this.#standsAt = 0
@@ -174,7 +173,7 @@ export class TimerIndex {
     return this.#database.close()
   }
 
-  /** Nobody else can read them here either, as long as the folder is there. */
+  /** Builds the error for corrupt rows, which persists until the directory is deleted. */
   #damaged(cause: unknown): Error {
     const message = `the timer index in ${this.#folder} is corrupt (${errorMessage(cause)}): restart this node to rebuild it from the log`
     return storeErrors.create('STORE_UNREADABLE', message, cause)
@@ -184,12 +183,12 @@ export class TimerIndex {
     try {
       await this.#database.write(changes)
     } catch (cause) {
-      throw databaseFailure('the index of timers', cause)
+      throw databaseFailure('the timer index', cause)
     }
   }
 
   async #list({ range, limit, among = allAdded, isWanted, order }: Listing): Promise<PendingTimer[]> {
-    // As they are in this turn; what is removed later, a watch knows.
+    // Capture the layers now; later removals are tracked by a `RemovalWatch`.
     const layers = this.#writing === undefined ? [this.#current] : [this.#current, this.#writing]
     const found: PendingTimer[] = []
     const isOver = (offset: number, above: number): boolean =>
@@ -213,7 +212,7 @@ export class TimerIndex {
   }
 }
 
-/** What LevelDB says of rows that the disk does not give back, or not as they were. */
+/** LevelDB error codes for unreadable or corrupt rows. */
 const DAMAGED: ReadonlySet<string> = new Set(['LEVEL_CORRUPTION', 'LEVEL_IO_ERROR'])
 
 const allAdded = (changes: TimerChanges): Iterable<PendingTimer> => changes.added

@@ -1,8 +1,8 @@
 /**
- * What the snapshot of the tables, and the index of timers, need of a store of keys, as a port. `level-database.ts` is LevelDB; the simulator hands
- * in one in memory that loses what LevelDB may lose.
+ * The key-value store interface used by the tables and the timer index. `level-database.ts` implements it on LevelDB;
+ * the simulator uses an in-memory model with the same crash behaviour.
  *
- * What a crash may do: a batch that has not resolved is there or is gone, never half of it. One that has is there.
+ * Crash model: batches are atomic, and durable once they have resolved.
  */
 import { errorMessage } from '../../lib/errors.ts'
 import { storeErrors } from '../common/errors.ts'
@@ -13,11 +13,11 @@ export type DatabaseChange =
 
 export interface Database {
   get(key: string): Promise<Buffer | undefined>
-  /** From `from` on and below `below`, in key order, as they are when the first is read. */
+  /** Iterates over a snapshot of the keys in `[from, below)`, in key order. */
   rows(from: string, below: string): AsyncIterable<readonly [key: string, value: Buffer]>
-  /** All or nothing, and durable when it resolves. After a rejection it may be tried again. */
+  /** Atomic, and durable on resolution. May be retried after a rejection. */
   write(changes: readonly DatabaseChange[]): Promise<void>
-  /** Durable when it resolves; a crash before leaves some of the rows. */
+  /** Durable on resolution. Not atomic: a crash may leave some rows. */
   clear(): Promise<void>
   /** Reads every row; rejects with `LEVEL_CORRUPTION` on a checksum mismatch. A database in memory needs none. */
   verify?(): Promise<void>
@@ -32,15 +32,17 @@ export function corruption(message: string): Error {
   return Object.assign(new Error(message), { code: 'LEVEL_CORRUPTION' })
 }
 
-/** The error of a write. LevelDB tells of a lack that passes by its text alone; callers know it by the code that files have. */
+/**
+ * Wraps a write error. LevelDB reports resource exhaustion only in its message, so this adds the matching errno code.
+ */
 export function databaseFailure(what: string, cause: unknown): Error {
-  const message = `${what} could not be written: ${errorMessage(cause)}`
+  const message = `failed to write ${what}: ${errorMessage(cause)}`
   const code = lackOf(cause)
   if (code === undefined) return storeErrors.create('STORE_WRITE_FAILED', message, cause)
   return Object.assign(new Error(message, { cause }), { code })
 }
 
-/** Gives a LevelDB error about disk space or descriptors the code that a file operation would have; returns others as they are. */
+/** Adds the matching errno code to a LevelDB error about disk space or descriptors. Other errors are unchanged. */
 export function withLackCode(error: unknown): unknown {
   const code = lackOf(error)
   return code === undefined ? error : Object.assign(new Error(errorMessage(error), { cause: error }), { code })

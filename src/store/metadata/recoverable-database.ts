@@ -1,7 +1,4 @@
-/**
- * Opens a store of keys whose contents can be made again from the log: one that is damaged is kept under `<folder>.damaged`, and
- * begun anew.
- */
+/** Opens a database that can be rebuilt from the log. A corrupt one is moved to `<directory>.damaged` and recreated. */
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { OpenDatabase } from './database.ts'
@@ -18,13 +15,12 @@ export function renewedDatabase({ open, fileSystem, log }: RenewedDatabaseDeps):
     try {
       const database = await open(folder)
       const reason = await leftOut(fileSystem, folder)
-      if (reason !== undefined)
-        log.warn({ folder, reason }, 'damaged changes were left out: rows may be as they were before')
+      if (reason !== undefined) log.warn({ folder, reason }, 'LevelDB dropped corrupt changes; some rows may be stale')
       return database
     } catch (error) {
       if (!saysDamaged(error)) throw error
       const aside = `${folder}.damaged`
-      log.warn({ folder, aside, reason: reasonOf(error) }, 'a damaged folder is set aside and made again from the log')
+      log.warn({ folder, aside, reason: reasonOf(error) }, 'moved a corrupt database aside; rebuilding it from the log')
       await fileSystem.removeFolder(aside)
       await fileSystem.rename(folder, aside)
       return open(folder)
@@ -32,7 +28,7 @@ export function renewedDatabase({ open, fileSystem, log }: RenewedDatabaseDeps):
   }
 }
 
-/** Changes that lie damaged in its own log LevelDB passes over as it opens, and says so nowhere but in the file `LOG`. */
+/** LevelDB skips corrupt records of its write-ahead log on open, and reports that only in the `LOG` file. */
 async function leftOut(fileSystem: FileSystem, folder: string): Promise<string | undefined> {
   const said = await readFile(fileSystem, `${folder}/LOG`)
   return /dropping \d+ bytes.*/.exec(said?.toString() ?? '')?.[0]
@@ -43,7 +39,7 @@ function saysDamaged(error: unknown): boolean {
   return error instanceof Error && error.cause !== undefined && saysDamaged(error.cause)
 }
 
-/** LevelDB says what is wrong in the innermost error. */
+/** The innermost error carries LevelDB's actual message. */
 function reasonOf(error: unknown): string {
   return error instanceof Error && error.cause !== undefined ? reasonOf(error.cause) : errorMessage(error)
 }

@@ -1,24 +1,23 @@
 /**
- * Snapshots of the replicated tables, in a database of keys (LevelDB): rows under `table/key` in msgpack, and the index of the entry up to
- * which the tables were applied, all in one atomic, synced batch. Values are encoded when they are taken: what the table
- * changes later does not reach into a snapshot.
+ * Snapshots of the replicated tables in a key-value store. Rows are stored as msgpack under `table/key`, in one atomic,
+ * synced batch with the applied index. Values are encoded when captured, so later changes do not affect a snapshot.
  *
- * A snapshot is written after the checkpoint of queues and indexes that was cut in the same turn, so it is never ahead of
- * them: an entry applied again to the tables (a deleted topic) is at most passed over by the queues, never missed.
+ * A snapshot is written after the checkpoint captured in the same turn, so it is never ahead of the queues. A replayed
+ * entry, such as a topic deletion, may be skipped by the queues but is never missed.
  */
 import { pack, unpack } from 'msgpackr'
 import { errorMessage } from '../../lib/errors.ts'
 import { databaseFailure, type Database, type DatabaseChange, type OpenDatabase } from './database.ts'
 import { storeErrors } from '../common/errors.ts'
 
-/** What the store needs of a replicated table. */
+/** A replicated table, as seen by the store. */
 export interface SnapshotTable {
   readonly name: string
   /** Rows whose value changed since the last call; `undefined` marks a deleted row. */
   takeChanges(): ReadonlyMap<string, unknown>
   /** All rows, in key order. */
   rows(): Iterable<readonly [key: string, value: unknown]>
-  /** Replaces everything by `rows`. */
+  /** Replaces all rows. */
   load(rows: Iterable<readonly [key: string, value: unknown]>): void
 }
 
@@ -26,15 +25,15 @@ export type TableRow = readonly [table: string, key: string, value: unknown]
 
 type TablesRows = ReadonlyMap<SnapshotTable, readonly (readonly [key: string, value: unknown])[]>
 
-/** All tables as they stood at entry `index`. */
+/** All tables as of entry `index`. */
 export interface TablesSnapshot {
   readonly index: number
   readonly rows: AsyncIterable<TableRow> | readonly TableRow[]
 }
 
-/** A key of its own: those of rows have a slash. */
+/** Cannot collide with row keys, which contain a slash. */
 const INDEX_KEY = 'index'
-/** Names of tables are letters. */
+/** Table names consist of letters. */
 const FIRST_KEY = 'A'
 const LAST_KEY = '~'
 const ROWS_PER_BATCH = 4096
@@ -43,7 +42,7 @@ export class TableStore {
   readonly #folder: string
   readonly #database: Database
   #appliedIndex: number
-  /** Changes taken and not yet in the snapshot; the newest of a row counts. */
+  /** Captured changes that are not written yet. The latest change to a row wins. */
   readonly #pending = new Map<string, Buffer | undefined>()
   #writing: Promise<unknown> = Promise.resolve()
 
@@ -63,7 +62,7 @@ export class TableStore {
     }
   }
 
-  /** Index of the last entry that the snapshot holds; 0 for an empty one. */
+  /** Index of the last entry in the snapshot; 0 if it is empty. */
   get appliedIndex(): number {
     return this.#appliedIndex
   }
@@ -91,8 +90,8 @@ export class TableStore {
   }
 
   /**
-   * Hands the snapshot to `use`, as it is now, whatever is written meanwhile. It is behind what the tables hold, and read row
-   * by row: to take half a million offsets out of memory, as of one entry, would keep a leader from everything else for seconds.
+   * Passes a consistent view of the persisted snapshot to `use`. It lags the in-memory tables and is streamed, because
+   * copying half a million offsets from memory would block the leader for seconds.
    */
   async read<T>(use: (snapshot: TablesSnapshot) => Promise<T>): Promise<T> {
     // The receiver cannot tell corrupt rows from valid ones.
@@ -109,8 +108,8 @@ export class TableStore {
   }
 
   /**
-   * Takes what changed in the tables, which stand at entry `index`. The function given writes it down. If it is not called,
-   * or rejects, the changes are kept for the next time.
+   * Captures the table changes up to entry `index` and returns a function that writes them. Unwritten changes carry
+   * over.
    */
   cut(index: number, tables: Iterable<SnapshotTable>): () => Promise<void> {
     for (const table of tables) {
@@ -122,7 +121,7 @@ export class TableStore {
     return () => this.#write(index, changes)
   }
 
-  /** Replaces everything by other rows, as of entry `index`. Done again after a crash, it gives the same. */
+  /** Replaces all rows with a snapshot as of entry `index`. Idempotent across crashes. */
   async replace(index: number, rows: AsyncIterable<TableRow>): Promise<void> {
     await this.#writing.catch(() => undefined)
     this.#pending.clear()
@@ -161,14 +160,14 @@ export class TableStore {
       }
       await this.#commit(batch)
       this.#appliedIndex = index
-      // A row that changed again since has another value here.
+      // Keep rows that changed again during the write.
       for (const [key, value] of changes) {
         if (this.#pending.get(key) === value) this.#pending.delete(key)
       }
     })
   }
 
-  /** Does `step` once those before it are done, or failed. */
+  /** Runs `step` after all earlier steps have settled. */
   #inOrder<T>(step: () => Promise<T>): Promise<T> {
     const done = this.#writing.catch(() => undefined).then(step)
     this.#writing = done
@@ -188,7 +187,7 @@ async function* rowsOf(
 }
 
 function unreadable(folder: string, cause: unknown): Error {
-  return storeErrors.create('STORE_UNREADABLE', `the tables in ${folder} cannot be read: ${errorMessage(cause)}`, cause)
+  return storeErrors.create('STORE_UNREADABLE', `cannot read the tables in ${folder}: ${errorMessage(cause)}`, cause)
 }
 
 function decode(value: Buffer | undefined): unknown {

@@ -1,10 +1,10 @@
 /**
- * A message that waits for a time of its own as rows of keys, one for each order that it is looked for in. Keys are ASCII,
- * numbers in them 14 hex digits, which hold every safe integer.
+ * The database rows of a timer, one per lookup order. Keys are ASCII, with numbers as 14 hex digits, enough for any
+ * safe integer.
  *
- *     t<due><offset>              →  hash of its key, in decimal
- *     o<offset>                   →  due and hash, in decimal
- *     k<due><hash><offset>        →  nothing
+ *     t<due><offset>              →  key hash, in decimal
+ *     o<offset>                   →  due time and key hash, in decimal
+ *     k<due><hash><offset>        →  empty
  *
  * Each value ends with `#` and the CRC-32 of the row, because timers are read from disk long after the database was verified.
  * Rows of earlier versions lack it.
@@ -14,11 +14,11 @@ import { javaHashCode, javaHashCodeOfBytes } from '../../message/tags-code.ts'
 import { corruption, type DatabaseChange } from './database.ts'
 
 export interface PendingTimer {
-  /** Wall time. */
+  /** Wall clock time. */
   readonly dueMs: number
-  /** Of the record in the CommitLog. */
+  /** The record's CommitLog offset. */
   readonly offset: number
-  /** Of its UNIQ_KEY: who takes it back knows that and the time. Two keys may share one: the record tells them apart. */
+  /** Hash of UNIQ_KEY, used with the due time to recall a message. Collisions are resolved by reading the record. */
   readonly keyHash: number
 }
 
@@ -26,7 +26,7 @@ export function timerKeyHash(uniqueKey: string): number {
   return javaHashCode(uniqueKey) >>> 0
 }
 
-/** As `timerKeyHash`, of the text in `bytes[start, end)`. */
+/** `timerKeyHash` of the text in `bytes[start, end)`. */
 export function timerKeyHashOfBytes(bytes: Buffer, start: number, end: number): number {
   return javaHashCodeOfBytes(bytes, start, end) >>> 0
 }
@@ -57,7 +57,7 @@ export function rowsRemoved(timer: PendingTimer): DatabaseChange[] {
   return keys.map((key) => ({ type: 'del', key }))
 }
 
-/** The timer of any of its rows. Throws `LEVEL_CORRUPTION`. */
+/** Decodes a timer from any of its rows. Throws `LEVEL_CORRUPTION`. */
 export function timerOf(key: string, value: Buffer): PendingTimer {
   const [text = '', checksum] = value.toString().split('#')
   const isValid = checksum === undefined ? /^[\d ]*$/.test(text) : checksum === checksumOf(key, text)
@@ -80,7 +80,7 @@ function hex(value: number): string {
   return Math.max(0, value).toString(16).padStart(DIGITS, '0')
 }
 
-/** The number at this place of a key, from 0 on. */
+/** The number in the given zero-based field of a key. */
 function numberIn(key: string, place: number): number {
   const start = 1 + place * DIGITS
   return Number.parseInt(key.slice(start, start + DIGITS), 16)

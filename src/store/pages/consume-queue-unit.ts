@@ -1,21 +1,21 @@
 /**
- * One unit of a consume queue: where a message of the queue lies and what its tags hash to. 16 bytes, big-endian:
+ * A consume queue unit: the location and tag hash of one message. 16 bytes, big-endian:
  *
  *     at  bytes  field
- *     0   2      check: a hash of the other fields, the queue's number and the queueOffset
- *     2   6      offset of the record in the CommitLog, its low 48 bits
- *     8   4      size of the record
+ *     0   2      checksum of the other fields, the queue number and the queueOffset
+ *     2   6      low 48 bits of the record's CommitLog offset
+ *     8   4      record size
  *     12  4      tags code
  *
- * The check makes a unit vouch for itself: a flipped bit, or the unit of another queue in a page that was used again, is
- * found (but one in 65,536) even where the tags code alone decides and the record is never read.
+ * The checksum detects a flipped bit, or another queue's unit in a reused page, with a miss rate of 1 in 65,536. This
+ * matters when a tag filter skips the record without reading it.
  */
 import { offsetFrom, readInt32, readUInt16, readUInt32, writeInt32 } from '../../message/int64.ts'
 
 export const UNIT_BYTES = 16
 const TWO_32 = 4294967296
 
-/** Writes a unit. `salt` is `unitSalt` of its queue and place. */
+/** `salt` is the `unitSalt` of the unit's queue and queueOffset. */
 export function writeUnit(
   target: Uint8Array,
   at: number,
@@ -31,7 +31,7 @@ export function writeUnit(
   writeInt32(target, at + 12, tagsCode)
 }
 
-/** What ties a unit to its place. */
+/** Binds a unit's checksum to its queue and queueOffset. */
 export function unitSalt(queueNumber: number, queueOffset: number): number {
   return Math.imul(queueNumber, 0x2c1b3c6d) ^ Math.imul(queueOffset | 0, 0x297a2d39)
 }
@@ -48,7 +48,7 @@ export function isUnitSound(bytes: Buffer, at: number, salt: number): boolean {
   return check === first >>> 16
 }
 
-/** `from`: the offset of the queue's first unit, or of any other up to this one. */
+/** Restores the full offset. `from` is the offset of this or any earlier unit of the queue. */
 export function unitOffset(bytes: Buffer, at: number, from: number): number {
   return offsetFrom(readUInt16(bytes, at + 2) * TWO_32 + readUInt32(bytes, at + 4), from)
 }
@@ -61,7 +61,7 @@ export function unitTagsCode(bytes: Buffer, at: number): number {
   return readInt32(bytes, at + 12)
 }
 
-/** Each field is multiplied by an odd constant (a bijection), so a change of one field always changes the sum mixed. */
+/** Multiplying by an odd constant is a bijection, so changing one field always changes the value being mixed. */
 function checkOf(high: number, low: number, size: number, tagsCode: number, salt: number): number {
   let hash =
     Math.imul(low, 0x85ebca6b) ^

@@ -1,29 +1,27 @@
 import { PAGE_BYTES } from './page-layout.ts'
 
-/** A page as it was read or finished: its units below `through` are as written. */
+/** A cached page. Its units below `through` are valid. */
 export interface CachedPage {
   readonly bytes: Buffer
-  /** queueOffset; what lies beyond may have been written after this copy was made. */
+  /** A queueOffset. Later units may have been written since this copy was made. */
   readonly through: number
 }
 
-/** Above what malloc takes from its heap (`cluster/node-environment.ts`). */
+/** Large enough for malloc to use mmap instead of its heap (`cluster/node-environment.ts`). */
 const PAGES_PER_BLOCK = 32
 
 /**
- * The pages read or finished last, in memory; at most `maxPages`, the one used longest ago goes first.
+ * An LRU cache of at most `maxPages` pages.
  *
- * They are copied into blocks that the cache keeps: pages by themselves, alive for long among what comes and goes with each
- * turn, kept malloc's heap from shrinking. So the bytes of a page are another's once it was put out: what `get` gives is to
- * be read in the same turn.
+ * Pages are copied into slabs, because long-lived individual buffers keep the malloc heap from shrinking. An evicted
+ * page's memory is reused, so the result of `get` is valid only in the current turn.
  */
 export class PageCache {
-  /** Where a page may be put together that is `put` at once. */
+  /** Scratch space for building a page that is passed to `put` immediately. */
   readonly passing = Buffer.allocUnsafeSlow(PAGE_BYTES)
   readonly #maxPages: number
-  /** Insertion order is age: a page that is used is taken out and put in again. */
   readonly #pages = new Map<number, CachedPage>()
-  /** Places in blocks that no page has. */
+  /** Unused page buffers. */
   readonly #free: Buffer[] = []
 
   constructor(maxPages: number) {
@@ -34,7 +32,7 @@ export class PageCache {
     return this.#pages.size
   }
 
-  /** Makes it no younger. */
+  /** Does not update the page's recency. */
   has(pageNumber: number): boolean {
     return this.#pages.has(pageNumber)
   }
@@ -47,7 +45,7 @@ export class PageCache {
     return page
   }
 
-  /** Keeps a copy of `page`, all 4 KiB of it. */
+  /** Stores a copy of the full page. */
   put(pageNumber: number, { bytes, through }: CachedPage): void {
     this.drop(pageNumber)
     if (this.#pages.size >= this.#maxPages) this.#dropOldest()
@@ -56,7 +54,7 @@ export class PageCache {
     this.#pages.set(pageNumber, { bytes: place, through })
   }
 
-  /** Forgets a page: it belongs to nobody, or to somebody else now. */
+  /** Evicts a page that was released or reassigned. */
   drop(pageNumber: number): void {
     const page = this.#pages.get(pageNumber)
     if (page === undefined) return

@@ -1,6 +1,5 @@
 /**
- * Few big files under a folder, numbered from 0, written at any place. At most `maxOpenFiles` are open, whatever their
- * number; a file is closed only while nobody reads or writes it.
+ * A set of large numbered files with random access. At most `maxOpenFiles` stay open; files in use are never closed.
  */
 import { storeErrors, synced } from '../common/errors.ts'
 import type { FileSystem, OpenFile } from '../fs/file-system.ts'
@@ -9,28 +8,28 @@ import { givenBy } from '../fs/tolerant-read.ts'
 interface Handle {
   readonly opened: Promise<OpenFile>
   users: number
-  /** Out of the table: whoever uses it last closes it. */
+  /** Evicted from the table; the last user closes it. */
   isRetired: boolean
 }
 
 export interface PageFilesOptions {
   readonly fileSystem: FileSystem
   readonly folder: string
-  /** Ends the names of the files. */
+  /** File name suffix. */
   readonly suffix: string
   readonly maxOpenFiles: number
-  /** What is there counts no more, and goes: numbers are given from the beginning, and the last files would stay for years. */
+  /** Deletes existing files. Numbering restarts at 0, so high-numbered ones would otherwise linger. */
   readonly isAnew?: boolean
 }
 
 export class PageFiles {
   readonly #options: PageFilesOptions
-  /** Insertion order is age. */
+  /** Least recently used first. */
   readonly #handles = new Map<number, Handle>()
   /** Written since their last sync. */
   readonly #unsynced = new Set<number>()
   readonly #known: Set<number>
-  /** A file was made since the folder's last sync. */
+  /** A file was created since the directory's last fsync. */
   #folderUnsynced = false
   #isClosed = false
 
@@ -58,7 +57,7 @@ export class PageFiles {
     return [...this.#known].sort((a, b) => a - b)
   }
 
-  /** Reads into `target`; what lies beyond the end of the file is zeros. What the medium does not give back is as rotted. */
+  /** Reads into `target`, zero-filling beyond the end of the file. Unreadable sectors appear as corrupt data. */
   async read(fileNumber: number, target: Buffer, position: number): Promise<void> {
     const got = this.#known.has(fileNumber)
       ? await this.#use(fileNumber, (file) => givenBy(file).pread(target, position))
@@ -75,7 +74,7 @@ export class PageFiles {
     await this.#use(fileNumber, async (file) => file.writev(buffers, position))
   }
 
-  /** Makes everything written before durable. Rejects with `STORE_SYNC_FAILED`: nothing that was written may be believed. */
+  /** Makes all earlier writes durable. Rejects with the fatal `STORE_SYNC_FAILED`. */
   async sync(): Promise<void> {
     const unsynced = [...this.#unsynced]
     const isFolderUnsynced = this.#folderUnsynced
@@ -88,7 +87,7 @@ export class PageFiles {
     })
   }
 
-  /** Removes a file. Whoever reads it at this moment still can. */
+  /** Deletes a file. Reads in progress still complete. */
   async remove(fileNumber: number): Promise<void> {
     this.#known.delete(fileNumber)
     this.#unsynced.delete(fileNumber)
@@ -106,7 +105,7 @@ export class PageFiles {
     return bytes
   }
 
-  /** Who uses a file at this moment still can; nobody after that. */
+  /** Operations in progress still complete; later ones are rejected. */
   async close(): Promise<void> {
     this.#isClosed = true
     const handles = [...this.#handles.values()]
@@ -132,7 +131,7 @@ export class PageFiles {
     if (handle === undefined) {
       const opened = this.#options.fileSystem.open(this.#path(fileNumber), 'create')
       handle = { opened, users: 0, isRetired: false }
-      // A file that could not be opened is tried anew next time.
+      // Do not cache a failed open.
       opened.catch(() => this.#handles.delete(fileNumber))
     } else {
       this.#handles.delete(fileNumber)
@@ -156,7 +155,7 @@ export class PageFiles {
   }
 }
 
-/** Closes a file that is out of the table, once nobody uses it. */
+/** Closes an evicted file once it is no longer in use. */
 async function retire(handle: Handle): Promise<void> {
   handle.isRetired = true
   if (handle.users === 0) await (await handle.opened).close()

@@ -1,18 +1,18 @@
 /**
- * A page of the page store: 4 KiB, one queue's units.
+ * A 4 KiB page, holding the units of one queue.
  *
  *     at  bytes  field
  *     0   4      magic 'RMQP'
- *     4   4      number of the queue it belongs to
- *     8   4      which page of the queue: it holds the queueOffsets [254·n, 254·(n+1))
+ *     4   4      queue number
+ *     8   4      page index n: the page holds the queueOffsets [254·n, 254·(n+1))
  *     12  4      CRC-32 of the 12 bytes before and the 12 bytes after
  *     16  8      store timestamp of the first unit
- *     24  2      place of the first unit: above 0 only in the first page of a queue that does not begin at 254·n
+ *     24  2      slot of the first unit: above 0 only in the first page of a queue that does not start at 254·n
  *     26  2      0
  *     28  4      0
  *     32  4,064  254 units (`consume-queue-unit.ts`)
  *
- * The header is written once, with the first units of the page. How many units count is said by the checkpoint.
+ * The header is written once, with the first units. The checkpoint records how many units are valid.
  */
 import { crc32 } from 'node:zlib'
 import { readInt64, writeInt32, writeInt64 } from '../../message/int64.ts'
@@ -31,12 +31,12 @@ export interface PageHeader {
   readonly firstUnit: number
 }
 
-/** Which page of its queue holds `queueOffset`. */
+/** The index of the page that holds `queueOffset`. */
 export function pageIndexOf(queueOffset: number): number {
   return Math.floor(queueOffset / UNITS_PER_PAGE)
 }
 
-/** Where the unit of `queueOffset` begins in its page. */
+/** The byte position of the unit for `queueOffset` within its page. */
 export function unitAt(queueOffset: number): number {
   return PAGE_HEADER_BYTES + (queueOffset % UNITS_PER_PAGE) * UNIT_BYTES
 }
@@ -51,7 +51,7 @@ export function writePageHeader(page: Buffer, at: number, header: PageHeader): v
   writeInt32(page, at + 12, headerCrc(page, at))
 }
 
-/** The header, or undefined when these bytes are no page of this queue. */
+/** Returns undefined if the header is invalid or belongs to another queue or page. */
 export function readPageHeader(page: Buffer, queueNumber: number, pageIndex: number): PageHeader | undefined {
   if (page.length < PAGE_HEADER_BYTES || page.readUInt32BE(0) !== PAGE_MAGIC) return undefined
   if (page.readUInt32BE(4) !== queueNumber || page.readUInt32BE(8) !== pageIndex) return undefined

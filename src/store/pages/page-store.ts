@@ -1,7 +1,6 @@
 /**
- * Pages of 4 KiB in few big files: given to queues, read, written, and taken back. Which page is whose is said by the
- * checkpoint alone, so a page that was given back is given out again only after a checkpoint that no longer names its old
- * owner is durable: until then a crash brings the old owner back.
+ * Allocates, reads, writes and releases 4 KiB pages in a few large files. Only the checkpoint records page ownership,
+ * so a released page is reused only after a checkpoint without its old owner is durable.
  */
 import { assert } from '../../lib/assert.ts'
 import { PageCache, type CachedPage } from './page-cache.ts'
@@ -14,27 +13,27 @@ export interface PageStoreOptions {
   readonly cachePages: number
 }
 
-/** Consecutive bytes for one place. */
+/** A write to one page. */
 export interface PageWrite {
   readonly pageNumber: number
-  /** Where in the page. */
+  /** Byte position in the page. */
   readonly at: number
   readonly bytes: Buffer
 }
 
 const WRITES_AT_ONCE = 8
-/** New pages that lie together are written together, up to so many. */
+/** Maximum adjacent new pages coalesced into one write. */
 const PAGES_PER_WRITE = 256
 
 export class PageStore {
   readonly #files: PageFiles
   readonly #pagesPerFile: number
   readonly cache: PageCache
-  /** Pages that may be given out, the lowest last. */
+  /** The free list, lowest page last. */
   #free: number[] = []
-  /** Given back, not yet free. */
+  /** Released, but not reusable until the next checkpoint. */
   #released: number[] = []
-  /** Pages from here on were never used. */
+  /** The first page that was never allocated. */
   #end = 0
   readonly #reading = new Map<number, Promise<CachedPage>>()
 
@@ -44,12 +43,12 @@ export class PageStore {
     this.cache = new PageCache(options.cachePages)
   }
 
-  /** Of the files, what is nobody's: they never shrink, and what is written next goes there. */
+  /** Bytes of unowned pages. The files never shrink, so new pages reuse this space. */
   get reusableBytes(): number {
     return (this.#free.length + this.#released.length) * PAGE_BYTES
   }
 
-  /** Begins with the pages in use as the checkpoint says; all others below the highest are free. */
+  /** Restores the allocator from the checkpoint's used pages. All other pages below the highest are free. */
   restore(used: Iterable<ArrayLike<number>>): void {
     let end = 0
     const lists = [...used]
@@ -74,7 +73,7 @@ export class PageStore {
     return this.#free.pop() ?? this.#end++
   }
 
-  /** Takes pages back. They are free once the next checkpoint is durable (`free`). */
+  /** Releases pages. They become reusable after the next checkpoint (see `free`). */
   release(pages: readonly number[]): void {
     for (const page of pages) {
       this.cache.drop(page)
@@ -87,23 +86,23 @@ export class PageStore {
     return this.#released.length
   }
 
-  /** A checkpoint is durable that was cut when the first `count` were given back. */
+  /** Frees the first `count` released pages, once a checkpoint captured after their release is durable. */
   free(count: number): void {
     if (count === 0) return
-    // One by one: there may be more than a call takes arguments.
+    // A spread could exceed the argument limit.
     for (const page of this.#released.splice(0, count)) this.#free.push(page)
     this.#free.sort((a, b) => b - a)
   }
 
-  /** The page in memory, if it has the unit of `queueOffset`. */
+  /** The cached page, if it contains the unit for `queueOffset`. */
   cached(pageNumber: number, queueOffset: number): CachedPage | undefined {
     const page = this.cache.get(pageNumber)
     return page !== undefined && queueOffset < page.through ? page : undefined
   }
 
   /**
-   * Reads a page whose units below `through` are written now. `behind` says the same of pages that follow it on disk and are
-   * wanted soon: those that nobody has read come along, as far as one read takes them.
+   * Reads a page whose units are written up to `through`. `readAhead` gives the same bound for the following pages on
+   * disk; consecutive uncached ones are included in the same read.
    */
   read(pageNumber: number, through: number, behind: readonly number[] = []): Promise<CachedPage> {
     const running = this.#reading.get(pageNumber)
@@ -119,7 +118,7 @@ export class PageStore {
         read.then(() => page),
       )
     }
-    // The one that is waited for comes last into the cache, and so leaves it last.
+    // Cache the requested page last, so that it is evicted last.
     for (const [at, next] of along.entries()) void pageAt(at + 1, next)
     return pageAt(0, through)
   }
@@ -135,13 +134,13 @@ export class PageStore {
     this.#reading.set(pageNumber, reading)
     const isCurrent = (): boolean => this.#reading.get(pageNumber) === reading && this.#reading.delete(pageNumber)
     reading.then((page) => {
-      // A page that was taken back meanwhile is somebody else's soon: what was read of it is not kept.
+      // Do not cache a page that was released during the read.
       if (isCurrent()) this.cache.put(pageNumber, page)
     }, isCurrent)
     return reading
   }
 
-  /** Writes units (`at` above 0) and new pages (`at` 0). What lies together on disk is written together. */
+  /** Writes units (`at` above 0) and new pages (`at` 0), coalescing adjacent new pages. */
   async write(writes: PageWrite[]): Promise<void> {
     writes.sort((a, b) => a.pageNumber - b.pageNumber || a.at - b.at)
     let next = 0
@@ -188,7 +187,7 @@ export class PageStore {
     for (let i = from; i < until; i++) {
       const bytes = writes[i]?.bytes ?? EMPTY
       buffers.push(bytes)
-      // The rest of a new page is zeros when another page follows in the same write.
+      // Pad a partial page with zeros if another page follows in the same write.
       if (i + 1 < until && bytes.length < PAGE_BYTES) buffers.push(ZEROS.subarray(bytes.length))
     }
     await this.#files.write(this.#fileOf(first.pageNumber), buffers, this.#positionOf(first.pageNumber) + first.at)
@@ -206,7 +205,7 @@ export class PageStore {
 const EMPTY = Buffer.alloc(0)
 const ZEROS = Buffer.alloc(PAGE_BYTES)
 
-/** Waits for all, then throws what the first that failed threw: no write may go on after the caller was told. */
+/** Waits for all writes before throwing the first error, so that none is in flight when the caller sees it. */
 async function allSettled(works: readonly Promise<void>[]): Promise<void> {
   const results = await Promise.allSettled(works)
   for (const result of results) if (result.status === 'rejected') throw result.reason

@@ -1,13 +1,13 @@
 /**
- * What this node may have acknowledged and another leader cut off: written to the folder `lost` before the log is cut.
+ * Archives possibly acknowledged messages in the directory `lost` before a new leader truncates them.
  *
- *     lost/00000000000000104857-7-all.frames     offset of the first byte that was cut, term, all messages or `wait`: only
- *                                                those that did not wait
- *     ….pending                                  the cut is under way, or a crash came between: settled at the next open
- *     ….resent                                   which of its messages were sent again: their offsets, one a line
+ *     lost/00000000000000104857-7-all.frames     first truncated offset, term, and `all` for all messages or
+ *                                                `wait` for only those sent with WAIT=false
+ *     ….pending                                  the truncation is in progress or was interrupted; resolved on open
+ *     ….resent                                   offsets of the messages that were resent, one per line
  *
- * A file holds frames as they lay in the log (docs/internals/store.md), back to back. One cut is at most what a leader may have
- * uncommitted; of more than `LOST_FILES_MAX` files the oldest go.
+ * A file holds consecutive frames in log format (docs/internals/store.md), bounded by the leader's uncommitted limit.
+ * Only the newest `LOST_FILES_MAX` files are kept.
  */
 import { errorCode } from '../../lib/errors.ts'
 import {
@@ -30,29 +30,26 @@ export interface LostFile {
   readonly name: string
   readonly term: number
   readonly messages: readonly StoredMessage[]
-  /** Offsets of those that were sent again. */
+  /** Offsets of the messages that were resent. */
   readonly resent: ReadonlySet<number>
 }
 
 const NAME = /^(\d{20})-(\d+)-(all|wait)\.(frames|pending)$/
 const OFFSET_DIGITS = 20
-/** Of a `.resent`: all are equally long, so that one that a crash tore is written over. */
+/** Lines in a `.resent` file have a fixed length, so that a torn one is overwritten. */
 const LINE_BYTES = OFFSET_DIGITS + 1
 
 export class LostMessages {
   readonly #fileSystem: FileSystem
   readonly #folder: string
 
-  /** `folder` is made when there is something to put in. */
+  /** The directory is created on first use. */
   constructor(fileSystem: FileSystem, folder: string) {
     this.#fileSystem = fileSystem
     this.#folder = folder
   }
 
-  /**
-   * Keeps those of `frames` that were acknowledged early, durably. They begin at `offset` of the log. Done again after a
-   * crash it ends the same.
-   */
+  /** Durably archives the `frames`, starting at log `offset`, that were acknowledged before commit. Idempotent. */
   async setAside(offset: number, frames: readonly Buffer[], early: Early): Promise<void> {
     const isOfTerm = (frame: Buffer): boolean => frameTerm(frame, 0) === early.term
     await this.#keep(
@@ -62,7 +59,7 @@ export class LostMessages {
     )
   }
 
-  /** The same of what was committed, whatever its term; it is told as lost in `term`. */
+  /** Archives committed frames of any term, and reports them as lost in `term`. */
   async setAsideCommitted(offset: number, frames: readonly Buffer[], term: number): Promise<void> {
     await this.#keep(
       offset,
@@ -81,7 +78,7 @@ export class LostMessages {
   async #write(path: string, frames: readonly Buffer[]): Promise<void> {
     const bytes = Buffer.concat(frames)
     const before = await readFile(this.#fileSystem, path.replace(/pending$/, 'frames'))
-    // A peer gave back some of what was cut before, and that is cut again: it is there, and with it what nobody gave back.
+    // A peer restored a prefix of an earlier truncation, now truncated again. Keep the existing, more complete file.
     if (before?.subarray(0, bytes.length).equals(bytes) === true) return
     const file = await this.#fileSystem.open(`${path}.part`, 'create')
     try {
@@ -96,8 +93,8 @@ export class LostMessages {
   }
 
   /**
-   * The log was cut, or it was not: `isCut` knows for each frame. A crash may have come when only the last of its segments had gone:
-   * what was in those is set aside by itself, and the rest of the file is void, as it will be cut again or stay.
+   * Resolves pending files; `isTruncated` reports whether a frame has left the log. After a crash that deleted only the
+   * last segments, just their frames are archived. The others either stay in the log or are truncated again.
    */
   async settle(isCut: (index: number, term: number) => boolean): Promise<void> {
     for (const name of await this.#names()) {
@@ -123,7 +120,7 @@ export class LostMessages {
     if (old.length > 0) await this.#fileSystem.fsyncFolder(this.#folder)
   }
 
-  /** All files that are settled, oldest first. */
+  /** All completed files, oldest first. */
   async list(): Promise<LostFile[]> {
     const files: LostFile[] = []
     for await (const file of this.#settled()) files.push({ ...file, resent: await this.#resent(file.name) })
@@ -131,8 +128,8 @@ export class LostMessages {
   }
 
   /**
-   * How many messages of `term` were set aside, and the bytes of their bodies. A node asks this while it works: of what was
-   * lost since it was first started, which may be gigabytes, it reads that term alone, and one file at a time.
+   * The number and total body size of the messages archived for `term`. Runs on a live node and the archive may be
+   * gigabytes, so it reads only that term's files, one at a time.
    */
   async count(term: number): Promise<{ readonly messages: number; readonly bytes: number }> {
     const sum = { messages: 0, bytes: 0 }
@@ -143,7 +140,7 @@ export class LostMessages {
     return sum
   }
 
-  /** Files that are settled, oldest first: all, or those of one term. */
+  /** Yields the completed files, oldest first, optionally for one term. */
   async *#settled(ofTerm?: number): AsyncGenerator<Omit<LostFile, 'resent'>> {
     for (const name of await this.#names()) {
       const [, , digits, which, state] = NAME.exec(name) ?? []
@@ -154,7 +151,7 @@ export class LostMessages {
     }
   }
 
-  /** The message at `offset` of the file `name` was sent again. */
+  /** Records that the message at `offset` in the file `name` was resent. */
   async markResent(name: string, offset: number): Promise<void> {
     const file = await this.#fileSystem.open(this.#resentPath(name), 'create')
     try {
@@ -189,7 +186,10 @@ export class LostMessages {
 
 const offsetText = (offset: number): string => String(offset).padStart(OFFSET_DIGITS, '0')
 
-/** Records beside a command, which is acknowledged after its commit, are the broker's own: the next leader makes them anew. */
+/**
+ * Records in an entry with a command are broker-internal and acknowledged only after commit; the next leader recreates
+ * them.
+ */
 function mayBeAcknowledged(frame: Buffer, all: boolean): boolean {
   if (frameRecordCount(frame, 0) === 0 || frameCommand(frame, 0) !== undefined) return false
   return all || messagesOf(frame, false).length > 0

@@ -1,4 +1,4 @@
-/** Opens a data folder's log: puts the parts together. No logic of its own. */
+/** Opens the CommitLog of a data directory: runs recovery and wires the components together. */
 import { unreachable } from '../../lib/assert.ts'
 import { BufferPool } from '../../lib/buffer-pool.ts'
 import type { Clock } from '../../lib/clock.ts'
@@ -33,18 +33,18 @@ import { VerifiedChunks } from '../segment/verified-chunks.ts'
 import { type SyncWatch, watchedTarget } from '../commitlog/instrumented-target.ts'
 
 export interface CommitLogOptions extends GroupCommitOptions, ScrubOptions {
-  /** The frame that reaches this size is the last of its segment. */
+  /** A segment ends with the frame that reaches this size. */
   readonly segmentBytes: number
   readonly tailCacheBytes: number
-  /** Verified bytes kept for readers of cold entries. */
+  /** Size of the cache of verified chunks for cold reads. */
   readonly readCacheBytes: number
   /** Bytes read and verified at a time. */
   readonly readChunkBytes: number
-  /** Segments open for reading, and segments whose index is in memory, at most. */
+  /** Maximum segments open for reading, and maximum sparse indexes in memory. */
   readonly maxOpenSegments: number
-  /** How long after a flush the sync mark is written. */
+  /** Delay between a flush and the write of the sync mark. */
   readonly markDelayMs: number
-  /** Bytes of log after which the growing segment's index is written: what a start reads at most. */
+  /** The active segment's index is saved after this many bytes. Bounds the scan at startup. */
   readonly indexEveryBytes: number
 }
 
@@ -67,40 +67,40 @@ export const DEFAULT_COMMIT_LOG_OPTIONS: CommitLogOptions = {
 }
 
 export interface CommitLogHooks {
-  /** The disk is full (true) or has room again (false): nothing is stable meanwhile. */
+  /** The disk became full (true) or has free space again (false). No entry becomes stable while it is full. */
   readonly onDiskFull: (full: boolean) => void
-  /** The disk can no longer be believed: the node ends. */
+  /** The disk failed; the node must stop. */
   readonly onFailed: (error: Error) => void
-  /** Damage was found while the log was read. */
+  /** A read found corruption. */
   readonly onRot: (range: BadRange) => void
-  /** Told of every wait for the medium. */
+  /** Observes each fsync. */
   readonly syncWatch?: SyncWatch
-  /** Before the log is cut behind `to`: what goes, as it lies on disk. When it resolves, it goes. */
+  /** Called with the frames that a truncation to `to` will remove. The truncation waits for it. */
   readonly beforeCut?: (to: LogPosition, found: TailFrames) => Promise<void>
-  /** While the log opens, before a tail is cut off that the death of a process alone cannot have left. */
+  /** Called during recovery before truncating a tail that a process crash alone cannot explain. */
   readonly onDamagedTail?: (damage: TailDamage) => Promise<void>
-  /** Puts the staged state of a reset in its place (`log-reset.ts`); done again after a crash. */
+  /** Installs the staged snapshot (`log-reset.ts`). Rerun after a crash. */
   readonly installReset: () => Promise<void>
 }
 
 export interface OpenLogDeps {
   readonly folder: DataFolder
-  /** Where the segments lie, when not in `commitlog` of the folder (RocketMQ storePathCommitLog). */
+  /** The segment directory, if it is not `commitlog` in the data directory (RocketMQ storePathCommitLog). */
   readonly segmentFolder?: string
   readonly clock: Clock
   readonly options: CommitLogOptions
   readonly hooks: CommitLogHooks
 }
 
-/** What is open before the segments are looked at. */
+/** The metadata files opened before the segments are recovered. */
 interface LogFolder extends LogSetupDeps {
   readonly indexes: SegmentIndexes
   readonly markFile: SyncMarkFile
-  /** Where the log ended when it was closed in order; undefined after any other stop. */
+  /** The log end recorded by a clean shutdown; otherwise undefined. */
   readonly cleanEnd: LogPosition | undefined
 }
 
-/** Opens or makes the log of `folder`. Rejects with the codes of `recovery-table.ts`, or with what the disk says. */
+/** Opens or creates the log. Rejects with a store error (see `recovery-table.ts`) or a file system error. */
 export async function openCommitLog(deps: OpenLogDeps): Promise<CommitLog> {
   const folder = await openLogFolder(deps)
   const recovered = await recover(deps, folder)
@@ -122,14 +122,14 @@ async function openLogFolder({ folder, clock, options, ...deps }: OpenLogDeps): 
   const startFile = await LogStartFile.open(fileSystem, `${folder.path}/log-start`)
   const markFile = await SyncMarkFile.open(fileSystem, `${folder.path}/sync-mark`)
   const cleanEnd = await folder.takeCleanMarker()
-  // Names that a killed process made are seen here and may still be lost, as bytes may.
+  // Directory entries created by a killed process may be visible but not yet durable.
   await fileSystem.fsyncFolder(folder.path)
   await fileSystem.fsyncFolder(segmentFolder)
   const setMark = (content: MarkContent): Promise<void> => markFile.set(content)
   return { fileSystem, folder: segmentFolder, descriptors, indexes, startFile, markFile, setMark, cleanEnd }
 }
 
-/** What the segments hold, all of it durable. */
+/** Recovers the segments and makes their contents durable. */
 async function recover(deps: OpenLogDeps, found: LogFolder): Promise<RecoveredLog> {
   const offsets = await prepare(deps, found)
   const { hooks } = deps
@@ -248,7 +248,7 @@ function putTogether(deps: OpenLogDeps, found: LogFolder, recovered: RecoveredLo
   })
 }
 
-/** Makes the folder's log, or what a crash has left of a reset, and returns the offsets of its segments. */
+/** Creates the log or completes an interrupted snapshot installation, and returns the segment offsets. */
 async function prepare({ folder, hooks }: OpenLogDeps, setup: LogFolder): Promise<readonly number[]> {
   const { fileSystem, startFile, markFile } = setup
   if (startFile.value?.resetting === 'front') {
@@ -266,7 +266,7 @@ async function prepare({ folder, hooks }: OpenLogDeps, setup: LogFolder): Promis
     folder: folder.isNew ? 'new' : 'begun',
     start: start === undefined ? 'none' : start.resetting === true ? 'resetting' : 'sound',
     mark: mark === undefined ? 'none' : 'sound',
-    // Whether they follow each other is seen when their lengths are compared.
+    // Gaps between segments are detected later, from their lengths.
     segments: offsets.length === 0 ? 'none' : offsets[0] === startOffset ? 'whole' : 'gap',
   })
   switch (action) {
@@ -285,11 +285,11 @@ async function prepare({ folder, hooks }: OpenLogDeps, setup: LogFolder): Promis
     case 'open':
       return offsets
     case 'refuseFileMissing':
-      throw storeErrors.create('STORE_FILE_MISSING', `${folder.path}: log-start or sync-mark is gone`)
+      throw storeErrors.create('STORE_FILE_MISSING', `${folder.path}: log-start or sync-mark is missing`)
     case 'refuseSegmentMissing':
       throw storeErrors.create(
         'STORE_SEGMENT_MISSING',
-        `${setup.folder}: a segment is gone; there are ${offsets.map(segmentName).join(', ')}`,
+        `${setup.folder}: a segment is missing; found ${offsets.map(segmentName).join(', ')}`,
       )
     default:
       return unreachable(action)

@@ -1,11 +1,8 @@
-/**
- * What is done with what is found at open, as data: the first row that matches decides, and a test walks every
- * combination to see that exactly one row matches it.
- */
+/** Recovery decisions as tables. A test checks that every combination of facts matches exactly one row. */
 import { present } from '../../lib/assert.ts'
 
 export type Facts = Readonly<Record<string, string>>
-/** Allowed values by fact; a fact that is not named may have any value. */
+/** The allowed values per fact. An omitted fact matches any value. */
 export interface Case<Action extends string> {
   readonly when: Readonly<Record<string, readonly string[]>>
   readonly do: Action
@@ -15,7 +12,7 @@ export function matches(one: Case<string>, facts: Facts): boolean {
   return Object.entries(one.when).every(([fact, allowed]) => allowed.includes(facts[fact] ?? ''))
 }
 
-/** The action of the row that matches. The tables are complete: no match is a bug. */
+/** The action of the matching row. The tables are exhaustive, so no match is a bug. */
 export function decide<Action extends string>(table: readonly Case<Action>[], facts: Facts): Action {
   return present(
     table.find((one) => matches(one, facts)),
@@ -23,23 +20,23 @@ export function decide<Action extends string>(table: readonly Case<Action>[], fa
   ).do
 }
 
-/** The folder as a whole. */
+/** Facts about the data directory. */
 export const FOLDER_FACTS = {
-  /** Whether the folder was begun and never finished: its identity is not written yet. */
+  /** `new` until the identity file is written. */
   folder: ['new', 'begun'],
   start: ['none', 'sound', 'resetting'],
   mark: ['none', 'sound'],
-  /** `whole`: they begin at the log start, follow each other, and reach to the segment that holds the mark. */
+  /** `complete`: contiguous from the log start to the segment that holds the sync mark. */
   segments: ['none', 'whole', 'gap'],
 } as const
 
 export type FolderAction = 'begin' | 'open' | 'finishReset' | 'refuseFileMissing' | 'refuseSegmentMissing'
 
 export const FOLDER_CASES: readonly Case<FolderAction>[] = [
-  // Nothing was ever acknowledged from a folder without identity: whatever a crash left of its making is made again.
+  // Nothing was acknowledged from a directory without an identity, so an interrupted initialization starts over.
   { when: { folder: ['new'] }, do: 'begin' },
   { when: { folder: ['begun'], start: ['none'] }, do: 'refuseFileMissing' },
-  // The old log is void from the moment the reset was written down, in whatever state a crash left its files.
+  // Once a snapshot installation is recorded, the old log is invalid whatever state its files are in.
   { when: { folder: ['begun'], start: ['resetting'] }, do: 'finishReset' },
   { when: { folder: ['begun'], start: ['sound'], mark: ['none'] }, do: 'refuseFileMissing' },
   {
@@ -49,13 +46,16 @@ export const FOLDER_CASES: readonly Case<FolderAction>[] = [
   { when: { folder: ['begun'], start: ['sound'], mark: ['sound'], segments: ['whole'] }, do: 'open' },
 ]
 
-/** One segment. */
+/** Facts about one segment. */
 export const SEGMENT_FACTS = {
-  /** `inner`: another segment begins at its end, which proves that it was synced. */
+  /** `inner`: another segment follows, which proves that this one was fsynced. */
   place: ['inner', 'last'],
-  /** Against where the next one begins; for the last one against the mark: `longer` is what an unclean stop leaves. */
+  /**
+   * Compared with the next segment's start, or with the sync mark for the last one. `longer` follows an unclean
+   * shutdown.
+   */
   length: ['shorter', 'right', 'longer'],
-  /** What the index file covers of what is known to be durable; `none` also when it is not of these bytes. */
+  /** How much of the durable part the index file covers; `none` also if it does not match the segment. */
   index: ['none', 'part', 'all'],
 } as const
 
@@ -73,9 +73,9 @@ export const SEGMENT_CASES: readonly Case<SegmentAction>[] = [
   { when: { place: ['last'], length: ['right', 'longer'], index: ['none'] }, do: 'scan' },
 ]
 
-/** One frame that a scan comes to. */
+/** Facts about one scanned frame. */
 export const FRAME_FACTS = {
-  /** Below the mark, or before another segment: it was durable once. */
+  /** `durable`: below the sync mark or in an inner segment. */
   zone: ['durable', 'open'],
   frame: ['sound', 'bad'],
 } as const
@@ -84,8 +84,8 @@ export type FrameAction = 'keep' | 'rot' | 'end'
 
 export const FRAME_CASES: readonly Case<FrameAction>[] = [
   { when: { frame: ['sound'] }, do: 'keep' },
-  // It was acknowledged: cutting it off would vote for a log without it. A peer brings it again.
+  // It was acknowledged, so truncating it could elect a leader without it. A peer repairs it.
   { when: { zone: ['durable'], frame: ['bad'] }, do: 'rot' },
-  // Never reported stable: a torn tail.
+  // A torn tail that was never reported as stable.
   { when: { zone: ['open'], frame: ['bad'] }, do: 'end' },
 ]

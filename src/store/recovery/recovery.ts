@@ -1,6 +1,6 @@
 /**
- * Opening a log: what is on disk is compared with what must be there, row by row of `recovery-table.ts`. What comes out
- * is durable, whatever came before: the part that no mark vouches for is written and synced again.
+ * Log recovery: checks the segments against `recovery-table.ts`. The recovered log is fully durable, because the part
+ * beyond the sync mark is rewritten and fsynced.
  */
 import { assert, present } from '../../lib/assert.ts'
 import {
@@ -35,15 +35,15 @@ import { tailDamage, type TailDamage } from './tail-damage.ts'
 
 export interface RecoveryDeps {
   readonly fileSystem: FileSystem
-  /** The folder of the segments. */
+  /** The segment directory. */
   readonly folder: string
   readonly descriptors: DescriptorPool
   readonly indexes: SegmentIndexes
   readonly start: LogStart
   readonly mark: MarkContent
-  /** The log was closed in order: nothing stands above the mark that was not synced. */
+  /** The last shutdown was clean, so there is no unsynced data beyond the sync mark. */
   readonly isClean: boolean
-  /** A tail is about to be cut off that a process which died while it wrote did not leave. */
+  /** Called before truncating a tail that a process crash alone cannot explain. */
   readonly onDamagedTail: (damage: TailDamage) => Promise<void>
 }
 
@@ -53,22 +53,22 @@ export interface RecoveredLog {
   readonly bad: CorruptRanges
   /** The last segment, open for writing. */
   readonly file: OpenFile
-  /** Up to here index files cover the log. */
+  /** The offset up to which index files cover the log. */
   readonly indexedOffset: number
   readonly report: RecoveryReport
 }
 
 export interface RecoveryReport {
   readonly segmentCount: number
-  /** Bytes that were read to learn what the index files did not tell. */
+  /** Bytes scanned because no index file covered them. */
   readonly scannedBytes: number
-  /** Bytes above the mark, written and synced again. */
+  /** Bytes beyond the sync mark that were rewritten and fsynced. */
   readonly rewrittenBytes: number
-  /** Bytes of a torn tail and of padding, cut off. */
+  /** Bytes of torn tail and padding that were truncated. */
   readonly cutBytes: number
 }
 
-/** Opens the segments at `offsets`, which begin at the log start. */
+/** Recovers the segments at `offsets`, the first of which is the log start. */
 export async function recoverLog(deps: RecoveryDeps, offsets: readonly number[]): Promise<RecoveredLog> {
   const recovery = new Recovery(deps, offsets)
   return recovery.run()
@@ -99,7 +99,7 @@ class Recovery {
 
   async run(): Promise<RecoveredLog> {
     const { fileSystem, folder } = this.#deps
-    assert(this.#offsets[0] === this.#outline.start.offset, 'the first segment begins at the log start')
+    assert(this.#offsets[0] === this.#outline.start.offset, 'the first segment must begin at the log start')
     for (const [at, offset] of this.#offsets.entries()) {
       const next = this.#offsets[at + 1]
       if (next !== undefined) await this.#inner(offset, next)
@@ -109,7 +109,7 @@ class Recovery {
     try {
       const segment = await this.#last(lastOffset, file)
       if (segment.isFull) {
-        // The frame that ends the segment was the last thing written. Its padding may be cut off in the cache alone.
+        // The crash came before the roll. The truncation of the padding may not be durable, so repeat it.
         await endSegment(file, segment.end.offset - lastOffset)
         await file.close()
         file = await beginSegment(this.#deps, segment.end.offset)
@@ -134,7 +134,7 @@ class Recovery {
     }
   }
 
-  /** A segment that another one follows: all of it was durable. */
+  /** Recovers a segment that has a successor and was therefore fully durable. */
   async #inner(offset: number, next: number): Promise<void> {
     const { fileSystem, folder, indexes, descriptors } = this.#deps
     const path = `${folder}/${segmentName(offset)}`
@@ -153,14 +153,14 @@ class Recovery {
       await descriptors.use(offset, (file) => this.#scan(segment, givenBy(file), next, next))
       if (this.#outline.end.offset !== next) throw lengthError(path, this.#outline.end.offset - offset, next - offset)
     }
-    // The points of cold segments stay on disk; those that were scanned are there when they are saved.
+    // Indexes loaded from disk may be evicted. Scanned ones stay in memory until they are saved.
     if (action === 'trustIndex') indexes.keep(segment)
   }
 
   async #last(offset: number, file: OpenFile): Promise<Segment> {
     const { mark, isClean, folder, onDamagedTail } = this.#deps
     const size = await file.size()
-    // That this segment exists proves the one before to be durable, even when the mark lags behind.
+    // This segment's existence proves that the previous one is durable, even if the sync mark lags.
     const durableEnd = Math.max(mark.position.offset, offset)
     const index = await this.#indexOf(offset)
     const segment = this.#begin(offset)
@@ -192,18 +192,18 @@ class Recovery {
   }
 
   #begin(offset: number): Segment {
-    assert(offset === this.#outline.end.offset, 'segments follow each other')
+    assert(offset === this.#outline.end.offset, 'segments must be contiguous')
     const segment = new Segment(this.#outline.end)
     this.#segments.push(segment)
     return segment
   }
 
-  /** The segment's index file, if it is of exactly these bytes. */
+  /** The segment's index file, if it matches the log. */
   async #indexOf(offset: number): Promise<SegmentIndex | undefined> {
     const index = await this.#deps.indexes.read(offset)
     if (index === undefined) return undefined
     const before = this.#outline.end
-    // Behind damage the frame before is known only by what its successor says of it.
+    // Compare only offset, index and checksum: after corruption, the other fields of the previous frame are estimates.
     const isNext = index.start.offset === offset && index.start.index === before.index && index.start.crc === before.crc
     return isNext ? index : undefined
   }
@@ -237,7 +237,7 @@ class Recovery {
     this.#scannedBytes += segment.end.offset - from
   }
 
-  /** Goes on behind damaged frames that were durable, remembering them. */
+  /** Records a corrupt range in the durable part and resumes after it. */
   async #skipRot(segment: Segment, file: ReadableFile, durableEnd: number): Promise<void> {
     const base = segment.start.offset
     const before = segment.end
@@ -247,7 +247,7 @@ class Recovery {
         ? await this.#endOfRot(before, durableEnd)
         : placeBefore(present(await readExactly(file, sound.offset - base, FRAME_HEADER_BYTES), 'head'), before)
     const range: BadRange = { offset: before.offset, end: end.offset, first: before.index + 1, last: end.index }
-    if (range.first > range.last) throw unreadable(range, 'its neighbours leave no room for an entry')
+    if (range.first > range.last) throw unreadable(range, 'the neighbouring frames leave no index for it')
     const runs = this.#runsOf(range, before.term, end.term)
     const memberships = this.#deps.mark.memberships.filter(({ index }) => index >= range.first && index <= range.last)
     segment.skip(end, sound === undefined && durableEnd !== this.#deps.mark.position.offset)
@@ -255,7 +255,7 @@ class Recovery {
     this.#bad.add(range)
   }
 
-  /** All is damaged up to the mark, or to where the next segment begins. */
+  /** The end position of corruption that extends to the sync mark or the next segment. */
   async #endOfRot(before: LogPosition, durableEnd: number): Promise<LogPosition> {
     const { mark, indexes, fileSystem, folder } = this.#deps
     if (mark.position.offset === durableEnd) return mark.position
@@ -264,10 +264,10 @@ class Recovery {
     const head = Buffer.alloc(FRAME_HEADER_BYTES)
     const got = fileSystem.readSync(`${folder}/${segmentName(durableEnd)}`, head, 0)
     if (got === head.length && headFault(head, 0, got) === undefined) return placeBefore(head, before)
-    throw unreadable({ offset: before.offset, end: durableEnd }, 'nothing tells which entry its last one is')
+    throw unreadable({ offset: before.offset, end: durableEnd }, 'the index of the last entry cannot be determined')
   }
 
-  /** Whose terms damaged entries are of: told by the mark, or by equal terms on both sides. */
+  /** The terms of corrupt entries, from equal terms on both sides or from the sync mark. */
   #runsOf(range: BadRange, termBefore: number, termBehind: number): TermRun[] {
     if (termBefore === termBehind) return [{ term: termBefore, first: range.first, last: range.last }]
     const runs: TermRun[] = []
@@ -279,12 +279,12 @@ class Recovery {
       next = last + 1
     }
     if (runs.at(-1)?.last === range.last) return runs
-    throw unreadable(range, 'nothing tells the terms of its entries')
+    throw unreadable(range, 'the terms of the entries cannot be determined')
   }
 
   /**
-   * Writes the bytes `from..to` of the last segment again. They may stand in the page cache marked as clean though a sync
-   * of them failed: only a new write makes the next sync mean something.
+   * Rewrites the bytes `from..to` of the last segment. After a failed fsync the page cache may hold them marked as
+   * clean, so only a new write makes the next fsync effective.
    */
   async #rewrite(file: OpenFile, base: number, from: number, to: number): Promise<void> {
     for (let at = from; at < to; at += SCAN_CHUNK_BYTES) {
@@ -301,18 +301,20 @@ class Recovery {
 export function membershipOf(frame: Buffer): Buffer | undefined {
   if (frameKind(frame, 0) !== FrameKind.membership) return undefined
   const bytes = frameCommand(frame, 0)
-  // A copy: a view would keep the whole chunk that it was read in.
+  // Copy, because a view would retain the whole read chunk.
   return Buffer.from(bytes ?? [])
 }
 
 function lengthError(path: string, size: number, expected: number, index?: SegmentIndex): Error {
   if (index?.isFull === true && index.end.offset - index.start.offset === size) {
-    return storeErrors.create('STORE_SEGMENT_MISSING', `the segment behind ${path} is gone`)
+    return storeErrors.create('STORE_SEGMENT_MISSING', `the segment after ${path} is missing`)
   }
-  return storeErrors.create('STORE_SEGMENT_LENGTH', `${path} has ${size} bytes in place of ${expected}`)
+  return storeErrors.create('STORE_SEGMENT_LENGTH', `${path} has ${size} bytes, expected ${expected}`)
 }
 
-/** The place before the frame with this head. Its term is that of the frame itself: the one before is of no later one. */
+/**
+ * The position before the frame with this header. The frame's own term serves as an upper bound on the previous term.
+ */
 function placeBefore(head: Buffer, before: LogPosition): LogPosition {
   return {
     offset: frameOffset(head, 0),
@@ -326,6 +328,6 @@ function placeBefore(head: Buffer, before: LogPosition): LogPosition {
 function unreadable(range: Pick<BadRange, 'offset' | 'end'>, why: string): Error {
   return storeErrors.create(
     'STORE_UNREADABLE',
-    `bytes ${range.offset} to ${range.end} of the CommitLog are damaged: ${why}`,
+    `bytes ${range.offset} to ${range.end} of the CommitLog are corrupt: ${why}`,
   )
 }

@@ -1,11 +1,10 @@
 /**
- * What the end of a log looks like that is no sound frame, and so what may have happened to it. Frames take the place of
- * nothing but padding, so a sector that was never written reads as that or as zeros, or lies beyond the end (docs/internals/store.md,
- * Assumptions about media).
+ * Classifies invalid bytes at the end of the log. Frames only overwrite padding, so an unwritten sector reads as
+ * padding or zeros, or lies beyond the end of the file (docs/internals/store.md).
  *
- *     undefined    padding, or the beginning of one frame: what a process leaves that dies while it writes
- *     unwritten    a sector of it is missing: only a loss of power leaves that, of a write that never returned
- *     rot          every sector of it is there, and it is no frame: it was whole once, and may be acknowledged
+ *     undefined    padding or a partial frame, as left by a process crash during a write
+ *     unwritten    a sector is missing, as left by a power loss during a write that never returned
+ *     corrupt      all sectors are present but invalid: the frame was complete and may have been acknowledged
  */
 import { FRAME_HEADER_BYTES, frameFault, frameLength, headFault, withLength } from '../../message/entry-frame.ts'
 import { type ReadableFile, readExactly, SECTOR_BYTES } from '../fs/file-system.ts'
@@ -14,20 +13,20 @@ import { endBeforePadding, PADDING_BYTE } from '../segment/padding.ts'
 
 export type TailDamage = 'unwritten' | 'rot'
 
-/** So many of a frame's last bytes may look like padding: it ends in a text, or in a number. */
+/** Up to this many trailing bytes of a frame may look like padding, because it ends in text or a number. */
 const LIKE_PADDING_BYTES = 8
 
 export interface Tail {
   readonly file: ReadableFile
-  /** Offset in the log of the file's first byte. */
+  /** The log offset of the file's first byte. */
   readonly base: number
-  /** Offset behind the last sound frame. */
+  /** The end offset of the last valid frame. */
   readonly from: number
   /** Offset of the end of the file. */
   readonly until: number
 }
 
-/** Judges the bytes behind the last sound frame; there are some. */
+/** Classifies the non-empty range after the last valid frame. */
 export async function tailDamage(tail: Tail): Promise<TailDamage | undefined> {
   const { file, base, from, until } = tail
   const written = base + (await endBeforePadding(file, from - base, until - base))
@@ -36,7 +35,7 @@ export async function tailDamage(tail: Tail): Promise<TailDamage | undefined> {
   const isHead = headFault(head, 0, head.length) === undefined
   const sound = await findFrame(file, base, from + 1, until)
   const end = from + (isHead ? frameLength(head, 0) : FRAME_HEADER_BYTES)
-  // What looks like padding may be the frame's own: in a sector that was written, and as its last few bytes.
+  // Apparent padding may belong to the frame: the rest of a written sector, or the frame's last few bytes.
   const reach = Math.min(Math.max(base + roundUp(written - base), written + LIKE_PADDING_BYTES), until)
   if (end > reach && sound === undefined) return (await isWhole(tail, written)) ? 'rot' : undefined
   const checked = Math.min(end, sound?.offset ?? until)
@@ -44,7 +43,7 @@ export async function tailDamage(tail: Tail): Promise<TailDamage | undefined> {
   return bytes !== undefined && lacksSector(bytes, from - base, checked - from) ? 'unwritten' : 'rot'
 }
 
-/** A length that rotted looks like a write that was cut short, but for the rest, which ends about at `written`, being a whole frame. */
+/** Distinguishes a corrupt length field from a partial write: the bytes up to about `written` form a valid frame. */
 async function isWhole({ file, base, from, until }: Tail, written: number): Promise<boolean> {
   const bytes = await readExactly(file, from - base, Math.min(written + LIKE_PADDING_BYTES, until) - from)
   if (bytes === undefined) return false
@@ -54,7 +53,7 @@ async function isWhole({ file, base, from, until }: Tail, written: number): Prom
   return false
 }
 
-/** Whether any sector that begins within `length` bytes is blank, as far as it is in `bytes`, which lie at `position`. */
+/** Whether any sector in the first `length` bytes is blank. `position` is the file position of `bytes`. */
 function lacksSector(bytes: Buffer, position: number, length: number): boolean {
   for (let at = 0; at < length; ) {
     const next = roundUp(position + at + 1) - position

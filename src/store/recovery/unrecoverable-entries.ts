@@ -1,6 +1,7 @@
 /**
- * Entries that have rotted and that nobody else has: an operator lets their node go on without them (`raftmq recover --force-single-node`), and
- * empty ones are applied in their place. Slot file `given-up`, on such a node alone: JSON [[offset,end,first,last],…], ascending.
+ * Corrupt entries that no replica can repair and that an operator chose to skip with forced single-node recovery. No-op
+ * entries are applied in their place. Slot file `given-up`, present only on such a node, with the JSON value
+ * [[offset,end,first,last],…] in ascending order.
  */
 import { FRAME_HEADER_BYTES, FrameKind, writePlainEntry } from '../../message/entry-frame.ts'
 import type { BadRange } from '../segment/corrupt-ranges.ts'
@@ -9,7 +10,7 @@ import type { FileSystem } from '../fs/file-system.ts'
 import type { EntryBytes } from '../commitlog/log-reader.ts'
 import { SLOT_VALUE_BYTES_MAX, SlotFile } from '../fs/slot-file.ts'
 
-/** Made at once. */
+/** Maximum placeholder entries per batch. */
 const ENTRIES_MAX = 1_024
 
 export class UnrecoverableEntries {
@@ -33,14 +34,14 @@ export class UnrecoverableEntries {
     return this.#ranges
   }
 
-  /** Durable when it resolves. Throws `STORE_UNREADABLE` where the log is damaged in too many places. */
+  /** Durable on resolution. Throws `STORE_UNREADABLE` if the ranges do not fit the slot file. */
   async add(ranges: readonly BadRange[]): Promise<void> {
     const all = [...this.#ranges, ...ranges].sort((a, b) => a.offset - b.offset)
     const value = Buffer.from(JSON.stringify(all.map(({ offset, end, first, last }) => [offset, end, first, last])))
     if (value.length > SLOT_VALUE_BYTES_MAX) {
       throw storeErrors.create(
         'STORE_UNREADABLE',
-        `the CommitLog is damaged in ${all.length} places: too many to go on`,
+        `the CommitLog has ${all.length} corrupt ranges, too many to recover`,
       )
     }
     const slots = await SlotFile.open(this.#fileSystem, this.#path)
@@ -49,12 +50,12 @@ export class UnrecoverableEntries {
     } finally {
       await slots.close()
     }
-    // It may have been made just now: its name is to stay, too.
+    // The file may be new, so its directory entry must be durable too.
     await this.#fileSystem.fsyncFolder(this.#path.slice(0, this.#path.lastIndexOf('/')))
     this.#ranges = all
   }
 
-  /** What is applied from entry `first` on, at most up to `last`; undefined where that one is not given up. */
+  /** Placeholders for the entries from `first` up to `last`; undefined if `first` is not unrecoverable. */
   entriesFrom(first: number, last: number, termAt: (index: number) => number | undefined): EntryBytes | undefined {
     const range = this.#ranges.find((one) => first >= one.first && first <= one.last)
     if (range === undefined) return undefined
@@ -62,7 +63,7 @@ export class UnrecoverableEntries {
     const bytes: Buffer[] = []
     for (let index = first; index <= end; index++) {
       const frame = Buffer.alloc(FRAME_HEADER_BYTES)
-      // The last one ends where they did: what is derived from the log stands there then.
+      // The last placeholder ends where the range does, so that the applied offset is correct.
       const offset = index === range.last ? range.end - frame.length : range.offset
       const place = { index, term: termAt(index) ?? 0, offset, timestampMs: 0, previousCrc: 0, endsSegment: false }
       writePlainEntry(FrameKind.empty, undefined, frame, 0, place)
@@ -76,7 +77,7 @@ function decode(value: Buffer, path: string): BadRange[] {
   const rows: unknown = JSON.parse(value.toString())
   const ranges = Array.isArray(rows) ? rows.flatMap(rangeOf) : []
   if (!Array.isArray(rows) || ranges.length < rows.length) {
-    throw storeErrors.create('STORE_NEWER_FORMAT', `${path} is of a form that this version does not know`)
+    throw storeErrors.create('STORE_NEWER_FORMAT', `${path} has an unsupported format`)
   }
   return ranges
 }

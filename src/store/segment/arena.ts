@@ -1,15 +1,15 @@
 /**
- * Memory for frames on their way to disk, cache and peers. Frames made one after another lie one after another, so that
- * a flush hands the disk few long buffers. A block is used again when all its frames were let go: the tail cache does so in order.
+ * An arena allocator for frames. Consecutive frames are adjacent in memory, so a flush writes a few large buffers. A
+ * block is recycled once the tail cache has released all its frames.
  */
 import { type Block, BufferPool } from '../../lib/buffer-pool.ts'
 
-/** Two of the longest entries that a leader makes of small messages. */
+/** Fits two of the largest entries that a leader batches from small messages. */
 const BLOCK_BYTES_MAX = 1024 * 1024 + 4_096
-/** Blocks come back some at a time: when a write has ended, or a peer has taken what waited for it. */
+/** Blocks are returned in bursts, when a write completes or a peer drains its queue. */
 const SPARE_BLOCKS = 4
 
-/** Room for one frame. Whoever got it holds `block`. */
+/** Memory for one frame. The caller holds a reference to `block`. */
 export interface FrameRoom {
   readonly frame: Buffer
   readonly block: Block
@@ -18,17 +18,17 @@ export interface FrameRoom {
 export class Arena {
   readonly #blockBytes: number
   readonly #blocks: BufferPool
-  /** The one that fills, which the arena holds. */
+  /** The block being filled, to which the arena holds a reference. */
   #block: Block | undefined
   #used = 0
 
-  /** `keptBytes`: how much of the newest frames is kept. */
+  /** `cacheBytes` is the size of the tail cache. */
   constructor(keptBytes: number) {
     this.#blockBytes = Math.min(Math.ceil(keptBytes / 2), BLOCK_BYTES_MAX)
     this.#blocks = new BufferPool(SPARE_BLOCKS * this.#blockBytes)
   }
 
-  /** Of any content. */
+  /** Allocates uninitialized memory. */
   take(length: number): FrameRoom {
     if (this.#block === undefined || this.#used + length > this.#block.bytes.length) {
       this.#block?.letGo()
@@ -43,7 +43,7 @@ export class Arena {
   }
 }
 
-/** The same bytes in as few buffers: those that lie back to back in memory become one. */
+/** Merges buffers that are adjacent in memory, without copying. */
 export function joinAdjacent(buffers: readonly Buffer[]): Buffer[] {
   const joined: Buffer[] = []
   let last: Buffer | undefined

@@ -1,11 +1,11 @@
 /**
- * Reads chunks of frames from disk and verifies them. Chunks lie in cells, one behind the other: a consumer of four queues
- * has four readers a little apart, and what one of them has read, or is reading, serves the others.
+ * Reads and verifies chunks of frames. Chunks are aligned to cells, so that nearby readers, such as one consumer of
+ * four queues, share the same reads.
  *
  *     offset      0          256 KiB       512 KiB
  *     frames      |----|--|-----|--|-----|---|----|--
- *     points      p       p        p     p        p     where frames are known to begin
- *     cells       |................|..............|..   each begins at the first point in its 256 KiB
+ *     points      p       p        p     p        p     sparse index: known frame starts
+ *     cells       |................|..............|..   each starts at the first point in its 256 KiB
  */
 import type { Block, BufferPool, Loan } from '../../lib/buffer-pool.ts'
 import type { BadRange, CorruptRanges } from './corrupt-ranges.ts'
@@ -24,54 +24,53 @@ export interface ChunkLoaderDeps {
   readonly descriptors: DescriptorPool
   /** Bytes read and verified at a time. */
   readonly chunkBytes: number
-  /** What is read into for those who give it back (decision 21). */
+  /** Pooled read buffers, used when the reader holds a lease (decision 21). */
   readonly blocks: BufferPool
 }
 
-/** Who wants a chunk. */
 export interface Asker {
-  /** Of the segment. Without them a chunk has as many bytes as a cell, wherever it begins. */
+  /** The segment's sparse index. Without it, the chunk has the size of a cell but is not aligned. */
   readonly points?: SparseIndex
-  /** The chunk stays as it is until it ends; without one, for good. */
+  /** The chunk stays valid until this is released, or indefinitely without one. */
   readonly loan: Loan | undefined
 }
 
 interface Reading {
   readonly from: EntryPoint
-  /** The frame that reaches this offset is the last. */
+  /** Reading stops with the frame that reaches this offset. */
   readonly enough: number
-  /** Otherwise a block would be lost with each chunk, and V8 would count it: see `uncountedMemory`. */
+  /** Whether to use pooled buffers. Without a lease they would never return to the pool. */
   readonly isGivenBack: boolean
 }
 
 interface Loading {
   readonly found: Promise<VerifiedChunk | BadRange>
-  /** Of all who wait for it. Each has it lent before the first goes on, who may put it out of the cache again. */
+  /** The leases of all waiting readers. All are granted before the first reader resumes and can evict the chunk. */
   readonly loans: (Loan | undefined)[]
 }
 
 export class ChunkLoader {
   readonly #deps: ChunkLoaderDeps
-  /** What is being read, by the offset that it begins at. */
+  /** Reads in flight, by start offset. */
   #loading = new Map<number, Loading>()
 
   constructor(deps: ChunkLoaderDeps) {
     this.#deps = deps
   }
 
-  /** Up to here the segment's bytes are on disk: what lies behind is in the tail cache. */
+  /** The end of the segment's part that must be read from disk. The rest is in the tail cache. */
   diskEnd(segment: Segment): number {
     return Math.min(segment.end.offset, this.#deps.tail.firstOffset)
   }
 
-  /** Where to read from for who wants what lies behind `point`: the beginning of its cell. */
+  /** The start of the cell that contains `point`. */
   cellStart(points: SparseIndex, point: EntryPoint): EntryPoint {
     const { chunkBytes } = this.#deps
     const first = points.after(point.offset - (point.offset % chunkBytes) - 1)
     return first !== undefined && first.offset < point.offset ? first : point
   }
 
-  /** The sound frames from `from` on, up to the end of its cell; or, when there is none, what is damaged there. */
+  /** Loads the valid frames from `from` to the end of its cell, or returns the corrupt range at `from`. */
   load(segment: Segment, from: EntryPoint, { points, loan }: Asker): Promise<VerifiedChunk | BadRange> {
     const loading = this.#loading
     const running = loading.get(from.offset)
@@ -91,7 +90,7 @@ export class ChunkLoader {
     return found
   }
 
-  /** The log was cut or replaced: what is being read is for those who asked before. */
+  /** Keeps new readers from joining reads that started before a truncation or snapshot. */
   cut(): void {
     this.#loading = new Map()
   }
@@ -123,7 +122,7 @@ export class ChunkLoader {
     })
     const chunk = chunkOf(frames, blocks)
     if (chunk !== undefined) return chunk
-    // At a point a frame begins, whatever became of it: a medium that fails may take seconds for each place behind.
+    // An index point marks a frame boundary, so stop searching there: a failing disk may take seconds per sector.
     const after = segment.points?.after(from.offset)
     const known = after !== undefined && after.offset < stop.offset ? after : stop
     const next = (await findFrame(given, base, from.offset + 1, known.offset)) ?? known
@@ -131,8 +130,8 @@ export class ChunkLoader {
   }
 
   /**
-   * Where who reads from `from` on has to end, and the entry that comes there: at other damage, where the tail cache begins, or with
-   * the segment. Asked before the disk is: the tail cache moves on meanwhile, and what it lets go of is as sound as before.
+   * Where a read starting at `from` must stop: at known corruption, the tail cache or the segment end. Computed before
+   * the read, because the tail cache keeps moving.
    */
   #stopOf(segment: Segment, from: EntryPoint): EntryPoint {
     const { bad, tail } = this.#deps
@@ -143,7 +142,7 @@ export class ChunkLoader {
   }
 }
 
-/** Lends a chunk that was just read, and lets go of it as who took its blocks. */
+/** Leases a freshly read chunk to its readers and drops the loader's own references. */
 function handedTo(loans: readonly (Loan | undefined)[], chunk: VerifiedChunk): VerifiedChunk {
   for (const loan of loans) lent(chunk, loan)
   for (const block of chunk.blocks) block.letGo()

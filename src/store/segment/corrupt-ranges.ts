@@ -1,10 +1,10 @@
-/** Where the log has rotted: known bytes that are not served until a peer has brought them again. */
+/** Known corrupt ranges of the log. They are not served until a peer has repaired them. */
 export interface BadRange {
-  /** First byte of the first damaged frame. */
+  /** The first byte of the first corrupt frame. */
   readonly offset: number
-  /** Behind the last damaged byte: here a sound frame begins, or the segment ends. */
+  /** Exclusive: the start of the next valid frame, or the segment end. */
   readonly end: number
-  /** The entries that are missing. */
+  /** The affected entries, inclusive. */
   readonly first: number
   readonly last: number
 }
@@ -36,31 +36,29 @@ export class CorruptRanges {
     this.#ranges = [...apart, merged].sort((a, b) => a.offset - b.offset)
   }
 
-  /** The range that holds byte `offset`. */
   atOffset(offset: number): BadRange | undefined {
     return this.#ranges.find((range) => offset >= range.offset && offset < range.end)
   }
 
-  /** The range that holds entry `index`. */
   atIndex(index: number): BadRange | undefined {
     return this.#ranges.find((range) => index >= range.first && index <= range.last)
   }
 
-  /** `range` was repaired up to (not including) entry `next` at `offset`. */
+  /** Marks `range` as repaired up to, but excluding, entry `next` at `offset`. */
   repaired(range: BadRange, next: number, offset: number): void {
     this.#ranges = this.#ranges.filter((other) => other !== range)
     if (next <= range.last) this.#ranges.push({ ...range, first: next, offset })
     this.#ranges.sort((a, b) => a.offset - b.offset)
   }
 
-  /** The log was cut: what was behind it is no longer missed. */
+  /** Drops the ranges beyond a truncation. */
   truncateAfter(index: number, offset: number): void {
     this.#ranges = this.#ranges
       .filter((range) => range.first <= index)
       .map((range) => ({ ...range, last: Math.min(range.last, index), end: Math.min(range.end, offset) }))
   }
 
-  /** The log's front was dropped up to `offset`, entry `index` included. */
+  /** Drops the ranges before the new log start. */
   dropBefore(offset: number): void {
     this.#ranges = this.#ranges.filter((range) => range.end > offset)
   }

@@ -1,4 +1,4 @@
-/** Bytes to frames: of entries from a peer all are verified, or none is taken; of a file as many as are sound. */
+/** Splits bytes into frames: all or nothing for entries from a peer, the valid prefix for a file. */
 import {
   FRAME_HEADER_BYTES,
   type ExpectedFrame,
@@ -19,8 +19,8 @@ export interface ReceivedEntries {
 }
 
 /**
- * The frames of `entries`, which must be whole, sound, of the indexes `first..last` and the terms of `runs`, and follow
- * `after`. Throws `RAFT_BAD_ENTRIES`. A frame that lies in one buffer is a view of it, others are copies.
+ * Returns the frames of `entries` after checking their checksums, indexes, terms and chain from `after`. Throws
+ * `RAFT_BAD_ENTRIES`. A frame within one buffer is a view; a frame that spans buffers is copied.
  */
 export function framesOf(
   entries: ReceivedEntries,
@@ -47,7 +47,7 @@ export function framesOf(
     while ((runs[run]?.last ?? Infinity) < expected.index) run++
     const announced = runs[run]
     if (announced === undefined || expected.index < announced.first || frameTerm(frame, 0) !== announced.term) {
-      throw bad(`entry ${expected.index} has term ${frameTerm(frame, 0)}, not the one announced`)
+      throw bad(`entry ${expected.index} has term ${frameTerm(frame, 0)}, which does not match the append`)
     }
     position = positionAfter(frame, 0)
     chained = true
@@ -55,7 +55,9 @@ export function framesOf(
   return frames
 }
 
-/** The frames that lie back to back over `bytes`, not verified yet. Throws `RAFT_BAD_ENTRIES` where none begins or ends. */
+/**
+ * Splits `bytes` into frames without verifying them. Throws `RAFT_BAD_ENTRIES` on an invalid header or a partial frame.
+ */
 export function splitFrames(bytes: readonly Uint8Array[]): Buffer[] {
   const frames: Buffer[] = []
   let rest: Buffer = Buffer.alloc(0)
@@ -65,7 +67,7 @@ export function splitFrames(bytes: readonly Uint8Array[]): Buffer[] {
     let at = 0
     while (buffer.length - at >= FRAME_HEADER_BYTES) {
       const fault = headFault(buffer, at, buffer.length)
-      if (fault !== undefined) throw bad(`no frame: ${fault}`)
+      if (fault !== undefined) throw bad(`invalid frame header: ${fault}`)
       const end = at + frameLength(buffer, at)
       if (end > buffer.length) break
       frames.push(buffer.subarray(at, end))
@@ -73,11 +75,11 @@ export function splitFrames(bytes: readonly Uint8Array[]): Buffer[] {
     }
     rest = buffer.subarray(at)
   }
-  if (rest.length > 0) throw bad(`${rest.length} bytes behind the last frame`)
+  if (rest.length > 0) throw bad(`${rest.length} trailing bytes after the last frame`)
   return frames
 }
 
-/** The frames that lie back to back from the start of `bytes` on, each verified by itself, up to what is none. Views. */
+/** Views of the consecutive valid frames at the start of `bytes`. Chaining is not checked. */
 export function soundFrames(bytes: Buffer): Buffer[] {
   const frames: Buffer[] = []
   for (let at = 0; at < bytes.length && frameFault(bytes, at, bytes.length) === undefined; ) {

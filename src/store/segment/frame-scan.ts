@@ -1,4 +1,4 @@
-/** Walks frames in a file, believing nothing: every frame is checked before it is told. */
+/** Scans the frames of a file, verifying each before it is reported. */
 import { assert } from '../../lib/assert.ts'
 import {
   FRAME_HEADER_BYTES,
@@ -18,38 +18,38 @@ export const SCAN_CHUNK_BYTES = 1024 * 1024
 
 export interface ScanStart {
   readonly position: LogPosition
-  /** False when the frame before is not known: its checksum and term are then not compared. */
+  /** False if the previous frame is unknown; its checksum and term are then not checked. */
   readonly isChained: boolean
 }
 
 export interface Scan {
   readonly file: ReadableFile
-  /** Offset in the log of the file's first byte. */
+  /** The log offset of the file's first byte. */
   readonly base: number
   readonly from: ScanStart
-  /** Offset in the log to stop at. */
+  /** The log offset at which to stop. */
   readonly until: number
   readonly chunkBytes?: number
-  /** Gives so many bytes to read into; without it they are new, and the collector's. */
+  /** Allocates read buffers. By default they are garbage-collected. */
   readonly memory?: ((length: number) => Buffer) | undefined
-  /** A sound frame, as a view of that memory. Returning false ends the walk behind it. */
+  /** Receives a view of each valid frame. Returning false stops the scan. */
   readonly onFrame: (frame: Buffer, end: LogPosition) => boolean
 }
 
 export interface ScanEnd {
-  /** Behind the last sound frame. */
+  /** The position after the last valid frame. */
   readonly position: LogPosition
-  /** Why what follows is no frame; undefined when the walk reached `until` or was ended. */
+  /** Why the next frame is invalid; undefined if the scan reached `until` or was stopped. */
   readonly fault: string | undefined
 }
 
-/** Tells all sound frames from `from` on until `until` or the first fault. */
+/** Reports all valid frames from `from` up to `until` or the first invalid one. */
 export async function scanFrames(scan: Scan): Promise<ScanEnd> {
   const { file, base, until, onFrame, memory = (length: number) => Buffer.allocUnsafe(length) } = scan
   const chunkBytes = scan.chunkBytes ?? SCAN_CHUNK_BYTES
   let { position, isChained } = scan.from
-  // Of a part of a byte nothing is read, and a read that falls short counts as the end of the file.
-  assert(Number.isInteger(chunkBytes), 'whole bytes are read')
+  // A fractional length would cause a short read, which is treated as the end of the file.
+  assert(Number.isInteger(chunkBytes), 'chunkBytes must be an integer')
   let wanted = chunkBytes
   while (position.offset < until) {
     const length = Math.min(wanted, until - position.offset)
@@ -83,7 +83,7 @@ export async function scanFrames(scan: Scan): Promise<ScanEnd> {
   return { position, fault: undefined }
 }
 
-/** How many bytes beyond `got` must be read before the frame at `at` can be judged; 0 when it can be. */
+/** How many more bytes are needed to verify the frame at `at`. */
 function missingBytes(chunk: Buffer, at: number, got: number): number {
   if (got - at < FRAME_HEADER_BYTES) return FRAME_HEADER_BYTES - (got - at)
   if (headFault(chunk, at, got) !== undefined) return 0
@@ -98,8 +98,7 @@ const MAGIC_BYTES = Buffer.from([
 ])
 
 /**
- * The first sound frame in `from..until`, found without trusting any length: a frame names its own place.
- * Undefined when there is none.
+ * Finds the first valid frame in `from..until` without trusting length fields, since each frame records its own offset.
  */
 export async function findFrame(
   file: ReadableFile,
@@ -122,7 +121,7 @@ export async function findFrame(
   return undefined
 }
 
-/** Where in `chunk`, which begins at `start` in the log, heads lie that name their own place. Whole heads alone. */
+/** Yields the positions of complete headers that record their own offset. `start` is the log offset of `chunk`. */
 export function* likelyFrames(chunk: Buffer, start: number): Generator<number> {
   let at = chunk.indexOf(MAGIC_BYTES)
   while (at !== -1 && at + FRAME_HEADER_BYTES <= chunk.length) {

@@ -1,7 +1,4 @@
-/**
- * What is known of a log without reading it: where it starts and ends, whose terms its entries are of, and the
- * memberships in it. Pure; `segment-list.ts` knows where the bytes are.
- */
+/** In-memory metadata of the log: its bounds, term runs and memberships. `segment-list.ts` maps entries to files. */
 import { assert } from '../../lib/assert.ts'
 import type { LogPosition } from '../common/log-position.ts'
 
@@ -10,7 +7,7 @@ export interface EntryId {
   readonly term: number
 }
 
-/** Entries `first..last` (both included) of one term. */
+/** The entries `first..last` (inclusive) of one term. */
 export interface TermRun {
   readonly term: number
   readonly first: number
@@ -51,17 +48,17 @@ export class LogOutline {
     return this.#end
   }
 
-  /** Ascending, without gaps, from `start.index + 1` to `end.index`. */
+  /** Contiguous from `start.index + 1` to `end.index`. */
   get runs(): readonly TermRun[] {
     return this.#runs
   }
 
-  /** Ascending; the first may be the one that the log start stands on. */
+  /** In index order. The first may be the one in effect at the log start. */
   get memberships(): readonly MembershipBytes[] {
     return this.#memberships
   }
 
-  /** Everything is replaced by a log that begins at `start`. */
+  /** Restarts as an empty log at `start`. */
   reset(start: LogPosition, membership: MembershipBytes | undefined): void {
     this.#start = start
     this.#end = start
@@ -69,7 +66,7 @@ export class LogOutline {
     this.#memberships = membership === undefined ? [] : [membership]
   }
 
-  /** Term of an entry kept, or of the entry that the log starts after; undefined outside. */
+  /** The term of a retained entry or of the entry at the log start; otherwise undefined. */
   termAt(index: number): number | undefined {
     if (index === this.#start.index) return this.#start.term
     for (let i = this.#runs.length - 1; i >= 0; i--) {
@@ -79,31 +76,31 @@ export class LogOutline {
     return undefined
   }
 
-  /** The next entry: `end` is the place behind it. */
+  /** Adds the next entry, which ends at `end`. */
   add(end: LogPosition, membership: Buffer | undefined): void {
     assert(end.index === this.#end.index + 1, 'entry % follows %', end.index, this.#end.index)
-    assert(end.offset > this.#end.offset, 'the log grows')
+    assert(end.offset > this.#end.offset, 'the end offset must increase')
     this.#extend(end.index, end.index, end.term)
     if (membership !== undefined) this.#memberships.push({ index: end.index, bytes: membership })
     this.#end = end
   }
 
-  /** Many entries at once: what a segment's index or the sync mark says of them. */
+  /** Adds a range of entries described by a segment index or the sync mark. */
   addRuns(end: LogPosition, runs: readonly TermRun[], memberships: readonly MembershipBytes[]): void {
     let next = this.#end.index + 1
     for (const run of runs) {
-      assert(run.first === next, 'runs follow each other')
+      assert(run.first === next, 'runs must be contiguous')
       this.#extend(run.first, run.last, run.term)
       next = run.last + 1
     }
-    assert(next === end.index + 1, 'runs reach to the end')
+    assert(next === end.index + 1, 'runs must reach the end position')
     this.#memberships.push(...memberships)
     this.#end = end
   }
 
   truncateAfter(to: LogPosition): void {
-    assert(to.index >= this.#start.index, 'a log is not truncated below its start')
-    assert(to.index <= this.#end.index, 'a log is not truncated beyond its end')
+    assert(to.index >= this.#start.index, 'cannot truncate below the log start')
+    assert(to.index <= this.#end.index, 'cannot truncate beyond the log end')
     while ((this.#runs.at(-1)?.first ?? 0) > to.index) this.#runs.pop()
     const last = this.#runs.at(-1)
     if (last !== undefined && last.last > to.index) this.#runs[this.#runs.length - 1] = { ...last, last: to.index }
@@ -111,10 +108,10 @@ export class LogOutline {
     this.#end = to
   }
 
-  /** Forgets the entries up to `start`. The newest membership among them stays: the log start stands on it. */
+  /** Drops the entries up to `start`, but keeps the membership in effect there. */
   dropBefore(start: LogPosition): void {
-    assert(start.index >= this.#start.index, 'a start never goes back')
-    assert(start.index <= this.#end.index, 'a log keeps its end')
+    assert(start.index >= this.#start.index, 'the log start must not decrease')
+    assert(start.index <= this.#end.index, 'the log start must not pass the log end')
     const runs: TermRun[] = []
     for (const run of this.#runs) {
       if (run.last > start.index) runs.push({ ...run, first: Math.max(run.first, start.index + 1) })
@@ -125,12 +122,12 @@ export class LogOutline {
     this.#start = start
   }
 
-  /** The membership that entries after `index` stand on. */
+  /** The membership in effect at `index`. */
   membershipAt(index: number): MembershipBytes | undefined {
     return this.#memberships.findLast((membership) => membership.index <= index)
   }
 
-  /** The part of the runs that lies in `first..last`. */
+  /** The runs clipped to `first..last`. */
   runsBetween(first: number, last: number): TermRun[] {
     const runs: TermRun[] = []
     for (const run of this.#runs) {
@@ -142,7 +139,7 @@ export class LogOutline {
 
   #extend(first: number, last: number, term: number): void {
     const run = this.#runs.at(-1)
-    assert(term >= (run?.term ?? this.#start.term), 'term % does not go back', term)
+    assert(term >= (run?.term ?? this.#start.term), 'term % must not decrease', term)
     if (run?.term === term) this.#runs[this.#runs.length - 1] = { ...run, last }
     else this.#runs.push({ term, first, last })
   }

@@ -1,33 +1,35 @@
 /**
- * Bytes written ahead of the log's end, so that the durable writes which follow go into room that is there. A file that grows
- * has new blocks and a new length to make durable each time, which takes as long again as a small write itself
- * (docs/internals/decisions/0022).
+ * Preallocates the active segment by writing padding ahead of the log end. Otherwise each durable write must also
+ * persist new blocks and a new file length, which doubles the cost of a small write (docs/internals/decisions/0022).
  *
  *     | frames, durable | this write | padding ................ |
- *                       ^------------ one durable write --------^     the next ones take the padding's place
+ *                       ^------------ one durable write --------^     later writes overwrite the padding
  *
- * Padding is no part of the log. It stands only in the file that is written, and goes when that is closed, cut or opened.
+ * Padding is not part of the log. It is removed when the segment is sealed, truncated, closed or recovered.
  */
 import type { Clock } from '../../lib/clock.ts'
 import { type ReadableFile, SECTOR_BYTES } from '../fs/file-system.ts'
 
-/** Neither zeros, which rot may leave and some disks do not store, nor a byte of any text in UTF-8. */
+/** Not zero, which corruption can produce and some disks do not store, and never valid in UTF-8. */
 export const PADDING_BYTE = 0xfe
 
-/** What is padded is written twice: that pays where writes are small, so many of them in a row. */
+/** Padded bytes are written twice, which pays off only after a run of small writes. */
 const SMALL_BYTES = 32 * 1024
 const SMALL_IN_A_ROW = 16
 const MIN_BYTES = 32 * 1024
 const MAX_BYTES = 256 * 1024
-/** On a full disk the room of one segment may be all there is to let go of old ones (`space-reserve.ts`): padding must leave most of it. */
+/**
+ * On a full disk, the reserve of one segment may be the only free space (`space-reserve.ts`), so padding uses little of
+ * it.
+ */
 const SEGMENT_SHARE = 1 / 8
-/** A padded write that takes this long meets a disk whose limit is bytes: half as many follow, and after the fewest none for a while. */
+/** A padded write this slow indicates a bandwidth-limited disk. The padding is halved, and suspended at its minimum. */
 const SLOW_MS = 10
 const REST_MS = 10_000
 
 let source: Buffer | undefined
 
-/** When the file that is written is padded, and by how much. Positions are in that file. */
+/** Decides when and how much to pad the active segment. Positions are relative to its file. */
 export class Padding {
   readonly #clock: Pick<Clock, 'monotonicMs'>
   readonly #mostBytes: number
@@ -41,22 +43,22 @@ export class Padding {
     this.#mostBytes = segmentBytes * SEGMENT_SHARE
   }
 
-  /** Whether padding may stand behind `position`. */
+  /** Whether padding may extend beyond `position`. */
   isBehind(position: number): boolean {
     return this.#end > position
   }
 
-  /** The file has none any more, or is another one. */
+  /** Call when the padding was removed or the active file changed. */
   gone(): void {
     this.#end = 0
   }
 
-  /** What is to be written behind a durable write of `length` bytes at `position`, by way of `measured`. Undefined: nothing. */
+  /** The padding, if any, to append to a durable write of `length` bytes at `position`. Write it through `measured`. */
   after(position: number, length: number): Buffer | undefined {
     this.#smallInARow = length <= SMALL_BYTES ? this.#smallInARow + 1 : 0
     const from = position + length
     if (from <= this.#end || this.#smallInARow < SMALL_IN_A_ROW) return undefined
-    // Padding ends with a sector, so that none is torn between two of them.
+    // End on a sector boundary, so that no sector is shared by two paddings.
     const to = Math.floor((from + Math.min(this.#bytes, this.#mostBytes)) / SECTOR_BYTES) * SECTOR_BYTES
     if (to <= from || this.#clock.monotonicMs() < this.#restUntilMs) return undefined
     this.#end = to
@@ -64,7 +66,7 @@ export class Padding {
     return source.subarray(0, to - from)
   }
 
-  /** Does a padded write, and sees how the disk takes it. */
+  /** Runs a padded write and adapts the padding size to its latency. */
   async measured(write: () => Promise<void>): Promise<void> {
     const beganMs = this.#clock.monotonicMs()
     try {
@@ -85,8 +87,7 @@ export class Padding {
 }
 
 /**
- * Where the bytes `from..until` of `file` end without the padding at their end. A frame's own last bytes may look like it:
- * this is for what is known to be no sound frame.
+ * The end of `from..until` without trailing padding. Use only on invalid data, since a frame may end in padding bytes.
  */
 export async function endBeforePadding(file: ReadableFile, from: number, until: number): Promise<number> {
   const start = Math.max(from, until - MAX_BYTES)

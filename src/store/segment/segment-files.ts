@@ -1,8 +1,8 @@
-/** The files of segments in their folder. */
+/** Lists and deletes segment files. */
 import type { FileSystem } from '../fs/file-system.ts'
 import { segmentName, segmentOffset } from './segment.ts'
 
-/** Offsets of the segments in the folder, ascending. Those wholly below the log start are removed: retention's leftovers. */
+/** The segment offsets in ascending order. Deletes segments below the log start, left by an interrupted retention. */
 export async function listSegments(deps: {
   readonly fileSystem: FileSystem
   readonly folder: string

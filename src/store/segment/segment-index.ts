@@ -1,15 +1,14 @@
 /**
- * The index file beside a segment (`….index`): what opening needs to know of the segment without reading it. Derived:
- * damaged or missing, it is made again by a scan. Written only for frames that are durable, removed before the log is cut
- * below what it covers. Big-endian.
+ * The index file of a segment (`….index`), which lets recovery skip reading it. It is rebuilt by a scan if missing or
+ * corrupt. It covers only durable frames and is deleted before a truncation into its range. Big-endian.
  *
  *     at     bytes  field
  *     0      4      magic 'RMQX'
- *     4      4      CRC-32 of everything behind it
+ *     4      4      CRC-32 of all following bytes
  *     8      4      version: 1
- *     12     4      length j of the head
- *     16     4      number p of points
- *     20     j      head, JSON: {"start":[…],"end":[…],"full":bool,"runs":[[term,first,last],…],
+ *     12     4      header length j
+ *     16     4      point count p
+ *     20     j      header, JSON: {"start":[…],"end":[…],"full":bool,"runs":[[term,first,last],…],
  *                   "memberships":[[index,base64],…]}; a position is [offset, index, term, crc, timestampMs]
  *     20+j   16·p   points: index (8), offset (8)
  */
@@ -26,9 +25,9 @@ const POINT_BYTES = 16
 
 export interface SegmentIndex {
   readonly start: LogPosition
-  /** Behind the last frame covered. */
+  /** The position after the last covered frame. */
   readonly end: LogPosition
-  /** The frame before `end` is the last one of its segment. */
+  /** The frame before `end` is the last of its segment. */
   readonly isFull: boolean
   readonly runs: readonly TermRun[]
   readonly memberships: readonly MembershipBytes[]
@@ -60,7 +59,7 @@ export function encodeSegmentIndex(index: SegmentIndex): Buffer {
   return bytes
 }
 
-/** Undefined for anything but a whole, sound index. */
+/** Returns undefined if the index is incomplete or corrupt. */
 export function decodeSegmentIndex(bytes: Buffer): SegmentIndex | undefined {
   if (bytes.length < FIXED_BYTES || bytes.readUInt32BE(0) !== MAGIC || bytes.readUInt32BE(8) !== VERSION)
     return undefined
@@ -82,7 +81,7 @@ export function decodeSegmentIndex(bytes: Buffer): SegmentIndex | undefined {
   return { start, end, isFull: head.full, ...outline, points }
 }
 
-/** Runs and memberships as they are kept in JSON. */
+/** The JSON representation of runs and memberships. */
 export function outlineFields(outline: { runs: readonly TermRun[]; memberships: readonly MembershipBytes[] }): object {
   return {
     runs: outline.runs.map((run) => [run.term, run.first, run.last]),
@@ -90,7 +89,7 @@ export function outlineFields(outline: { runs: readonly TermRun[]; memberships: 
   }
 }
 
-/** The inverse of `outlineFields`, for content whose checksum was right; undefined when it is of another shape. */
+/** The inverse of `outlineFields`. Returns undefined for any other shape. */
 export function asOutline(value: object): { runs: TermRun[]; memberships: MembershipBytes[] } | undefined {
   if (!('runs' in value) || !('memberships' in value)) return undefined
   if (!Array.isArray(value.runs) || !Array.isArray(value.memberships)) return undefined

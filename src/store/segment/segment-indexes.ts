@@ -1,4 +1,4 @@
-/** The index files beside the segments: kept, loaded, removed; one at a time, so that a cut is never overtaken. */
+/** Manages segment index files. Saves and removals are serialized, so that a save never overtakes a truncation. */
 import type { DescriptorPool } from '../fs/descriptor-pool.ts'
 import { SparseIndex } from './sparse-index.ts'
 import { type FileSystem, readFile } from '../fs/file-system.ts'
@@ -12,34 +12,34 @@ export interface SegmentIndexesDeps {
   readonly fileSystem: FileSystem
   readonly folder: string
   readonly descriptors: DescriptorPool
-  /** Segments whose points stay in memory, at most; the last one's always do. */
+  /** Maximum sparse indexes in memory, in addition to the active segment's. */
   readonly maxLoaded: number
 }
 
 export class SegmentIndexes {
   readonly #deps: SegmentIndexesDeps
   #work: Promise<void> = Promise.resolve()
-  /** Segments with points in memory, in order of use, oldest first. */
+  /** Segments with a loaded sparse index, least recently used first. */
   readonly #loaded = new Set<Segment>()
 
   constructor(deps: SegmentIndexesDeps) {
     this.#deps = deps
   }
 
-  /** The index of the segment that begins at `offset`, if there is a sound one. */
+  /** Reads the index of the segment at `offset`; undefined if it is missing or corrupt. */
   async read(offset: number): Promise<SegmentIndex | undefined> {
     const bytes = await readFile(this.#deps.fileSystem, this.#path(offset), givenBy)
     return bytes === undefined ? undefined : decodeSegmentIndex(bytes)
   }
 
-  /** Writes what `make` tells, when its turn comes; nothing when that is undefined. */
+  /** Queues a save of the index returned by `build`, unless that is undefined. */
   save(make: () => SegmentIndex | undefined): Promise<void> {
     return this.#inTurn(async () => {
       const index = make()
       if (index === undefined) return
       const { fileSystem } = this.#deps
       const path = this.#path(index.start.offset)
-      // Whole or not at all: a reader finds the old file until the new one is complete.
+      // Write to a temporary file and rename it, for atomicity.
       const file = await fileSystem.open(`${path}.new`, 'create')
       try {
         const bytes = encodeSegmentIndex(index)
@@ -62,7 +62,7 @@ export class SegmentIndexes {
     })
   }
 
-  /** Brings the points of a cold segment into memory: from its index file, else by reading the segment's heads. */
+  /** Loads a cold segment's sparse index from its index file, or by scanning the segment. */
   async loadPoints(segment: Segment): Promise<SparseIndex> {
     const index = await this.read(segment.start.offset)
     const isOfSegment =
@@ -73,7 +73,7 @@ export class SegmentIndexes {
     return points
   }
 
-  /** Counts the segment among those whose points are in memory; the ones not used for longest let theirs go. */
+  /** Marks a segment's sparse index as recently used and evicts the oldest ones over the limit. */
   keep(segment: Segment): void {
     this.#loaded.delete(segment)
     this.#loaded.add(segment)
@@ -84,7 +84,7 @@ export class SegmentIndexes {
     }
   }
 
-  /** Resolves when all that was asked for is done. */
+  /** Resolves when all queued operations have completed. */
   idle(): Promise<void> {
     return this.#work
   }
@@ -107,7 +107,7 @@ export class SegmentIndexes {
             return true
           },
         })
-        // Without a point behind damage, whoever reads there would read all from here on, each time.
+        // Continue after corruption. Otherwise every read beyond it would have to scan from here.
         const sound = position.offset < until ? await findFrame(file, base, position.offset + 1, until) : undefined
         from = sound && { ...position, offset: sound.offset, index: sound.index - 1 }
       }

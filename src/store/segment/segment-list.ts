@@ -1,4 +1,4 @@
-/** All segments kept, in order: byte offset or index → segment. The last one grows. Never empty. */
+/** The retained segments in order, searchable by offset or index. Never empty; the last segment is active. */
 import { assert, present } from '../../lib/assert.ts'
 import type { LogPosition } from '../common/log-position.ts'
 import { Segment } from './segment.ts'
@@ -7,7 +7,7 @@ export class SegmentList {
   #segments: Segment[]
 
   constructor(segments: readonly Segment[]) {
-    assert(segments.length > 0, 'a log has a segment')
+    assert(segments.length > 0, 'a log must have a segment')
     this.#segments = [...segments]
   }
 
@@ -23,33 +23,31 @@ export class SegmentList {
     return present(this.#segments.at(-1), 'last segment')
   }
 
-  /** The segment that holds byte `offset`. */
   atOffset(offset: number): Segment | undefined {
     const found = this.#lastWhere((segment) => segment.start.offset <= offset)
     return found !== undefined && offset < found.end.offset ? found : undefined
   }
 
-  /** The segment that holds entry `index`. */
   atIndex(index: number): Segment | undefined {
     const found = this.#lastWhere((segment) => segment.start.index < index)
     return found !== undefined && index <= found.end.index ? found : undefined
   }
 
-  /** Begins the next segment. */
+  /** Starts a new active segment. */
   roll(start: LogPosition): Segment {
-    assert(start.offset === this.last.end.offset, 'a segment begins where the one before ends')
+    assert(start.offset === this.last.end.offset, 'a segment must start at the end of the previous one')
     const segment = new Segment(start)
     this.#segments.push(segment)
     return segment
   }
 
-  /** Cuts the log's end off. A segment that begins exactly at `to` stays, empty. */
+  /** Truncates the log. A segment that starts exactly at `to` remains, empty. */
   truncateAfter(to: LogPosition): void {
     while (this.last.start.offset > to.offset) this.#segments.pop()
     this.last.truncateAfter(to)
   }
 
-  /** Removes whole segments below `offset` from the front; never the last one. Returns them. */
+  /** Removes and returns the segments entirely below `offset`, except the active one. */
   dropBefore(offset: number): Segment[] {
     let keepFrom = 0
     while (keepFrom < this.#segments.length - 1) {

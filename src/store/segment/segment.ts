@@ -1,16 +1,16 @@
-/** One file of the log: which bytes it holds and how to find an entry in it. */
+/** One file of the log: its bounds and sparse index. */
 import { assert } from '../../lib/assert.ts'
 import { SparseIndex } from './sparse-index.ts'
 import type { LogPosition } from '../common/log-position.ts'
 
-/** Digits of a segment's name: its first byte's offset in the CommitLog (RocketMQ UtilAll.offset2FileName). */
+/** A segment is named after its start offset, padded to this many digits (RocketMQ UtilAll.offset2FileName). */
 const NAME_DIGITS = 20
 
 export function segmentName(offset: number): string {
   return String(offset).padStart(NAME_DIGITS, '0')
 }
 
-/** The offset that a segment's name tells; undefined for any other name. */
+/** Parses a segment name; undefined for any other file. */
 export function segmentOffset(name: string): number | undefined {
   if (!/^\d{20}$/.test(name)) return undefined
   const offset = Number(name)
@@ -18,7 +18,7 @@ export function segmentOffset(name: string): number | undefined {
 }
 
 export class Segment {
-  /** Before its first frame. */
+  /** The position before the first frame. */
   readonly start: LogPosition
   #end: LogPosition
   #isFull = false
@@ -29,7 +29,7 @@ export class Segment {
     this.#end = start
   }
 
-  /** Behind its last frame. */
+  /** The position after the last frame. */
   get end(): LogPosition {
     return this.#end
   }
@@ -38,35 +38,35 @@ export class Segment {
     return this.#end.offset === this.start.offset
   }
 
-  /** Its last frame says that the next one begins a new segment. */
+  /** Whether the last frame is flagged as ending the segment. */
   get isFull(): boolean {
     return this.#isFull
   }
 
-  /** Undefined while they are only in the segment's index file. */
+  /** The sparse index; undefined while it is not loaded. */
   get points(): SparseIndex | undefined {
     return this.#points
   }
 
-  /** A frame from the end up to `end`. */
+  /** Adds a frame that ends at `end`. */
   add(end: LogPosition, isLast: boolean): void {
-    assert(end.offset > this.#end.offset, 'a segment grows')
-    assert(!this.#isFull, 'a full segment does not grow')
+    assert(end.offset > this.#end.offset, 'the segment end must increase')
+    assert(!this.#isFull, 'cannot append to a full segment')
     this.#isFull = isLast
     this.#points?.add(end.index, this.#end.offset)
     this.#end = end
   }
 
-  /** Bytes that cannot be read, up to `end`. */
+  /** Extends the segment over corrupt bytes up to `end`. */
   skip(end: LogPosition, isLast: boolean): void {
-    assert(end.offset > this.#end.offset, 'a segment grows')
+    assert(end.offset > this.#end.offset, 'the segment end must increase')
     this.#isFull = isLast
     this.#end = end
   }
 
-  /** What an index file says of this segment, up to `end`. */
+  /** Initializes the segment from its index file. */
   load(end: LogPosition, isFull: boolean, points: SparseIndex): void {
-    assert(this.isEmpty, 'an index is loaded first')
+    assert(this.isEmpty, 'an index can only be loaded into an empty segment')
     this.#end = end
     this.#isFull = isFull
     this.#points = points
@@ -77,7 +77,7 @@ export class Segment {
   }
 
   truncateAfter(to: LogPosition): void {
-    assert(to.offset >= this.start.offset && to.offset <= this.#end.offset, 'a segment is cut within itself')
+    assert(to.offset >= this.start.offset && to.offset <= this.#end.offset, 'the truncation must be within the segment')
     if (to.offset < this.#end.offset) this.#isFull = false
     this.#points?.truncateAfter(to.index)
     this.#end = to

@@ -1,10 +1,10 @@
 /**
- * Sparse index of one segment: every so many bytes, at which offset a frame begins and which entry it is. Points ascend
- * in both. A reader starts at the point before what it wants and walks frames from there.
+ * The sparse index of a segment: (index, offset) points at regular byte intervals. A reader scans forward from the
+ * point before its target.
  */
 import { assert } from '../../lib/assert.ts'
 
-/** Bytes of log between two points, at least. */
+/** Minimum distance between points. */
 const POINT_STRIDE_BYTES = 64 * 1024
 
 export interface EntryPoint {
@@ -20,7 +20,7 @@ export class SparseIndex {
     return this.#offsets.length
   }
 
-  /** Every frame may be told; one in a stride is kept. */
+  /** May be called for every frame; keeps one point per stride. */
   add(index: number, offset: number): void {
     const last = this.#offsets.at(-1)
     if (last !== undefined && offset < last + POINT_STRIDE_BYTES) return
@@ -28,8 +28,8 @@ export class SparseIndex {
   }
 
   addAlways(index: number, offset: number): void {
-    assert(offset > (this.#offsets.at(-1) ?? -1), 'points ascend by offset')
-    assert(index > (this.#indexes.at(-1) ?? 0), 'points ascend by index')
+    assert(offset > (this.#offsets.at(-1) ?? -1), 'points must ascend by offset')
+    assert(index > (this.#indexes.at(-1) ?? 0), 'points must ascend by index')
     this.#indexes.push(index)
     this.#offsets.push(offset)
   }
@@ -49,7 +49,6 @@ export class SparseIndex {
     return this.#point(lastAtMost(this.#offsets, offset) + 1)
   }
 
-  /** Forgets the points of entries after `index`. */
   truncateAfter(index: number): void {
     const keep = lastAtMost(this.#indexes, index) + 1
     this.#indexes.length = keep
@@ -70,7 +69,7 @@ export class SparseIndex {
   }
 }
 
-/** The place of the last value that is at most `limit`; -1 when all are beyond. */
+/** The position of the last value that is at most `limit`, or -1. */
 function lastAtMost(values: readonly number[], limit: number): number {
   let low = -1
   let high = values.length - 1

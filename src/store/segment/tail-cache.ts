@@ -1,25 +1,25 @@
 /**
- * The newest frames, in memory: peers and tailing consumers never touch the disk. Frames in the order of the log, in blocks that
- * are used again: who keeps one beyond the next change of the log has it lent (`lend`). Invariant: a frame that is not written yet is here.
+ * Caches the newest frames, so that followers and caught-up consumers need no disk reads. Its blocks are recycled, so a
+ * caller that keeps a frame beyond the next log change needs a lease. Invariant: every unwritten frame is cached.
  */
 import { assert, present } from '../../lib/assert.ts'
 import { type Block, lend, type Loan } from '../../lib/buffer-pool.ts'
 import { frameIndex, frameLength, frameOffset } from '../../message/entry-frame.ts'
 import { Arena } from './arena.ts'
 
-/** What a buffer's own object weighs, roughly: many small frames must not pass for little memory. */
+/** Approximate size of a Buffer object, counted so that many small frames cannot exceed the memory budget. */
 const FRAME_OVERHEAD_BYTES = 160
 const COMPACT_FROM = 1024
-/** In the place of a frame that was let go: the list is cut now and then, the memory must be free at once. */
+/** Replaces an evicted frame, so that its memory is freed before the array is compacted. */
 const GONE = Buffer.alloc(0)
 
 export class TailCache {
   readonly #maxBytes: number
   readonly #arena: Arena
   #frames: Buffer[] = []
-  /** Of each frame the block, which is held for it. */
+  /** The block of each frame; one reference is held per frame. */
   #blocks: (Block | undefined)[] = []
-  /** Frames before this place are dropped. */
+  /** Frames before this position are evicted. */
   #head = 0
   #bytes = 0
 
@@ -36,26 +36,26 @@ export class TailCache {
     return this.#frames.length - this.#head
   }
 
-  /** Index of the oldest frame here; Infinity when there is none. */
+  /** Index of the oldest cached frame; Infinity if the cache is empty. */
   get firstIndex(): number {
     const first = this.#frames[this.#head]
     return first === undefined ? Infinity : frameIndex(first, 0)
   }
 
-  /** Offset of the oldest frame here; Infinity when there is none. */
+  /** Offset of the oldest cached frame; Infinity if the cache is empty. */
   get firstOffset(): number {
     const first = this.#frames[this.#head]
     return first === undefined ? Infinity : frameOffset(first, 0)
   }
 
-  /** Adds the next frame, which `write` puts into the `length` bytes that it is given, and returns it. */
+  /** Allocates `length` bytes, lets `write` encode the next frame into them, and returns the frame. */
   push(length: number, write: (frame: Buffer) => void): Buffer {
     const { frame, block } = this.#arena.take(length)
     write(frame)
-    assert(frameLength(frame, 0) === frame.length, 'one buffer is one frame')
+    assert(frameLength(frame, 0) === frame.length, 'the buffer must hold exactly one frame')
     const last = this.#frames.at(-1)
     if (last !== undefined && this.frameCount > 0) {
-      assert(frameIndex(last, 0) + 1 === frameIndex(frame, 0), 'frames are cached in order')
+      assert(frameIndex(last, 0) + 1 === frameIndex(frame, 0), 'frames must be cached in order')
     }
     this.#frames.push(frame)
     this.#blocks.push(block)
@@ -63,7 +63,7 @@ export class TailCache {
     return frame
   }
 
-  /** The frames of `first..last`, which are here, stay as they are until `loan` ends; without one, for good. */
+  /** Keeps the cached frames `first..last` valid until `lease` is released, or indefinitely without one. */
   lend(first: number, last: number, loan: Loan | undefined): void {
     const before = this.#head - this.firstIndex
     for (let index = first; index <= last; index++) {
@@ -71,14 +71,13 @@ export class TailCache {
     }
   }
 
-  /** The frame of entry `index`, if it is here. */
   frame(index: number): Buffer | undefined {
     const first = this.firstIndex
     if (!(index >= first)) return undefined
     return this.#frames[this.#head + index - first]
   }
 
-  /** The frame that holds byte `offset` of the log, if it is here. */
+  /** The cached frame containing log byte `offset`. */
   frameAt(offset: number): Buffer | undefined {
     if (!(offset >= this.firstOffset)) return undefined
     let low = this.#head
@@ -92,7 +91,7 @@ export class TailCache {
     return offset < frameOffset(frame, 0) + frame.length ? frame : undefined
   }
 
-  /** Lets go of the oldest frames that are written and over the limit. */
+  /** Evicts the oldest written frames while the cache is over its limit. */
   evict(writtenOffset: number): void {
     while (this.#bytes > this.#maxBytes && this.#head < this.#frames.length) {
       const first = present(this.#frames[this.#head], 'cached frame')
@@ -109,7 +108,7 @@ export class TailCache {
     }
   }
 
-  /** Blocks of what is cut off are not let go, nor those of what is cleared: the disk may be about to write from them. */
+  /** Truncated and cleared frames are not returned to the pool, because a queued write may still reference them. */
   truncateAfter(index: number): void {
     while (this.#frames.length > this.#head) {
       const last = present(this.#frames.at(-1), 'cached frame')

@@ -7,11 +7,11 @@ import { endBeforePadding } from './padding.ts'
 
 export interface TailFrames {
   readonly frames: readonly Buffer[]
-  /** Bytes of the log between them that are no sound frames, or that the medium does not give back; ascending. */
+  /** Corrupt or unreadable byte ranges between the frames, ascending. */
   readonly damaged: readonly { readonly offset: number; readonly end: number }[]
 }
 
-/** The frames behind `to` as they lie on disk, in the segments that begin at `segments` and end behind it. */
+/** Reads the frames after `to` from the segments with the given start offsets. */
 export async function framesBehind(
   descriptors: Pick<DescriptorPool, 'use'>,
   to: LogPosition,
@@ -26,7 +26,7 @@ class Walk implements TailFrames {
   readonly frames: Buffer[] = []
   readonly damaged: { readonly offset: number; readonly end: number }[] = []
   #position: LogPosition
-  /** False behind damage: what the next frame stands on is not known. */
+  /** False after corruption, when the previous checksum is unknown. */
   #isChained = true
 
   constructor(from: LogPosition) {
@@ -46,7 +46,7 @@ class Walk implements TailFrames {
     }
   }
 
-  /** Takes frames up to a fault; resolves with the next that is sound. */
+  /** Collects frames up to the first invalid one, and returns the position of the next valid frame. */
   async #next(file: ReadableFile, base: number, until: number): Promise<{ offset: number; index: number } | undefined> {
     await scanFrames({
       file,

@@ -1,15 +1,14 @@
 /**
- * Frames read from disk and verified, kept for the readers that come next: a consumer that catches up asks for some
- * records of a frame, then for the following ones. Bounded; what was used last stays. The blocks of a chunk are held
- * while it is here, and used again afterwards: who keeps a frame beyond the turn has it lent (`lent`).
+ * A bounded LRU cache of verified frames read from disk, for consumers that are catching up. A chunk's blocks are
+ * recycled after eviction, so a caller that keeps a frame beyond the current turn needs a lease (`leaseChunk`).
  */
 import { type Block, lend, type Loan } from '../../lib/buffer-pool.ts'
 import { frameIndex, frameOffset } from '../../message/entry-frame.ts'
 
-/** Sound frames that follow each other. Never empty. */
+/** Consecutive valid frames. Never empty. */
 export interface VerifiedChunk {
   readonly frames: readonly Buffer[]
-  /** In which the frames lie; none where they are the collector's. */
+  /** The pooled blocks backing the frames; empty if they are garbage-collected. */
   readonly blocks: readonly Block[]
   readonly start: number
   readonly end: number
@@ -19,7 +18,7 @@ export interface VerifiedChunk {
 
 export class VerifiedChunks {
   readonly #maxBytes: number
-  /** In order of use, oldest first. */
+  /** Least recently used first. */
   #chunks: VerifiedChunk[] = []
   #bytes = 0
 
@@ -31,7 +30,7 @@ export class VerifiedChunks {
     return this.#bytes
   }
 
-  /** Precondition: the chunk is lent to who adds it. */
+  /** The caller must hold a lease on the chunk. */
   add(chunk: VerifiedChunk): void {
     if (this.#use(this.#chunks.find((other) => other === chunk)) !== undefined) return
     this.#keep((other) => other.end <= chunk.start || other.start >= chunk.end)
@@ -52,12 +51,12 @@ export class VerifiedChunks {
     return this.#use(this.#chunks.findLast((chunk) => index >= chunk.first && index <= chunk.last))
   }
 
-  /** Forgets what reaches beyond `offset`. */
+  /** Evicts the chunks that extend beyond `offset`. */
   truncateAfter(offset: number): void {
     this.#keep((chunk) => chunk.end <= offset)
   }
 
-  /** Forgets what lies before `offset`: where little is read, nothing else would put it out. */
+  /** Evicts the chunks before `offset`, which would otherwise stay cached on an idle node. */
   dropBefore(offset: number): void {
     this.#keep((chunk) => chunk.end > offset)
   }
@@ -85,13 +84,13 @@ export class VerifiedChunks {
   }
 }
 
-/** The chunk, which stays as it is until `loan` ends; without one, for good. Precondition: somebody holds it yet. */
+/** Keeps the chunk valid until `lease` is released, or indefinitely without one. The chunk must still be referenced. */
 export function lent(chunk: VerifiedChunk, loan: Loan | undefined): VerifiedChunk {
   for (const block of chunk.blocks) lend(block, loan)
   return chunk
 }
 
-/** The frame of the chunk that holds byte `offset`. Precondition: the chunk does. */
+/** The frame containing byte `offset`, which must be within the chunk. */
 export function frameHolding(chunk: VerifiedChunk, offset: number): Buffer | undefined {
   let low = 0
   let high = chunk.frames.length - 1

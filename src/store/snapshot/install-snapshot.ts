@@ -4,15 +4,15 @@ import { readResetState, type QueueStart, type ResetStart } from './snapshot-for
 import type { TableRow, TableStore } from '../metadata/table-store.ts'
 
 /**
- * Puts a staged state (`stageResetState`) in the place of everything derived: tables become its tables, queues and
- * indexes are derived anew from the log that will begin at its start. Done again after a crash, it gives the same; the
- * staged file stays until the caller knows that the log's own reset is done.
+ * Replaces all derived state with a staged snapshot (`stageSnapshot`): the tables are loaded from it, and queues and
+ * indexes are rebuilt from the log. Idempotent across crashes. The caller deletes the staged file once the log start
+ * has moved.
  */
 export async function installReset(deps: {
   readonly fileSystem: FileSystem
   /** The staged file. */
   readonly path: string
-  /** The message store's folder. */
+  /** The message store's directory. */
   readonly folder: string
   readonly tables: TableStore
 }): Promise<ResetStart> {
@@ -23,8 +23,8 @@ export async function installReset(deps: {
     if (part.kind === 'start') start = part.start
     if (part.kind === 'queues') queues.push(...part.queues)
   }
-  // `readResetState` gives a beginning or throws.
-  if (start === undefined) throw new RangeError('a state without a beginning')
+  // Unreachable: `readSnapshot` yields a header or throws.
+  if (start === undefined) throw new RangeError('the snapshot has no header')
   await tables.replace(start.tablesIndex, rowsOf(fileSystem, path))
   await fileSystem.mkdir(folder)
   await fileSystem.unlink(`${folder}/checkpoint`)

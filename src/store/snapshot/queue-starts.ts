@@ -1,9 +1,9 @@
 /**
- * Where queues begin at the log's start, in a file of its own, written before the log lets go of what lies before. When
- * the checkpoint cannot be used, queues are derived again from the start of the log, and this alone knows of a queue all
- * of whose messages are gone where it goes on: nothing may be stored twice under one queueOffset.
+ * The minimum queueOffset of each queue at the log start, saved before retention deletes segments. If the checkpoint is
+ * unusable and the queues are rebuilt, only this file keeps a queue with no remaining messages from reusing
+ * queueOffsets.
  *
- * The format is that of a reset without tables (`snapshot-format.ts`).
+ * The format is that of a snapshot without tables (`snapshot-format.ts`).
  */
 import { storeErrors } from '../common/errors.ts'
 import type { FileSystem } from '../fs/file-system.ts'
@@ -18,7 +18,7 @@ interface QueueStarts {
 
 const NAME = 'queue-starts'
 
-/** Replaces the file, durably. The rows are read in this turn. */
+/** Replaces the file durably. `queues` is read synchronously. */
 export async function saveQueueStarts(
   fileSystem: FileSystem,
   folder: string,
@@ -29,7 +29,10 @@ export async function saveQueueStarts(
   await stageResetState(fileSystem, `${folder}/${NAME}`, encodeResetState(start, [...queues], []))
 }
 
-/** Undefined for a log that has its beginning: it tells them. Throws `STORE_FILE_MISSING` where nothing does. */
+/**
+ * Returns undefined if the log is complete and needs no such file. Throws `STORE_FILE_MISSING` if it is needed but
+ * missing.
+ */
 export async function queueStartsOf(deps: {
   readonly fileSystem: FileSystem
   readonly folder: string
@@ -37,12 +40,15 @@ export async function queueStartsOf(deps: {
 }): Promise<QueueStarts | undefined> {
   const starts = await loadQueueStarts(deps.fileSystem, deps.folder)
   if (starts === undefined && deps.log.startOffset > 0) {
-    throw storeErrors.create('STORE_FILE_MISSING', `${deps.folder} tells neither queues nor where they begin`)
+    throw storeErrors.create(
+      'STORE_FILE_MISSING',
+      `${deps.folder} has neither a usable checkpoint nor a queue-starts file`,
+    )
   }
   return starts
 }
 
-/** Undefined when there is none. Throws `STORE_RESET_DAMAGED` when it cannot be read. */
+/** Returns undefined if the file is missing. Throws `STORE_SNAPSHOT_CORRUPT` if it is unreadable. */
 async function loadQueueStarts(fileSystem: FileSystem, folder: string): Promise<QueueStarts | undefined> {
   if ((await fileSystem.stat(`${folder}/${NAME}`)) === undefined) return undefined
   let logStart = 0

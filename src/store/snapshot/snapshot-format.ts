@@ -1,17 +1,15 @@
 /**
- * What a follower gets whose next entry retention has dropped: with it, the log can begin at its leader's start. A
- * sequence of parts, each
+ * The snapshot sent to a follower that needs entries deleted by retention. It is a sequence of parts:
  *
- *     4  length of the payload    4  CRC-32 of the payload    payload: msgpack
+ *     4  payload length    4  CRC-32 of the payload    payload: msgpack
  *
- *     ['start', version, the place before the first entry (`log-position.ts`), log start, index of the tables]
- *     ['queues', [[topic, queueId, queueOffset], …]]    where queues begin at the log start, of those above 0
+ *     ['start', version, position before the first entry (`log-position.ts`), log start, index of the tables]
+ *     ['queues', [[topic, queueId, queueOffset], …]]    non-zero queue minimums at the log start
  *     ['rows', table, [[key, value], …]]                rows of the replicated tables, as of their index
- *     ['end', number of parts before]
+ *     ['end', number of preceding parts]
  *
- * Tables are of an entry behind the start of the log: their commands up to there are not applied again, while queues are
- * derived from the start on. A queue's first message tells where it begins; only queues that lost messages to retention,
- * and may have none left, must be named.
+ * The tables may be newer than the log start. Commands up to their index are not reapplied, whereas queues are rebuilt
+ * from the log start. Only queues that lost messages to retention are listed, because they may have none left.
  */
 import { crc32 } from 'node:zlib'
 import { pack } from 'msgpackr'
@@ -24,15 +22,15 @@ import { asPosition, positionFields, type LogPosition } from '../common/log-posi
 import type { TableRow, TablesSnapshot } from '../metadata/table-store.ts'
 
 export interface ResetStart {
-  /** The place before the first entry of the log. */
+  /** The position before the first entry of the log. */
   readonly position: LogPosition
-  /** Retention's start: queues are told as they are there; at or behind `position`. */
+  /** The retention start offset that the queue minimums refer to; at or after `position`. */
   readonly logStart: number
   /** Index of the last entry applied to the tables. */
   readonly tablesIndex: number
 }
 
-/** Where a queue begins: its lowest queueOffset, which is also how many messages it ever had before. */
+/** A queue's minimum queueOffset, which equals the number of its deleted messages. */
 export type QueueStart = readonly [topic: string, queueId: number, queueOffset: number]
 
 export type ResetPart =
@@ -43,10 +41,10 @@ export type ResetPart =
 const VERSION = 1
 const PART_HEADER_BYTES = 8
 const ROWS_PER_PART = 512
-/** What a reader believes of a length before it allocates: rows are small, and few in a part. */
+/** The largest part that a reader will allocate memory for. Real parts are much smaller. */
 const PART_BYTES_MAX = 64 * 1024 * 1024
 
-/** Encodes a state in bounded parts, one after the other: tables may have millions of rows. */
+/** Streams a snapshot in bounded parts, because tables may have millions of rows. */
 export async function* encodeResetState(
   start: ResetStart,
   queues: readonly QueueStart[],
@@ -65,10 +63,7 @@ export async function* encodeResetState(
   yield encodePart(['end', parts])
 }
 
-/**
- * Reads the parts of the file at `path`. Throws `STORE_RESET_DAMAGED` unless it is whole and sound; undefined parts never
- * come.
- */
+/** Yields the parts of a snapshot file. Throws `STORE_SNAPSHOT_CORRUPT` if it is incomplete or invalid. */
 export async function* readResetState(fileSystem: FileSystem, path: string): AsyncGenerator<ResetPart> {
   const file = await fileSystem.open(path, 'read')
   try {
@@ -77,13 +72,13 @@ export async function* readResetState(fileSystem: FileSystem, path: string): Asy
       const payload = await readPart(file, position)
       position += PART_HEADER_BYTES + payload.length
       const fields = decodePart(payload)
-      if (!Array.isArray(fields)) throw damaged('a part is no array')
+      if (!Array.isArray(fields)) throw damaged('a part is not an array')
       const part = asPart(fields)
       if (part === undefined) {
         if (fields[0] === 'end' && fields[1] === parts && position === (await file.size())) return
-        throw damaged(`part ${parts} is none`)
+        throw damaged(`part ${parts} is invalid`)
       }
-      if ((part.kind === 'start') !== (parts === 0)) throw damaged('its beginning is not where it must be')
+      if ((part.kind === 'start') !== (parts === 0)) throw damaged('the header is missing or misplaced')
       yield part
     }
   } finally {
@@ -91,7 +86,7 @@ export async function* readResetState(fileSystem: FileSystem, path: string): Asy
   }
 }
 
-/** Writes `chunks` to `path`, whole and sound and durable, or throws and leaves what was there. */
+/** Writes, verifies and atomically renames a snapshot to `path`. On failure, an existing file is unchanged. */
 export async function stageResetState(
   fileSystem: FileSystem,
   path: string,
@@ -108,7 +103,7 @@ export async function stageResetState(
     }
     await file.fdatasync()
   } catch (error) {
-    // Half a state would take the room of what has a use.
+    // Free the space taken by the partial snapshot.
     if (LACK_OF_ROOM.has(errorCode(error) ?? '')) await fileSystem.unlink(draft)
     throw error
   } finally {
@@ -116,13 +111,13 @@ export async function stageResetState(
   }
   let start: ResetStart | undefined
   for await (const part of readResetState(fileSystem, draft)) if (part.kind === 'start') start = part.start
-  if (start === undefined) throw damaged('it has no beginning')
+  if (start === undefined) throw damaged('the header is missing')
   await fileSystem.rename(draft, path)
   await fileSystem.fsyncFolder(path.slice(0, path.lastIndexOf('/')))
   return start
 }
 
-/** A state in a file, to be read in pieces by whoever sends it; the file goes when it is closed. */
+/** An outgoing snapshot in a temporary file, which is deleted on close. */
 export class ResetFile {
   readonly #fileSystem: FileSystem
   readonly #path: string
@@ -171,7 +166,7 @@ export class ResetFile {
     }
   }
 
-  /** `length` bytes at `position`, fewer only at the end. */
+  /** Reads `length` bytes at `position`; fewer only at the end of the file. */
   async read(position: number, length: number): Promise<Uint8Array> {
     const wanted = Math.max(0, Math.min(length, this.byteLength - position))
     const bytes = Buffer.allocUnsafe(wanted)
@@ -186,12 +181,12 @@ export class ResetFile {
 
 async function readPart(file: OpenFile, position: number): Promise<Buffer> {
   const head = await readExactly(file, position, PART_HEADER_BYTES)
-  if (head === undefined) throw damaged('it ends too early')
+  if (head === undefined) throw damaged('unexpected end of file')
   const length = head.readUInt32BE(0)
-  if (length > PART_BYTES_MAX) throw damaged('a length lies')
+  if (length > PART_BYTES_MAX) throw damaged('a part length exceeds the limit')
   const payload = await readExactly(file, position + PART_HEADER_BYTES, length)
-  if (payload === undefined) throw damaged('it ends too early')
-  if (crc32(payload) !== head.readUInt32BE(4)) throw damaged('a checksum is wrong')
+  if (payload === undefined) throw damaged('unexpected end of file')
+  if (crc32(payload) !== head.readUInt32BE(4)) throw damaged('checksum mismatch')
   return payload
 }
 
@@ -240,7 +235,7 @@ function isRow(value: unknown): value is readonly [string, unknown] {
   return Array.isArray(value) && value.length === 2 && typeof value[0] === 'string'
 }
 
-/** Rows of one table each, in the order in which they come. */
+/** Groups consecutive rows of the same table into bounded batches. */
 async function* byTable(
   rows: AsyncIterable<TableRow> | readonly TableRow[],
 ): AsyncGenerator<readonly [table: string, rows: readonly (readonly [key: string, value: unknown])[]]> {
@@ -269,5 +264,5 @@ function* chunked<T>(all: Iterable<T>): Generator<T[]> {
 }
 
 function damaged(why: string): Error {
-  return storeErrors.create('STORE_RESET_DAMAGED', `a state received from the leader cannot be used: ${why}`)
+  return storeErrors.create('STORE_RESET_DAMAGED', `invalid snapshot: ${why}`)
 }

@@ -116,7 +116,7 @@ describe('a disk in trouble', () => {
     fill(world, 100)
     world.disk.fault = (operation) => (operation === 'write' ? noRoom() : undefined)
     for (let i = 0; i < 5; i++) await expect(world.store.checkpoint()).rejects.toThrow('ENOSPC')
-    expect(world.logger.texts).toEqual(['no room for a checkpoint of queues and indexes'])
+    expect(world.logger.texts).toEqual(['cannot write a checkpoint: out of disk space or file descriptors'])
   })
 
   test('without room is tried again after a while, and not with each entry that comes', async () => {
