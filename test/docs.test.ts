@@ -145,7 +145,7 @@ test('docs/reference/errors.md has every error with its code', async () => {
 test('no two errors have the same code', async () => {
   const codes = [...(await errorTables()).values()].flatMap((specs) => Object.keys(specs))
   // What Raft's port for the log prescribes, the store throws.
-  const prescribed = ['RAFT_BAD_ENTRIES', 'RAFT_LOG_FULL', 'RAFT_RESET_ABORTED']
+  const prescribed = ['RAFT_BAD_ENTRIES', 'RAFT_LOG_FULL', 'RAFT_SNAPSHOT_ABORTED']
   const twice = codes.filter((code, at) => codes.indexOf(code) !== at)
   expect(twice.filter((code) => !prescribed.includes(code))).toEqual([])
 })

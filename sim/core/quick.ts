@@ -4,6 +4,8 @@ import type { RaftConfig } from '../../src/raft/protocol/config.ts'
 export const quick: Partial<RaftConfig> = {
   tickMs: 25,
   heartbeatMs: 50,
+  // Off by default; enabled here so that the simulator covers it.
+  spareDelayMs: 20,
   electionTimeoutMinMs: 150,
   electionTimeoutMaxMs: 300,
   stallMs: 100,

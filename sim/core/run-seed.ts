@@ -60,7 +60,7 @@ export async function runCoreSeed(request: CoreSeedRequest): Promise<SeedReport>
     trace,
   })
   const isBuffered = drawsBuffered(request.flush, random)
-  if (isBuffered) sim.demand(random.next() < 0.5 ? 'written' : 'writtenWhileWhole')
+  if (isBuffered) sim.demand(random.next() < 0.5 ? 'written' : 'writtenWhileHealthy')
   const plan = drawPlan(random, { changes, isBuffered })
   for (const id of sim.ids) sim.scheduler.after(random.next() * 300, () => sim.boot(id))
   const isFormed = random.next() < 0.8

@@ -137,7 +137,7 @@ export const troubles = {
   },
 } satisfies Record<string, Trouble>
 
-const demands = ['durable', 'written', 'writtenWhileWhole'] as const satisfies readonly FlushDemand[]
+const demands = ['durable', 'written', 'writtenWhileHealthy'] as const satisfies readonly FlushDemand[]
 
 /**
  * A disk that was never filled has no vote: where logs are in doubt as well, the group waits for its operator, and more

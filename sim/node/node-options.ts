@@ -68,6 +68,8 @@ export function nodeConfiguration(
     ...memory,
     maxUnreplicatedMs: 300,
     raftMaxAppendBytes: 8192,
+    // Off by default; enabled here so that the simulator covers it.
+    raftSpareDelayMs: 20,
     transactionTimeOut: 1000,
     transactionCheckInterval: 500,
   }

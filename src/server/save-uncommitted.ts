@@ -84,7 +84,7 @@ async function readFrom(
   try {
     return await log.read(first, last, READ_BYTES)
   } catch (error) {
-    if (errorCode(error) !== 'STORE_ROT') throw error
+    if (errorCode(error) !== 'STORE_CORRUPT') throw error
     const range = log.badRanges().find((bad) => first >= bad.first && first <= bad.last)
     // A peer's bytes took the place of the damaged ones meanwhile.
     if (range === undefined) return { last: first - 1, bytes: [] }

@@ -77,7 +77,7 @@ export class SingleNodeRecovery {
   static async open(options: BrokerOptions, parts: BrokerParts): Promise<SingleNodeRecovery> {
     const { storePathRootDir: path, nodeId: id } = options
     const owner = await DataFolder.ownerOf(parts.fileSystem ?? nodeFileSystem, path)
-    if (owner === undefined) throw storeErrors.create('STORE_NO_FOLDER', `no node has its data in ${path}`)
+    if (owner === undefined) throw storeErrors.create('STORE_NOT_DATA_DIRECTORY', `no node has its data in ${path}`)
     if (options.role === 'slave') throw refusal('BROKER_REFUSED', whyNoSlave(owner.nodeId, options))
     const folder = await openFolder(options, parts)
     let state: NodeState | undefined
@@ -193,7 +193,7 @@ async function rottenBehind(log: NodeState['log'], appliedIndex: number): Promis
     try {
       next = present(await log.read(next, log.end.index, READ_BYTES), 'entries that are kept').last + 1
     } catch (error) {
-      if (errorCode(error) !== 'STORE_ROT') throw error
+      if (errorCode(error) !== 'STORE_CORRUPT') throw error
       const range = present(
         log.badRanges().find(({ first, last }) => next >= first && next <= last),
         'what has rotted is known',

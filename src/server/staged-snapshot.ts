@@ -23,7 +23,7 @@ export async function stageReset(deps: StagedResetDeps, chunks: AsyncIterable<Ui
     return start
   } catch (error) {
     const code = errorCode(error) ?? ''
-    if (code === 'STORE_RESET_DAMAGED') throw raftErrors.create('RAFT_BAD_ENTRIES', errorMessage(error), error)
+    if (code === 'STORE_SNAPSHOT_CORRUPT') throw raftErrors.create('RAFT_BAD_ENTRIES', errorMessage(error), error)
     if (LACK_OF_ROOM.has(code)) throw raftErrors.create('RAFT_LOG_FULL', errorMessage(error), error)
     throw error
   }

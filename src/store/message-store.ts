@@ -19,8 +19,8 @@ import {
 } from '../message/entry-frame.ts'
 import { isLost, type LostMessage } from '../message/lost-entry.ts'
 import type { BadRange } from './segment/corrupt-ranges.ts'
-import { type ClockStep, Timeline } from './indexes/clock-steps.ts'
-import { QueuePull, emptyResult, type PullRequest, type PullResult } from './consumequeue/consume-queue-pull.ts'
+import { type ClockStep, Timeline } from './common/clock-steps.ts'
+import { emptyResult, type PullRequest, type PullResult, QueuePull } from './consumequeue/consume-queue-pull.ts'
 import { ConsumeQueueReader, type UnitPlace, type UnitRange } from './consumequeue/consume-queue-reader.ts'
 import type { ConsumeQueue } from './consumequeue/consume-queue.ts'
 import type { DerivedOptions } from './checkpoint/derived-options.ts'
@@ -34,12 +34,20 @@ import type { LogSource } from './consumequeue/log-source.ts'
 import { unlessLost } from './commitlog/lost-frames.ts'
 import { saveQueueStarts } from './snapshot/queue-starts.ts'
 import { ResetFile } from './snapshot/snapshot-format.ts'
-import { storeStatsOf, type StoreStats } from './store-stats.ts'
-import { StoreTimestamps } from './indexes/store-timestamps.ts'
+import { StoreTimestamps, type TimeBoundary } from './indexes/time-index.ts'
 import type { TablesSnapshot } from './metadata/table-store.ts'
-import { messagesIn, raiseStarts } from './checkpoint/consume-queue-start.ts'
 import type { TimerIndex } from './indexes/timer-index.ts'
-import type { TimeBoundary } from './indexes/time-index.ts'
+import { searchQueue } from './consumequeue/queue-search.ts'
+
+/** Size statistics of the consume queues and indexes. */
+export interface StoreStats {
+  readonly queues: number
+  readonly pageBytes: number
+  readonly keyIndexBytes: number
+  readonly checkpointBytes: number
+  readonly memoryBytes: number
+  readonly repairedPages: number
+}
 
 /** File name prefix of outgoing snapshots, followed by a number. */
 const RESET = 'reset-'
@@ -276,8 +284,16 @@ export class MessageStore {
     return this.#writer.checkpoint()
   }
 
-  stats(): Promise<StoreStats> {
-    return storeStatsOf(this.#writer, this.#reader)
+  async stats(): Promise<StoreStats> {
+    const { pages, keys, file, queues, memoryBytes } = this.#writer
+    return {
+      queues: queues.count,
+      pageBytes: await pages.bytesOnDisk(),
+      keyIndexBytes: await keys.bytesOnDisk(),
+      checkpointBytes: file.bytesOnDisk,
+      memoryBytes,
+      repairedPages: this.#reader.repairedPages,
+    }
   }
 
   /** Writes a final checkpoint, so that the next start needs no replay, and closes all files. */
@@ -369,4 +385,56 @@ function dispatcherOf(writer: CheckpointWriter, { timers, givenUp = [] }: Messag
   const dispatcher = new Dispatcher({ queues, keys, timers, givenUp, dirtied })
   dispatcher.logStart = writer.position.logStart
   return dispatcher
+}
+
+const YIELD_EVERY = 256
+
+interface RaiseStartsDeps {
+  readonly writer: Pick<CheckpointWriter, 'queues' | 'raiseMin'>
+  readonly reader: ConsumeQueueReader
+  /** Yields to the event loop. */
+  readonly turn: () => Promise<void>
+}
+
+/** Raises each queue's minimum to its first message at or after the CommitLog `offset`. */
+async function raiseStarts({ writer, reader, turn }: RaiseStartsDeps, offset: number): Promise<void> {
+  let visited = 0
+  for (const queue of writer.queues.all()) {
+    if (++visited % YIELD_EVERY === 0) await turn()
+    if (queue.isRemoved || queue.min === queue.next || queue.minUnitOffset >= offset) continue
+    const lowest = await lowestAtOrAfter(queue, offset, reader)
+    const place = await reader.unit(queue, lowest)
+    // If the queue is empty now, its next message will lie after the log start.
+    if (!queue.isRemoved) writer.raiseMin(queue, lowest, place?.offset ?? offset)
+  }
+}
+
+/** The queue entries of the messages stored in `range`, in log order. */
+async function messagesIn(
+  { writer, reader, turn }: { readonly writer: Pick<CheckpointWriter, 'queues'> } & Omit<RaiseStartsDeps, 'writer'>,
+  range: { readonly offset: number; readonly end: number },
+): Promise<LostMessage[]> {
+  const found: LostMessage[] = []
+  let visited = 0
+  for (const queue of writer.queues.all()) {
+    if (++visited % YIELD_EVERY === 0) await turn()
+    const { topic, queueId, min, next, minUnitOffset } = queue
+    if (queue.isRemoved || min === next || minUnitOffset >= range.end) continue
+    for (let queueOffset = await lowestAtOrAfter(queue, range.offset, reader); ; queueOffset++) {
+      const place = await reader.unit(queue, queueOffset)
+      if (place === undefined || place.offset >= range.end) break
+      found.push({ topic, queueId, queueOffset, ...place })
+    }
+  }
+  return found.sort((a, b) => a.offset - b.offset)
+}
+
+/** The lowest queueOffset whose record is at or after `offset`, or the current end of the queue. */
+function lowestAtOrAfter(queue: ConsumeQueue, offset: number, reader: ConsumeQueueReader): Promise<number> {
+  const { min, next } = queue
+  return searchQueue({ min, next }, async (queueOffset) => {
+    const place = await reader.unit(queue, queueOffset)
+    // A unit that cannot be rebuilt has no record left in the log.
+    return place === undefined || place.offset < offset
+  })
 }

@@ -73,7 +73,7 @@ test('up prints one JSON line when ready, restarts a killed node and shuts down 
   const second = raftmq(...args.with(5, String(await freePorts(1))))
   expect(await second.exit).toBe(1)
   expect(second.errors()).toBe(
-    `raftmq: ${join(dir, 'data')} is in use by process ${up.child.pid}: end that, or choose another folder\n`,
+    `raftmq: ${join(dir, 'data')} is in use by process ${up.child.pid}; stop it or choose another directory\n`,
   )
   up.child.kill('SIGTERM')
   expect(await up.exit).toBe(0)

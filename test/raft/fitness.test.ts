@@ -67,11 +67,11 @@ test('a leader that sends its state to who cannot apply an entry sends no entrie
   leader.answer('b', beat, { stuckAt: 3 })
   expect(state()).toBe('replicate')
   leader.answer('b', beat, { stuckAt: 2 })
-  expect(state()).toBe('reset')
+  expect(state()).toBe('snapshot')
   // A peer gave the entry meanwhile, or another one is the first now.
   leader.answer('b', beat, { stuckAt: 4 })
   leader.answer('b', beat)
-  expect(state()).toBe('reset')
+  expect(state()).toBe('snapshot')
   const { term, session } = beat
   const done = { reset: 1, position: 512, done: true, match: 2, filling: 0 }
   leader.hear<'resetReply'>('b', { type: 'resetReply', term, session, ...done })

@@ -294,7 +294,7 @@ describe('replication', () => {
   test('a leader never overwrites or deletes entries in its log (§5.3, figure 3 Leader Append-Only)', () => {
     const leader = new OneCore({ log: [1, 1] })
     leader.elect()
-    expect(() => leader.append('b', { term: 2, after: [1, 1], terms: [2] })).toThrow('one leader in term 2')
+    expect(() => leader.append('b', { term: 2, after: [1, 1], terms: [2] })).toThrow('two leaders in term 2')
     expect(leader.truncations).toEqual([])
   })
 })

@@ -283,7 +283,6 @@ export class ScriptedGroup {
         electionTimeoutMinMs: MIN_MS,
         electionTimeoutMaxMs: MAX_MS,
         maxAppendRuns: 1,
-        spareDelayMs: 0,
       }),
       peers: this.#membership,
       store: disk,

@@ -5,7 +5,7 @@ import { parseProperties } from '../../src/lib/properties.ts'
 import { machine } from '../support/machine.ts'
 
 test.each([
-  ['', 20],
+  ['', 0],
   ['raftSpareDelayMs=0', 0],
   ['raftSpareDelayMs=50', 50],
 ])('where a file says "%s", entries wait %i ms for a spare voter', (said, spareDelayMs) => {

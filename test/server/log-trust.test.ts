@@ -32,8 +32,8 @@ const DOUBT = 'saves {"term":3,"vote":"n1","trusted":false}'
 test.each([
   ['unwritten', true, [DOUBT]],
   ['unwritten', false, []],
-  ['rot', true, [DOUBT]],
-  ['rot', false, [DOUBT]],
+  ['corrupt', true, [DOUBT]],
+  ['corrupt', false, [DOUBT]],
 ] as const)(
   'an end of the log that is %s, in the same boot of the machine %s, puts it in doubt: %j',
   async (...row) => {

@@ -184,7 +184,7 @@ describe('entries that have rotted before its node applied them', () => {
     const pullFrom = (queueOffset: number): Promise<PullResult> =>
       Promise.resolve(store.pull({ topic: 'orders', queueId: 0, queueOffset, maxCount: 32, maxBytes: 2 ** 20 }))
     expect(await pullFrom(0)).toMatchObject({ count: 1, nextQueueOffset: 1 })
-    await expect(pullFrom(1)).rejects.toMatchObject({ code: 'STORE_ROT' })
+    await expect(pullFrom(1)).rejects.toMatchObject({ code: 'STORE_CORRUPT' })
     expect(await pullFrom(2)).toMatchObject({ count: 3, nextQueueOffset: ENTRIES - 1 })
     // What its next leader tells.
     const [offset = 0, end = 0] = early.value.rotten ?? []
@@ -206,7 +206,7 @@ describe('entries that have rotted before its node applied them', () => {
 
 describe('a folder is refused', () => {
   test('that no node has its data in', async () => {
-    await expect(copyOn(new Machine())).rejects.toMatchObject({ code: 'STORE_NO_FOLDER' })
+    await expect(copyOn(new Machine())).rejects.toMatchObject({ code: 'STORE_NOT_DATA_DIRECTORY' })
   })
 
   test('whose node never had the log of its group', async () => {

@@ -52,7 +52,7 @@ export class ModeSwitch {
     const mode = table.current
     if (mode === undefined) return this.#form()
     if (leadership.isReady) {
-      replica.demand(mode.flush === 'sync' ? 'durable' : flushWhenPeerDown ? 'writtenWhileWhole' : 'written')
+      replica.demand(mode.flush === 'sync' ? 'durable' : flushWhenPeerDown ? 'writtenWhileHealthy' : 'written')
     }
     this.#warn(mode)
   }

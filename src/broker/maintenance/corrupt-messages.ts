@@ -50,7 +50,7 @@ export class CorruptMessages {
   areLost(error: unknown): boolean {
     const code = errorCode(error)
     if (code === 'STORE_LOST') return true
-    if (code !== 'STORE_ROT' || !this.#deps.isAlone()) return false
+    if (code !== 'STORE_CORRUPT' || !this.#deps.isAlone()) return false
     const nowMs = this.#deps.clock.monotonicMs()
     const what = errorMessage(error)
     const before = this.#met.get(what)

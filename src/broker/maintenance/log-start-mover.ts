@@ -118,7 +118,7 @@ export class LogStartMover {
       .catch((error: unknown) => {
         const code = errorCode(error) ?? ''
         // Where a queue begins may have to be read from the log: what has rotted there comes from a peer.
-        if (code !== 'STORE_ROT' && !LACK_OF_ROOM.has(code)) return fatal(toError(error))
+        if (code !== 'STORE_CORRUPT' && !LACK_OF_ROOM.has(code)) return fatal(toError(error))
         // Once: it is tried again every second, for days perhaps.
         if (this.#obstacle !== code) logger.warn({ error: errorMessage(error) }, 'old segments cannot go yet')
         this.#obstacle = code

@@ -43,7 +43,7 @@ export function withGivenUp(log: DamagedLog, givenUp: Pick<UnrecoverableEntries,
       if (!(found instanceof Promise)) return found
       return found.catch((error: unknown) => {
         const empty =
-          errorCode(error) === 'STORE_ROT' ? givenUp.entriesFrom(first, last, log.termAt.bind(log)) : undefined
+          errorCode(error) === 'STORE_CORRUPT' ? givenUp.entriesFrom(first, last, log.termAt.bind(log)) : undefined
         if (empty === undefined) throw error
         return empty
       })
@@ -59,7 +59,7 @@ export function entryReader(log: EntryLog, clock: Clock): StateMachineDeps['read
     return found.then(
       (entries) => split(entries, first),
       async (error: unknown) => {
-        if (errorCode(error) !== 'STORE_ROT') throw error
+        if (errorCode(error) !== 'STORE_CORRUPT') throw error
         await sleep(clock, ROT_WAIT_MS)
         return read(first, last, maxBytes, loan)
       },

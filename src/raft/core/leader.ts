@@ -5,15 +5,13 @@
 import { canSpareOne, type FlushDemand, FlushRule } from '../replication/flush-rule.ts'
 import { ProgressTracker } from '../replication/progress-tracker.ts'
 import { drawClusterId } from './bootstrap.ts'
-import { ownAck, saidTo } from '../replication/leader-messages.ts'
+import { ownAck, Replication, saidTo, type Wanted } from '../replication/replication.ts'
 import { changeRefusal, type ChangeRefusal } from '../membership/member-rules.ts'
 import { enterJoint, isVoter, leaveJoint } from '../membership/memberships.ts'
-import { isAnswer, type Append, type Message, type ResetChunk, type ResetPiece } from '../protocol/message.ts'
+import { type Append, isAnswer, type Message, type ResetChunk, type ResetPiece } from '../protocol/message.ts'
 import type { NodeState } from '../state/node-state.ts'
 import type { Progress } from '../replication/progress.ts'
 import { ReadRounds } from './read-index.ts'
-import { Replication, type Wanted } from '../replication/replication.ts'
-import { Transfer } from './transfer.ts'
 import type { EntryId, Index, Membership, MembershipTarget, NodeId } from '../protocol/types.ts'
 
 export class Leader {
@@ -369,5 +367,28 @@ export class Leader {
     this.#flushing.look(log.lastIndex, changingAt, () => canSpareOne(membership, isUp))
     this.#node.askDurable(this.#flushing.isDurable)
     this.#advanceCommit()
+  }
+}
+
+/** A leadership transfer in progress. The target is sent TimeoutNow once its log has caught up (thesis §3.10). */
+class Transfer {
+  readonly to: NodeId
+  readonly #deadlineMs: number
+  #isAsked = false
+
+  constructor(to: NodeId, deadlineMs: number) {
+    this.to = to
+    this.#deadlineMs = deadlineMs
+  }
+
+  isOver(nowMs: number): boolean {
+    return nowMs >= this.#deadlineMs
+  }
+
+  /** Returns true once, when the target has caught up to `lastIndex`. */
+  asks(progress: Progress, lastIndex: Index): boolean {
+    if (this.#isAsked || progress.match !== lastIndex) return false
+    this.#isAsked = true
+    return true
   }
 }

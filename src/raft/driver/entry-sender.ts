@@ -23,8 +23,9 @@ import type { Wanted } from '../replication/replication.ts'
 import type { Message, ResetReply } from '../protocol/message.ts'
 import type { EntryBytes, LogStore } from '../protocol/ports.ts'
 import { SnapshotSender } from '../snapshot/snapshot-sender.ts'
-import { isSpare } from './spare-voters.ts'
-import type { Index, NodeId } from '../protocol/types.ts'
+import type { Index, Membership, NodeId } from '../protocol/types.ts'
+import { isVoter } from '../membership/memberships.ts'
+import { hasQuorum } from '../membership/quorum.ts'
 
 export interface EntrySenderDeps {
   readonly core: RaftCore
@@ -58,7 +59,7 @@ export class EntrySender {
   ship(leader: Leader): void {
     const isPausing = this.#pause !== undefined
     for (const [peer, progress] of leader.progress) {
-      if (progress.state === 'reset') this.#reset(leader, peer, progress.session)
+      if (progress.state === 'snapshot') this.#reset(leader, peer, progress.session)
       else if (!isPausing || !this.#canWait(leader, progress)) this.#pump(leader, peer)
     }
     if (leader.hasUntoldCommit) this.#beginPause()
@@ -78,7 +79,7 @@ export class EntrySender {
   tidy(): void {
     for (const [peer, sender] of this.#senders) {
       const progress = this.#deps.core.leading?.progress.get(peer)
-      if (progress?.state === 'reset' && progress.session === sender.session) continue
+      if (progress?.state === 'snapshot' && progress.session === sender.session) continue
       sender.close()
       this.#senders.delete(peer)
     }
@@ -207,4 +208,22 @@ export class EntrySender {
     this.#told.set(peer, reason)
     this.#deps.log.warn({ peer, reason }, text)
   }
+}
+
+/**
+ * Whether a quorum of other voters, including the leader, is ahead of `follower` ("thrifty" in Moraru et al., EPaxos,
+ * SOSP 2013). This affects only when entries are sent, never how quorums are counted. A spare voter that overtakes
+ * another follower takes its place, so the fastest voters never stay spare.
+ *
+ * Learners are never spare: the application may wait for them, as a SYNC_MASTER does for its slaves.
+ */
+function isSpare(one: Progress, all: ReadonlyMap<NodeId, Progress>, membership: Membership): boolean {
+  return isVoter(membership, one.id) && hasQuorum(membership, (id) => isAhead(all.get(id), one))
+}
+
+/** Whether `other` is replicating and has a higher match index, or reached the same one earlier. */
+function isAhead(other: Progress | undefined, one: Progress): boolean {
+  if (other === undefined || other.state !== 'replicate' || other.isLost) return false
+  const match = other.countedMatch
+  return match > one.match || (match === one.match && other.matchedMs < one.matchedMs)
 }

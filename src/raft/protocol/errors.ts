@@ -41,6 +41,6 @@ export const raftErrors = defineErrors({
     doc: 'Entries received from a peer are corrupt or do not match their message header.',
   },
   RAFT_LOG_FULL: { retriable: true, doc: 'The disk has no space for more entries or for a snapshot.' },
-  RAFT_RESET_ABORTED: { retriable: true, doc: 'A snapshot transfer was aborted. The existing log is unchanged.' },
+  RAFT_SNAPSHOT_ABORTED: { retriable: true, doc: 'A snapshot transfer was aborted. The existing log is unchanged.' },
   RAFT_OTHER_CLUSTER: { retriable: false, doc: 'The log and the hard state belong to different clusters.' },
 })

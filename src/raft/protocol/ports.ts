@@ -88,7 +88,7 @@ export interface LogStore<Draft> {
   /**
    * Follower: installs a snapshot atomically and resolves with the new log state once it is durable.
    *
-   * These rejections leave the old state unchanged: `RAFT_RESET_ABORTED` (thrown by `chunks`), `RAFT_BAD_ENTRIES`
+   * These rejections leave the old state unchanged: `RAFT_SNAPSHOT_ABORTED` (thrown by `chunks`), `RAFT_BAD_ENTRIES`
    * (invalid snapshot) and `RAFT_LOG_FULL` (disk full). Any other rejection stops the node.
    */
   applyReset(meta: ResetMeta, chunks: AsyncIterable<Uint8Array>): Promise<LogState>

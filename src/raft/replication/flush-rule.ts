@@ -11,7 +11,7 @@ import type { Index, Membership, NodeId } from '../protocol/types.ts'
  * - `writtenWhileHealthy`: `written` while the group can tolerate another failure, otherwise `durable` (SAUCR, OSDI
  *   2018).
  */
-export type FlushDemand = 'durable' | 'written' | 'writtenWhileWhole'
+export type FlushDemand = 'durable' | 'written' | 'writtenWhileHealthy'
 
 export class FlushRule {
   #demand: FlushDemand = 'durable'
@@ -36,7 +36,7 @@ export class FlushRule {
    * and reject new ones.
    */
   look(lastIndex: Index, changingAt: Index | undefined, canSpare: () => boolean): void {
-    const isDurable = this.#demand === 'durable' || (this.#demand === 'writtenWhileWhole' && !canSpare())
+    const isDurable = this.#demand === 'durable' || (this.#demand === 'writtenWhileHealthy' && !canSpare())
     if (changingAt !== undefined) this.#durableFrom = Math.min(this.#durableFrom, changingAt)
     else if (!isDurable) this.#durableFrom = Infinity
     else if (this.#durableFrom === Infinity) this.#durableFrom = lastIndex + 1

@@ -13,7 +13,7 @@ import { assert } from '../../lib/assert.ts'
 import { Inflights, type Window } from './inflights.ts'
 import type { Index, NodeId } from '../protocol/types.ts'
 
-export type ProgressState = 'probe' | 'replicate' | 'reset'
+export type ProgressState = 'probe' | 'replicate' | 'snapshot'
 
 export class Progress {
   readonly id: NodeId
@@ -120,7 +120,7 @@ export class Progress {
   }
 
   becomeReset(): void {
-    this.state = 'reset'
+    this.state = 'snapshot'
     this.probing = false
     this.#inflights.clear()
   }

@@ -2,12 +2,12 @@
 import { assert } from '../../lib/assert.ts'
 import type { FlushRule } from './flush-rule.ts'
 import type { ProgressTracker } from './progress-tracker.ts'
-import { appendTo, heartbeatTo, saidTo } from './leader-messages.ts'
 import type {
   Answer,
   Append,
   AppendReject,
   AppendReply,
+  Heartbeat,
   HeartbeatReply,
   ResetChunk,
   ResetPiece,
@@ -15,7 +15,7 @@ import type {
 } from '../protocol/message.ts'
 import type { NodeState } from '../state/node-state.ts'
 import type { Progress } from './progress.ts'
-import type { Index, NodeId, TermRun } from '../protocol/types.ts'
+import type { Index, NodeId, Term, TermRun } from '../protocol/types.ts'
 
 /** A range of entries that can be sent to a follower. */
 export interface Wanted {
@@ -102,7 +102,7 @@ export class Replication {
   /** Builds a snapshot chunk for `peer`, unless it no longer needs the snapshot. */
   resetChunk(peer: NodeId, piece: ResetPiece): ResetChunk | undefined {
     const progress = this.#followers.get(peer)
-    if (progress === undefined || progress.state !== 'reset' || progress.session !== piece.session) return undefined
+    if (progress === undefined || progress.state !== 'snapshot' || progress.session !== piece.session) return undefined
     return { ...saidTo(this.#node, progress), type: 'resetChunk', ...piece }
   }
 
@@ -148,12 +148,12 @@ export class Replication {
     if (progress.state === 'probe' && match >= progress.next - 1) progress.becomeReplicate()
     const isReached = match >= this.#node.log.start.index
     // A repair snapshot must complete, because the follower drops appends while it is receiving one.
-    if (progress.state === 'reset' && isReached && !progress.isHelped) progress.becomeProbe(match + 1)
+    if (progress.state === 'snapshot' && isReached && !progress.isHelped) progress.becomeProbe(match + 1)
   }
 
   #rejected(progress: Progress, message: AppendReject): void {
     const { log } = this.#node
-    if (progress.state === 'reset' || message.prevIndex <= progress.match) return
+    if (progress.state === 'snapshot' || message.prevIndex <= progress.match) return
     // Ignore rejections of earlier probes.
     if (progress.state === 'probe' && message.prevIndex !== progress.next - 1) return
     if (message.hintIndex < log.start.index) return progress.becomeReset()
@@ -200,4 +200,39 @@ export class Replication {
   #tellable(progress: Progress): Index {
     return Math.min(this.#node.commit, progress.match)
   }
+}
+
+export function saidTo({ id, term }: NodeState, { id: to }: Progress): { from: NodeId; to: NodeId; term: Term } {
+  return { from: id, to, term }
+}
+
+/** Builds an append that follows the last entry sent. Without entries it is a probe. */
+function appendTo(
+  node: NodeState,
+  progress: Progress,
+  carried: Pick<Append, 'runs' | 'memberships' | 'durable'>,
+): Append {
+  const { log, commit } = node
+  const prevIndex = progress.next - 1
+  const prevTerm = log.termAt(prevIndex)
+  assert(prevTerm !== undefined, 'the entry before % must be in the log', progress.next)
+  progress.toldCommit = Math.max(progress.toldCommit, Math.min(commit, carried.runs.at(-1)?.last ?? prevIndex))
+  const { session } = progress
+  return { type: 'append', ...saidTo(node, progress), session, prevIndex, prevTerm, ...carried, commit }
+}
+
+function heartbeatTo(
+  node: NodeState,
+  progress: Progress,
+  said: Pick<Heartbeat, 'round' | 'commit' | 'durable'>,
+): Heartbeat {
+  progress.toldCommit = Math.max(progress.toldCommit, said.commit)
+  const { session, next } = progress
+  const { round, commit, durable } = said
+  return { type: 'heartbeat', ...saidTo(node, progress), session, round, sent: next - 1, commit, durable }
+}
+
+/** The leader's acknowledgement of its own entries, processed like a follower's. */
+export function ownAck({ id, term }: NodeState, session: number, match: Index): AppendReply {
+  return { type: 'appendReply', from: id, to: id, term, session, match, end: match, durable: match, filling: 0 }
 }

@@ -82,7 +82,11 @@ export class SnapshotReceiver {
   }
 }
 
-const refusals: ReadonlySet<string | undefined> = new Set(['RAFT_RESET_ABORTED', 'RAFT_BAD_ENTRIES', 'RAFT_LOG_FULL'])
+const refusals: ReadonlySet<string | undefined> = new Set([
+  'RAFT_SNAPSHOT_ABORTED',
+  'RAFT_BAD_ENTRIES',
+  'RAFT_LOG_FULL',
+])
 
 /** Whether the error left the log unchanged, so that the leader can retry. Any other error stops the node. */
 export function isResetRefusal(error: unknown): boolean {
@@ -135,7 +139,7 @@ class Reception implements AsyncIterable<Uint8Array> {
   async *[Symbol.asyncIterator](): AsyncIterator<Uint8Array> {
     for (;;) {
       if (this.#aborted)
-        throw raftErrors.create('RAFT_RESET_ABORTED', 'the snapshot transfer was aborted or superseded')
+        throw raftErrors.create('RAFT_SNAPSHOT_ABORTED', 'the snapshot transfer was aborted or superseded')
       const chunk = this.#chunks[0]
       if (chunk !== undefined) {
         yield chunk

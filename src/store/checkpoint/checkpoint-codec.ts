@@ -20,7 +20,7 @@
  * and a delta holds only those that are in neither a page nor an earlier record.
  */
 import { present } from '../../lib/assert.ts'
-import { type ClockHistory, type ClockStep, UNKNOWN_CLOCK_HISTORY } from '../indexes/clock-steps.ts'
+import { type ClockHistory, type ClockStep, UNKNOWN_CLOCK_HISTORY } from '../common/clock-steps.ts'
 import type { ConsumeQueue, ConsumeQueueState, Tail } from '../consumequeue/consume-queue.ts'
 import { UNIT_BYTES } from '../pages/consume-queue-unit.ts'
 import { ByteReader, ByteWriter } from '../indexes/checkpoint-bytes.ts'

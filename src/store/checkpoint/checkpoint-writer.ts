@@ -17,11 +17,10 @@ import type { Clock } from '../../lib/clock.ts'
 import { errorCode, errorMessage, toError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
-import { CheckpointHooks } from './checkpoint-hooks.ts'
 import { Checkpoint } from './checkpoint.ts'
-import { encodeCheckpoint, type CheckpointImage, type CheckpointMeta } from './checkpoint-codec.ts'
-import { EMPTY_CLOCK_HISTORY, withEntry } from '../indexes/clock-steps.ts'
-import type { ConsumeQueue } from '../consumequeue/consume-queue.ts'
+import { type CheckpointImage, type CheckpointMeta, encodeCheckpoint } from './checkpoint-codec.ts'
+import { EMPTY_CLOCK_HISTORY, withEntry } from '../common/clock-steps.ts'
+import type { Chunk, ConsumeQueue } from '../consumequeue/consume-queue.ts'
 import { UNIT_BYTES } from '../pages/consume-queue-unit.ts'
 import { ConsumeQueues } from '../consumequeue/consume-queues.ts'
 import { DERIVED_DEFAULTS, type DerivedOptions } from './derived-options.ts'
@@ -31,12 +30,11 @@ import { decodeKeyParts } from '../indexes/key-index-state.ts'
 import { LACK_OF_ROOM } from '../fs/resource-retry.ts'
 import type { LogSource } from '../consumequeue/log-source.ts'
 import { PageFiles } from '../pages/page-files.ts'
-import { PAGE_BYTES } from '../pages/page-layout.ts'
+import { PAGE_BYTES, pageIndexOf, UNITS_PER_PAGE } from '../pages/page-layout.ts'
 import { PageStore } from '../pages/page-store.ts'
 import { queueStartsOf } from '../snapshot/queue-starts.ts'
 import type { QueueStart } from '../snapshot/snapshot-format.ts'
-import { cutPages, writePages } from '../consumequeue/page-writer.ts'
-import { UnitMemory } from '../consumequeue/unit-memory.ts'
+import { cutPages, pageOf, writePages } from '../consumequeue/page-writer.ts'
 
 export interface CheckpointWriterDeps {
   readonly fileSystem: FileSystem
@@ -86,7 +84,8 @@ export class CheckpointWriter {
   /** The position of the last durable checkpoint. */
   #saved: Position
   #savedAtMs: number
-  readonly #alongside: CheckpointHooks
+  /** Whether the last captured companion was written. Initially false: an earlier process may not have written it. */
+  #isCompanionSaved: boolean
   /** Rate-limited because a checkpoint on a full disk is retried every second. */
   readonly #warnings: RateLimitedLogger
   /** Queues that changed since the last checkpoint. */
@@ -116,7 +115,7 @@ export class CheckpointWriter {
     this.#savedAtMs = deps.clock.monotonicMs()
     this.#blocks = parts.blocks
     this.#units = new UnitMemory(parts.pages, parts.queues.all())
-    this.#alongside = new CheckpointHooks(deps.alongside)
+    this.#isCompanionSaved = deps.alongside === undefined
     this.#warnings = new RateLimitedLogger({ clock: deps.clock, log: deps.logger })
   }
 
@@ -281,7 +280,7 @@ export class CheckpointWriter {
 
   get #isBehind(): boolean {
     return (
-      this.#changed.size > 0 || this.#removed.length > 0 || this.#position !== this.#saved || !this.#alongside.isSaved
+      this.#changed.size > 0 || this.#removed.length > 0 || this.#position !== this.#saved || !this.#isCompanionSaved
     )
   }
 
@@ -300,7 +299,8 @@ export class CheckpointWriter {
     this.#removed = []
     this.#unwrittenBytes = 0
     const isWhole = this.file.needsWhole
-    const writeAlongside = this.#alongside.cut()
+    const writeAlongside = this.#deps.alongside?.()
+    this.#isCompanionSaved = writeAlongside === undefined
     const writeTimers = this.#deps.timers?.cut(position.index)
     const written = cutPages(changed, this.pages, isSpilling)
     const keyCut = this.keys.cut(isWhole)
@@ -336,7 +336,8 @@ export class CheckpointWriter {
     if (isTight) this.#units.dropAll(this.queues.all())
     try {
       await keyCut.saved()
-      await writeAlongside()
+      await writeAlongside?.()
+      this.#isCompanionSaved = true
     } catch (error) {
       this.#failed(error)
       throw error
@@ -360,4 +361,52 @@ export class CheckpointWriter {
 /** Whether the checkpoint's end offset lies within the log. */
 function fits(image: CheckpointImage, log: LogSource): boolean {
   return image.endOffset >= log.startOffset && image.endOffset <= log.endOffset
+}
+
+/** Accounts for the memory of in-memory units and evicts them once they are written. */
+class UnitMemory {
+  readonly #pages: Pick<PageStore, 'cache'>
+  #bytes = 0
+
+  constructor(pages: Pick<PageStore, 'cache'>, queues: Iterable<ConsumeQueue>) {
+    this.#pages = pages
+    for (const queue of queues) this.#bytes += bytesOf(queue)
+  }
+
+  get bytes(): number {
+    return this.#bytes
+  }
+
+  grew(bytes: number): void {
+    this.#bytes += bytes
+  }
+
+  /**
+   * Call before deleting a queue. Its chunks are left to the garbage collector, as a checkpoint may be writing them.
+   */
+  forget(queue: ConsumeQueue): void {
+    this.#bytes -= bytesOf(queue)
+  }
+
+  /** Evicts the written chunks of `queues` except the newest, and moves full pages to the page cache. */
+  dropFull(queues: Iterable<ConsumeQueue>): void {
+    for (const queue of queues) this.#bytes -= queue.dropWrittenChunks(false, (chunk) => this.#toCache(queue, chunk))
+  }
+
+  /** Evicts all written chunks of `queues`. */
+  dropAll(queues: Iterable<ConsumeQueue>): void {
+    for (const queue of queues) this.#bytes -= queue.dropWrittenChunks(true)
+  }
+
+  #toCache(queue: ConsumeQueue, chunk: Chunk): void {
+    const { cache } = this.#pages
+    const pageNumber = queue.pageNumber(pageIndexOf(chunk.first))
+    if (pageNumber === undefined || chunk.count !== UNITS_PER_PAGE) return
+    const all = { from: chunk.first, end: chunk.first + chunk.count }
+    cache.put(pageNumber, { bytes: pageOf(queue.number, chunk, all, () => cache.passing), through: all.end })
+  }
+}
+
+function bytesOf({ chunks }: ConsumeQueue): number {
+  return chunks.reduce((sum, { bytes }) => sum + bytes.length, 0)
 }

@@ -10,18 +10,18 @@ import type { Loan } from '../../lib/buffer-pool.ts'
 import type { Clock } from '../../lib/clock.ts'
 import {
   type EntryDraft,
-  FRAME_HEADER_BYTES,
-  FrameKind,
-  type FramePlace,
   entryLength,
+  FRAME_HEADER_BYTES,
   frameEndsSegment,
+  FrameKind,
   frameOffset,
+  type FramePlace,
   writeEntry,
   writePlainEntry,
 } from '../../message/entry-frame.ts'
 import type { LostMessage } from '../../message/lost-entry.ts'
 import type { BadRange, CorruptRanges } from '../segment/corrupt-ranges.ts'
-import { framesOf } from '../segment/frame-parser.ts'
+import { framesOf, membershipOf } from '../segment/frame-parser.ts'
 import type { FlushMode, GroupCommit } from './group-commit.ts'
 import type { EntryId, LogOutline, MembershipBytes, TermRun } from '../segment/log-outline.ts'
 import { type LogPosition, positionAfter } from '../common/log-position.ts'
@@ -30,7 +30,6 @@ import type { LogRepair } from './log-repair.ts'
 import type { LogReset, ResetTo } from './log-reset.ts'
 import type { LogMaintenance } from './log-maintenance.ts'
 import type { PositionLookup } from './position-lookup.ts'
-import { type RecoveryReport, membershipOf } from '../recovery/recovery.ts'
 import type { SegmentList } from '../segment/segment-list.ts'
 import type { TailCache } from '../segment/tail-cache.ts'
 
@@ -57,6 +56,16 @@ export interface SegmentInfo {
   readonly lastIndex: number
   /** Store time of its last entry. */
   readonly lastTimestampMs: number
+}
+
+export interface RecoveryReport {
+  readonly segmentCount: number
+  /** Bytes scanned because no index file covered them. */
+  readonly scannedBytes: number
+  /** Bytes beyond the sync mark that were rewritten and fsynced. */
+  readonly rewrittenBytes: number
+  /** Bytes of torn tail and padding that were truncated. */
+  readonly cutBytes: number
 }
 
 /** The components wired together by `open-log.ts`. */

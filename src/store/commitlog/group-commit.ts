@@ -15,13 +15,39 @@
 import { assert } from '../../lib/assert.ts'
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { type Deferred, deferred } from '../../lib/deferred.ts'
-import { joinAdjacent } from '../segment/arena.ts'
-import { CommitSteps, type FileChange, type Write } from './commit-steps.ts'
-import type { CommitTarget } from './commit-target.ts'
+import { joinAdjacent } from '../segment/tail-cache.ts'
 import { asFailure, storeErrors } from '../common/errors.ts'
 import { ResourceRetry } from '../fs/resource-retry.ts'
 import type { LogPosition } from '../common/log-position.ts'
-import { PendingTruncations } from './pending-truncations.ts'
+
+/** The files that the group commit writes to. Operations are idempotent, because they are retried on a full disk. */
+export interface CommitTarget {
+  /**
+   * Writes the buffers consecutively at `offset` in the active segment. Returns undefined if it completed
+   * synchronously.
+   */
+  write(buffers: readonly Buffer[], offset: number): Promise<void> | undefined
+  /** Like `write`, but these bytes are durable on resolution. Earlier writes need not be. */
+  writeDurable(buffers: readonly Buffer[], offset: number): Promise<void>
+  /** Makes all earlier writes durable. May run concurrently with `write`. */
+  sync(): Promise<void>
+  /** Fsyncs the active segment and durably creates the next one at `start`. */
+  roll(start: LogPosition): Promise<void>
+  /** Durably truncates the log to `to`, deleting later segments if necessary. */
+  truncate(to: LogPosition): Promise<void>
+}
+
+/** A queued write of consecutive frames. */
+interface Write {
+  readonly kind: 'write'
+  readonly offset: number
+  readonly buffers: Buffer[]
+  end: LogPosition
+}
+
+type FileChange =
+  | { readonly kind: 'roll'; readonly start: LogPosition }
+  | { readonly kind: 'truncate'; readonly to: LogPosition }
 
 export type FlushMode = 'sync' | 'async'
 
@@ -50,7 +76,7 @@ export interface GroupCommitDeps {
 export class GroupCommit {
   readonly #deps: GroupCommitDeps
   #mode: FlushMode
-  readonly #steps = new CommitSteps()
+  #steps: (Write | FileChange)[] = []
   #waiters: Deferred<void>[] = []
   #pendingBytes = 0
   #running = false
@@ -60,7 +86,8 @@ export class GroupCommit {
   #unflushedSinceMs: number | undefined
   #background: Promise<void> | undefined
   #timer: Timer | undefined
-  readonly #cuts = new PendingTruncations()
+  /** Queued truncations, oldest first. Written and flushed data beyond them is about to be removed. */
+  readonly #cuts: LogPosition[] = []
   #isChangingFiles = false
   #failed: Error | undefined
   readonly #closing = new AbortController()
@@ -82,12 +109,12 @@ export class GroupCommit {
    * the old frames.
    */
   get writtenOffset(): number {
-    return this.#cuts.lowest(this.#written).offset
+    return this.#capByTruncations(this.#written).offset
   }
 
   /** The durable position, capped by pending truncations. */
   get flushed(): LogPosition {
-    return this.#cuts.lowest(this.#flushed)
+    return this.#capByTruncations(this.#flushed)
   }
 
   /** Bytes waiting to be written. */
@@ -97,12 +124,14 @@ export class GroupCommit {
 
   /** Whether a truncation is pending. */
   get isTruncating(): boolean {
-    return !this.#cuts.isEmpty
+    return this.#cuts.length > 0
   }
 
   /** The highest durable index, capped by pending truncations. */
   get durableIndex(): number {
-    return this.#cuts.lowestIndex(this.#flushed.index)
+    let lowest = this.#flushed.index
+    for (const { index } of this.#cuts) lowest = Math.min(lowest, index)
+    return lowest
   }
 
   get isDiskFull(): boolean {
@@ -119,16 +148,22 @@ export class GroupCommit {
   /** Queues the next frame of the log. */
   write(frame: Buffer, end: LogPosition): void {
     this.#pendingBytes += frame.length
-    this.#steps.write(frame, end)
+    const last = this.#steps.at(-1)
+    if (last?.kind === 'write') {
+      last.buffers.push(frame)
+      last.end = end
+    } else {
+      this.#steps.push({ kind: 'write', offset: end.offset - frame.length, buffers: [frame], end })
+    }
   }
 
   roll(start: LogPosition): void {
-    this.#steps.change({ kind: 'roll', start })
+    this.#steps.push({ kind: 'roll', start })
   }
 
   truncate(to: LogPosition): void {
-    this.#cuts.add(to)
-    this.#steps.change({ kind: 'truncate', to })
+    this.#cuts.push(to)
+    this.#steps.push({ kind: 'truncate', to })
   }
 
   /** Resolves when all queued operations are stable under the current mode. Returns undefined if they already are. */
@@ -136,7 +171,7 @@ export class GroupCommit {
     if (this.#failed !== undefined) return Promise.reject(this.#failed)
     if (this.#closing.signal.aborted) return Promise.reject(storeErrors.create('STORE_CLOSED', 'the log is closed'))
     const isDone = this.#mode === 'sync' ? this.#written.offset === this.#flushed.offset : this.#unflushedShare() < 1
-    if (!this.#running && this.#steps.isEmpty && isDone) return undefined
+    if (!this.#running && this.#steps.length === 0 && isDone) return undefined
     const waiter = deferred<void>()
     this.#waiters.push(waiter)
     this.#start()
@@ -160,7 +195,7 @@ export class GroupCommit {
   /** Restarts the writer on an empty log at `start`. Nothing may be queued or in flight. */
   reset(start: LogPosition): void {
     assert(
-      !this.#running && this.#steps.isEmpty && this.#background === undefined,
+      !this.#running && this.#steps.length === 0 && this.#background === undefined,
       'the writer must be idle when the log is replaced',
     )
     this.#written = start
@@ -179,6 +214,13 @@ export class GroupCommit {
     this.#timer?.cancel()
   }
 
+  /** The lowest of `position` and the pending truncations, by offset. The order by index may differ. */
+  #capByTruncations(position: LogPosition): LogPosition {
+    let lowest = position
+    for (const to of this.#cuts) if (to.offset < lowest.offset) lowest = to
+    return lowest
+  }
+
   #start(): void {
     if (this.#running) return
     this.#running = true
@@ -187,8 +229,9 @@ export class GroupCommit {
 
   /** Drains the queue. Avoids needless awaits, so that synchronous writes are stable before this returns. */
   async #run(): Promise<void> {
-    while ((!this.#steps.isEmpty || this.#waiters.length > 0) && this.#failed === undefined) {
-      const steps = this.#steps.takeAll()
+    while ((this.#steps.length > 0 || this.#waiters.length > 0) && this.#failed === undefined) {
+      const steps = this.#steps
+      this.#steps = []
       const waiters = this.#waiters
       this.#waiters = []
       try {
@@ -242,7 +285,7 @@ export class GroupCommit {
     this.#isChangingFiles = false
     const end = step.kind === 'roll' ? step.start : step.to
     if (step.kind === 'truncate') {
-      this.#cuts.made()
+      this.#cuts.shift()
       this.#written = end
     }
     this.#allFlushed(end)
@@ -341,5 +384,28 @@ export class GroupCommit {
     this.#waiters = []
     for (const waiter of waiters) waiter.reject(error)
     if (isFirst && !closed) this.#deps.onFailed(error)
+  }
+}
+
+/** Observes each fsync: its start and its successful completion. */
+export interface SyncWatch {
+  began(): void
+  ended(): void
+}
+
+/** Wraps `target` to report its fsyncs to `watch`. */
+export function watchedTarget(target: CommitTarget, watch: SyncWatch): CommitTarget {
+  const watched = async (work: Promise<void>): Promise<void> => {
+    watch.began()
+    await work
+    watch.ended()
+  }
+  return {
+    write: (buffers, offset) => target.write(buffers, offset),
+    writeDurable: (buffers, offset) => watched(target.writeDurable(buffers, offset)),
+    sync: () => watched(target.sync()),
+    // A roll fsyncs both the full segment and the new one.
+    roll: (start) => watched(target.roll(start)),
+    truncate: (to) => target.truncate(to),
   }
 }

@@ -4,11 +4,13 @@ import { errorCode } from '../../lib/errors.ts'
 import type { DescriptorPool } from '../fs/descriptor-pool.ts'
 import { synced } from '../common/errors.ts'
 import type { FileSystem, OpenFile } from '../fs/file-system.ts'
-import type { CommitTarget } from './commit-target.ts'
+import type { CommitTarget } from './group-commit.ts'
 import { LACK_OF_ROOM } from '../fs/resource-retry.ts'
 import type { LogPosition } from '../common/log-position.ts'
 import type { Padding } from '../segment/padding.ts'
-import { segmentName } from '../segment/segment.ts'
+import { listSegments, removeSegment, segmentName } from '../segment/segment.ts'
+import type { LogStart, LogStartFile } from './log-start.ts'
+import type { MarkContent } from './sync-mark.ts'
 
 export interface LogFilesDeps {
   readonly fileSystem: FileSystem
@@ -172,4 +174,32 @@ export async function beginSegment(
 /** A failed fsync is fatal: the kernel may have dropped the dirty pages (see docs/internals/store.md). */
 export function syncFile(file: OpenFile): Promise<void> {
   return synced('the CommitLog', () => file.fdatasync())
+}
+
+export interface LogSetupDeps {
+  readonly fileSystem: FileSystem
+  /** The segment directory. */
+  readonly folder: string
+  readonly descriptors: DescriptorPool
+  readonly startFile: LogStartFile
+  readonly setMark: (content: MarkContent) => Promise<void>
+}
+
+/** Replaces any existing log with an empty one at `start`. Idempotent across crashes. */
+export async function beginLog(deps: LogSetupDeps, start: LogStart): Promise<OpenFile> {
+  const { fileSystem, folder, descriptors, startFile, setMark } = deps
+  await startFile.save({ ...start, resetting: true })
+  for (const offset of await listSegments({ fileSystem, folder, startOffset: 0 })) {
+    await removeSegment(fileSystem, folder, offset)
+    descriptors.forget(offset)
+  }
+  await fileSystem.fsyncFolder(folder)
+  await setMark({
+    position: start.position,
+    runs: [],
+    memberships: start.membership === undefined ? [] : [start.membership],
+  })
+  const file = await beginSegment(deps, start.position.offset)
+  await startFile.save({ ...start, resetting: false })
+  return file
 }

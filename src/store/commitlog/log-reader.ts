@@ -7,7 +7,7 @@ import { assert, present } from '../../lib/assert.ts'
 import { Loan } from '../../lib/buffer-pool.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { frameIndex } from '../../message/entry-frame.ts'
-import { joinAdjacent } from '../segment/arena.ts'
+import { joinAdjacent, type TailCache } from '../segment/tail-cache.ts'
 import type { BadRange, CorruptRanges } from '../segment/corrupt-ranges.ts'
 import type { ChunkLoader } from '../segment/chunk-loader.ts'
 import type { EntryPoint, SparseIndex } from '../segment/sparse-index.ts'
@@ -15,8 +15,7 @@ import { storeErrors } from '../common/errors.ts'
 import type { LogOutline } from '../segment/log-outline.ts'
 import type { Segment } from '../segment/segment.ts'
 import type { SegmentList } from '../segment/segment-list.ts'
-import type { TailCache } from '../segment/tail-cache.ts'
-import { type VerifiedChunk, type VerifiedChunks, frameHolding, lent } from '../segment/verified-chunks.ts'
+import { frameHolding, lent, type VerifiedChunk, type VerifiedChunks } from '../segment/verified-chunks.ts'
 
 /** Consecutive entries: whole frames, spread over one or more buffers. */
 export interface EntryBytes {
@@ -222,7 +221,7 @@ export class LogReader {
 
 function rotError(range: BadRange): Error {
   return storeErrors.create(
-    'STORE_ROT',
+    'STORE_CORRUPT',
     `entries ${range.first} to ${range.last} (bytes ${range.offset} to ${range.end} of the CommitLog) are corrupt on disk`,
   )
 }

@@ -111,12 +111,12 @@ export class LogRepair {
       const written = await readExactly(file, range.offset - segment.start.offset, end.offset - range.offset)
       if (written === undefined || !written.equals(Buffer.concat(frames))) {
         throw storeErrors.create(
-          'STORE_ROT',
+          'STORE_CORRUPT',
           `bytes ${range.offset} to ${end.offset} differ from the repair when read back`,
         )
       }
     } catch (error) {
-      throw storeErrors.create('STORE_ROT', `failed to write the repair: ${errorMessage(error)}`, error)
+      throw storeErrors.create('STORE_CORRUPT', `failed to write the repair: ${errorMessage(error)}`, error)
     } finally {
       await file.close()
     }
@@ -169,7 +169,7 @@ export class LogRepair {
     try {
       return await read()
     } catch (error) {
-      if (errorCode(error) !== 'STORE_ROT') throw error
+      if (errorCode(error) !== 'STORE_CORRUPT') throw error
       return undefined
     }
   }

@@ -4,7 +4,7 @@
  *
  * The options follow RocketMQ (MessageStoreConfig; DefaultMessageStore.CleanCommitLogService).
  */
-import { CLOCK_SKEW_MS, type ClockStep } from '../indexes/clock-steps.ts'
+import { CLOCK_SKEW_MS, type ClockStep } from '../common/clock-steps.ts'
 
 export interface RetentionOptions {
   /** `fileReservedTime`. */

@@ -6,15 +6,15 @@ export const storeErrors = defineErrors({
     doc: 'Another process is using the data directory. Stop it, or give this node its own directory.',
     retriable: false,
   },
-  STORE_FOREIGN_FOLDER: {
+  STORE_WRONG_OWNER: {
     doc: 'The data directory belongs to another node, group or cluster. Use another directory, or configure the name recorded in it. Without brokerName, the group name defaults to the host name.',
     retriable: false,
   },
-  STORE_NO_FOLDER: {
+  STORE_NOT_DATA_DIRECTORY: {
     doc: "The path is not a node's data directory. Use the storePathRootDir of the node's configuration file.",
     retriable: false,
   },
-  STORE_NAMELESS_LOG: {
+  STORE_IDENTITY_MISSING: {
     doc: 'The directory contains a CommitLog but no `identity` file: it is a RocketMQ store, or the file was lost. Nothing was modified. Use another directory (storePathRootDir, storePathCommitLog) or restore `identity`.',
     retriable: false,
   },
@@ -46,7 +46,7 @@ export const storeErrors = defineErrors({
     doc: 'Stored data is too corrupt for the node to run safely. If the node has peers, move the directory away and it will resync from them. On a single broker, keep it: there is no other copy.',
     retriable: false,
   },
-  STORE_ROT: {
+  STORE_CORRUPT: {
     doc: 'Log entries are corrupt on disk. They are not served until they are repaired from a peer.',
     retriable: true,
   },
@@ -62,7 +62,7 @@ export const storeErrors = defineErrors({
     doc: 'A write failed for a reason other than a full disk. The node stops.',
     retriable: false,
   },
-  STORE_RESET_DAMAGED: {
+  STORE_SNAPSHOT_CORRUPT: {
     doc: 'A snapshot is corrupt or incomplete and was not installed.',
     retriable: true,
   },
@@ -79,7 +79,7 @@ export const storeErrors = defineErrors({
 /** Whether the error reports corrupt data, repairable or not. */
 export function isRot(thrown: unknown): boolean {
   const code = errorCode(thrown)
-  return code === 'STORE_ROT' || code === 'STORE_LOST'
+  return code === 'STORE_CORRUPT' || code === 'STORE_LOST'
 }
 
 /** Wraps a system error as `STORE_WRITE_FAILED`. Other errors are returned unchanged. */

@@ -254,7 +254,7 @@ async function refuseLogOfOthers({ fileSystem, path, segmentFolder = `${path}/co
     const file = await fileSystem.stat(`${segmentFolder}/${name}`)
     if (segmentOffset(name) === undefined || file === undefined || file.size === 0) continue
     throw storeErrors.create(
-      'STORE_NAMELESS_LOG',
+      'STORE_IDENTITY_MISSING',
       `${segmentFolder} contains a CommitLog, but ${path} has no identity file: it is a RocketMQ store, or the ` +
         'file was lost; nothing was modified',
     )
@@ -266,7 +266,7 @@ function field(fields: unknown, name: string): unknown {
 }
 
 function foreign(path: string, what: string, theirs: string, ours: string): Error {
-  return storeErrors.create('STORE_FOREIGN_FOLDER', `${path} belongs to ${what} ${theirs}, not to ${ours}`)
+  return storeErrors.create('STORE_WRONG_OWNER', `${path} belongs to ${what} ${theirs}, not to ${ours}`)
 }
 
 function decodeMarker(bytes: Buffer): LogPosition | undefined {

@@ -6,7 +6,7 @@ import { systemClock } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
 import { PRIVATE_DIRECTORY, PRIVATE_FILE } from '../../lib/private-files.ts'
 import type { FileSystem, OpenFile, OpenMode } from './file-system.ts'
-import { lockFolder } from '../directory/directory-lock.ts'
+import { lockFolder } from './directory-lock.ts'
 import { SmallWrites } from './small-writes.ts'
 
 const FLAGS: Readonly<Record<OpenMode, number>> = {

@@ -1,6 +1,6 @@
 /** Retries operations while disk space or file descriptors are exhausted. Other errors propagate. */
 import { type Clock, sleep } from '../../lib/clock.ts'
-import { errorCode } from '../../lib/errors.ts'
+import { errorCode, errorMessage } from '../../lib/errors.ts'
 
 /** Transient resource exhaustion errors. */
 export const LACK_OF_ROOM: ReadonlySet<string> = new Set(['ENOSPC', 'EDQUOT', 'EMFILE', 'ENFILE'])
@@ -70,4 +70,17 @@ export class ResourceRetry {
     this.#isLacking = isLacking
     this.#deps.onDiskFull(isLacking)
   }
+}
+
+/** Adds the matching errno code to a LevelDB error about disk space or descriptors. Other errors are unchanged. */
+export function withLackCode(error: unknown): unknown {
+  const code = lackOf(error)
+  return code === undefined ? error : Object.assign(new Error(errorMessage(error), { cause: error }), { code })
+}
+
+export function lackOf(cause: unknown): 'ENOSPC' | 'EMFILE' | undefined {
+  const text = errorMessage(cause)
+  if (/no space left|quota exceeded/i.test(text)) return 'ENOSPC'
+  if (/too many open files/i.test(text)) return 'EMFILE'
+  return cause instanceof Error && cause.cause !== undefined ? lackOf(cause.cause) : undefined
 }

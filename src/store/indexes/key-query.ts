@@ -2,7 +2,7 @@
 import { findProperty, KEY_SEPARATOR, PropertyName } from '../../message/properties.ts'
 import { decodeRecord, recordProperties, recordStoreTimestampMs, recordTopic } from '../../message/record.ts'
 import { javaHashCode } from '../../message/tags-code.ts'
-import type { Timeline } from './clock-steps.ts'
+import type { Timeline } from '../common/clock-steps.ts'
 import { TAG_PREFIX } from '../consumequeue/dispatcher.ts'
 import { isRot } from '../common/errors.ts'
 import type { BlockMeta } from './key-index-block.ts'

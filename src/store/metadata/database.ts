@@ -6,6 +6,7 @@
  */
 import { errorMessage } from '../../lib/errors.ts'
 import { storeErrors } from '../common/errors.ts'
+import { lackOf } from '../fs/resource-retry.ts'
 
 export type DatabaseChange =
   | { readonly type: 'put'; readonly key: string; readonly value: Buffer }
@@ -40,17 +41,4 @@ export function databaseFailure(what: string, cause: unknown): Error {
   const code = lackOf(cause)
   if (code === undefined) return storeErrors.create('STORE_WRITE_FAILED', message, cause)
   return Object.assign(new Error(message, { cause }), { code })
-}
-
-/** Adds the matching errno code to a LevelDB error about disk space or descriptors. Other errors are unchanged. */
-export function withLackCode(error: unknown): unknown {
-  const code = lackOf(error)
-  return code === undefined ? error : Object.assign(new Error(errorMessage(error), { cause: error }), { code })
-}
-
-function lackOf(cause: unknown): 'ENOSPC' | 'EMFILE' | undefined {
-  const text = errorMessage(cause)
-  if (/no space left|quota exceeded/i.test(text)) return 'ENOSPC'
-  if (/too many open files/i.test(text)) return 'EMFILE'
-  return cause instanceof Error && cause.cause !== undefined ? lackOf(cause.cause) : undefined
 }

@@ -1,3 +1,4 @@
+import { LRUCache } from 'lru-cache'
 import { PAGE_BYTES } from './page-layout.ts'
 
 /** A cached page. Its units below `through` are valid. */
@@ -19,13 +20,12 @@ const PAGES_PER_BLOCK = 32
 export class PageCache {
   /** Scratch space for building a page that is passed to `put` immediately. */
   readonly passing = Buffer.allocUnsafeSlow(PAGE_BYTES)
-  readonly #maxPages: number
-  readonly #pages = new Map<number, CachedPage>()
+  readonly #pages: LRUCache<number, CachedPage>
   /** Unused page buffers. */
   readonly #free: Buffer[] = []
 
   constructor(maxPages: number) {
-    this.#maxPages = maxPages
+    this.#pages = new LRUCache({ max: Math.max(1, maxPages), dispose: ({ bytes }) => this.#free.push(bytes) })
   }
 
   get size(): number {
@@ -38,28 +38,21 @@ export class PageCache {
   }
 
   get(pageNumber: number): CachedPage | undefined {
-    const page = this.#pages.get(pageNumber)
-    if (page === undefined) return undefined
-    this.#pages.delete(pageNumber)
-    this.#pages.set(pageNumber, page)
-    return page
+    return this.#pages.get(pageNumber)
   }
 
   /** Stores a copy of the full page. */
   put(pageNumber: number, { bytes, through }: CachedPage): void {
-    this.drop(pageNumber)
-    if (this.#pages.size >= this.#maxPages) this.#dropOldest()
-    const place = this.#free.pop() ?? this.#newPlace()
-    place.set(bytes)
-    this.#pages.set(pageNumber, { bytes: place, through })
+    // Evict before allocating, so that a full cache reuses a buffer instead of adding a slab.
+    if (!this.#pages.delete(pageNumber) && this.#pages.size === this.#pages.max) this.#pages.pop()
+    const buffer = this.#free.pop() ?? this.#allocate()
+    buffer.set(bytes)
+    this.#pages.set(pageNumber, { bytes: buffer, through })
   }
 
   /** Evicts a page that was released or reassigned. */
   drop(pageNumber: number): void {
-    const page = this.#pages.get(pageNumber)
-    if (page === undefined) return
     this.#pages.delete(pageNumber)
-    this.#free.push(page.bytes)
   }
 
   clear(): void {
@@ -67,14 +60,9 @@ export class PageCache {
     this.#free.length = 0
   }
 
-  #dropOldest(): void {
-    const oldest = this.#pages.keys().next()
-    if (oldest.done !== true) this.drop(oldest.value)
-  }
-
-  #newPlace(): Buffer {
-    const block = Buffer.allocUnsafeSlow(PAGES_PER_BLOCK * PAGE_BYTES)
-    for (let at = PAGE_BYTES; at < block.length; at += PAGE_BYTES) this.#free.push(block.subarray(at, at + PAGE_BYTES))
-    return block.subarray(0, PAGE_BYTES)
+  #allocate(): Buffer {
+    const slab = Buffer.allocUnsafeSlow(PAGES_PER_BLOCK * PAGE_BYTES)
+    for (let at = PAGE_BYTES; at < slab.length; at += PAGE_BYTES) this.#free.push(slab.subarray(at, at + PAGE_BYTES))
+    return slab.subarray(0, PAGE_BYTES)
   }
 }

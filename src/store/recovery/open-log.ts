@@ -8,29 +8,26 @@ import { CommitLog } from '../commitlog/commit-log.ts'
 import { DescriptorPool } from '../fs/descriptor-pool.ts'
 import { storeErrors } from '../common/errors.ts'
 import type { DataFolder } from '../directory/data-directory.ts'
-import { GroupCommit, type GroupCommitOptions } from '../commitlog/group-commit.ts'
-import { LogFiles } from '../commitlog/log-files.ts'
-import { type TailFrames, framesBehind } from '../segment/tail-frames.ts'
+import { GroupCommit, type GroupCommitOptions, type SyncWatch, watchedTarget } from '../commitlog/group-commit.ts'
+import { beginLog, LogFiles, type LogSetupDeps } from '../commitlog/log-files.ts'
+import { framesBehind, type TailFrames } from '../segment/tail-frames.ts'
 import { LOG_ORIGIN, type LogPosition } from '../common/log-position.ts'
 import { LogReader } from '../commitlog/log-reader.ts'
 import { LogRepair } from '../commitlog/log-repair.ts'
 import { LogReset } from '../commitlog/log-reset.ts'
-import { type LogSetupDeps, beginLog } from '../commitlog/log-setup.ts'
 import { LogStartFile } from '../commitlog/log-start.ts'
 import { LogMaintenance } from '../commitlog/log-maintenance.ts'
 import { Padding } from '../segment/padding.ts'
 import { PositionLookup } from '../commitlog/position-lookup.ts'
 import { type RecoveredLog, recoverLog } from './recovery.ts'
-import { listSegments } from '../segment/segment-files.ts'
-import { FOLDER_CASES, decide } from './recovery-table.ts'
+import { listSegments, segmentName } from '../segment/segment.ts'
+import { decide, FOLDER_CASES } from './recovery-table.ts'
 import { Scrub, type ScrubOptions } from '../commitlog/scrub.ts'
 import { SegmentIndexes } from '../segment/segment-indexes.ts'
-import { segmentName } from '../segment/segment.ts'
-import { type MarkContent, SyncMark, SyncMarkFile, markContent } from '../commitlog/sync-mark.ts'
+import { type MarkContent, markContent, SyncMark, SyncMarkFile } from '../commitlog/sync-mark.ts'
 import { TailCache } from '../segment/tail-cache.ts'
 import type { TailDamage } from './tail-damage.ts'
 import { VerifiedChunks } from '../segment/verified-chunks.ts'
-import { type SyncWatch, watchedTarget } from '../commitlog/instrumented-target.ts'
 
 export interface CommitLogOptions extends GroupCommitOptions, ScrubOptions {
   /** A segment ends with the frame that reaches this size. */
@@ -263,19 +260,19 @@ async function prepare({ folder, hooks }: OpenLogDeps, setup: LogFolder): Promis
       ? []
       : await listSegments({ fileSystem, folder: setup.folder, startOffset })
   const action = decide(FOLDER_CASES, {
-    folder: folder.isNew ? 'new' : 'begun',
-    start: start === undefined ? 'none' : start.resetting === true ? 'resetting' : 'sound',
-    mark: mark === undefined ? 'none' : 'sound',
+    directory: folder.isNew ? 'new' : 'initialized',
+    start: start === undefined ? 'none' : start.resetting === true ? 'resetting' : 'valid',
+    mark: mark === undefined ? 'none' : 'valid',
     // Gaps between segments are detected later, from their lengths.
-    segments: offsets.length === 0 ? 'none' : offsets[0] === startOffset ? 'whole' : 'gap',
+    segments: offsets.length === 0 ? 'none' : offsets[0] === startOffset ? 'complete' : 'gap',
   })
   switch (action) {
-    case 'begin': {
+    case 'create': {
       const file = await beginLog(setup, { position: LOG_ORIGIN, membership: undefined, resetting: false })
       await file.close()
       return [LOG_ORIGIN.offset]
     }
-    case 'finishReset': {
+    case 'finishSnapshot': {
       await hooks.installReset()
       const position = start?.position ?? LOG_ORIGIN
       const file = await beginLog(setup, { position, membership: start?.membership, resetting: false })
@@ -284,9 +281,9 @@ async function prepare({ folder, hooks }: OpenLogDeps, setup: LogFolder): Promis
     }
     case 'open':
       return offsets
-    case 'refuseFileMissing':
+    case 'rejectFileMissing':
       throw storeErrors.create('STORE_FILE_MISSING', `${folder.path}: log-start or sync-mark is missing`)
-    case 'refuseSegmentMissing':
+    case 'rejectSegmentMissing':
       throw storeErrors.create(
         'STORE_SEGMENT_MISSING',
         `${setup.folder}: a segment is missing; found ${offsets.map(segmentName).join(', ')}`,

@@ -23,27 +23,27 @@ export function decide<Action extends string>(table: readonly Case<Action>[], fa
 /** Facts about the data directory. */
 export const FOLDER_FACTS = {
   /** `new` until the identity file is written. */
-  folder: ['new', 'begun'],
-  start: ['none', 'sound', 'resetting'],
-  mark: ['none', 'sound'],
+  directory: ['new', 'initialized'],
+  start: ['none', 'valid', 'resetting'],
+  mark: ['none', 'valid'],
   /** `complete`: contiguous from the log start to the segment that holds the sync mark. */
-  segments: ['none', 'whole', 'gap'],
+  segments: ['none', 'complete', 'gap'],
 } as const
 
-export type FolderAction = 'begin' | 'open' | 'finishReset' | 'refuseFileMissing' | 'refuseSegmentMissing'
+export type FolderAction = 'create' | 'open' | 'finishSnapshot' | 'rejectFileMissing' | 'rejectSegmentMissing'
 
 export const FOLDER_CASES: readonly Case<FolderAction>[] = [
   // Nothing was acknowledged from a directory without an identity, so an interrupted initialization starts over.
-  { when: { folder: ['new'] }, do: 'begin' },
-  { when: { folder: ['begun'], start: ['none'] }, do: 'refuseFileMissing' },
+  { when: { directory: ['new'] }, do: 'create' },
+  { when: { directory: ['initialized'], start: ['none'] }, do: 'rejectFileMissing' },
   // Once a snapshot installation is recorded, the old log is invalid whatever state its files are in.
-  { when: { folder: ['begun'], start: ['resetting'] }, do: 'finishReset' },
-  { when: { folder: ['begun'], start: ['sound'], mark: ['none'] }, do: 'refuseFileMissing' },
+  { when: { directory: ['initialized'], start: ['resetting'] }, do: 'finishSnapshot' },
+  { when: { directory: ['initialized'], start: ['valid'], mark: ['none'] }, do: 'rejectFileMissing' },
   {
-    when: { folder: ['begun'], start: ['sound'], mark: ['sound'], segments: ['none', 'gap'] },
-    do: 'refuseSegmentMissing',
+    when: { directory: ['initialized'], start: ['valid'], mark: ['valid'], segments: ['none', 'gap'] },
+    do: 'rejectSegmentMissing',
   },
-  { when: { folder: ['begun'], start: ['sound'], mark: ['sound'], segments: ['whole'] }, do: 'open' },
+  { when: { directory: ['initialized'], start: ['valid'], mark: ['valid'], segments: ['complete'] }, do: 'open' },
 ]
 
 /** Facts about one segment. */
@@ -59,11 +59,11 @@ export const SEGMENT_FACTS = {
   index: ['none', 'part', 'all'],
 } as const
 
-export type SegmentAction = 'trustIndex' | 'scanBehindIndex' | 'scan' | 'refuseLength'
+export type SegmentAction = 'trustIndex' | 'scanBehindIndex' | 'scan' | 'rejectLength'
 
 export const SEGMENT_CASES: readonly Case<SegmentAction>[] = [
-  { when: { length: ['shorter'] }, do: 'refuseLength' },
-  { when: { place: ['inner'], length: ['longer'] }, do: 'refuseLength' },
+  { when: { length: ['shorter'] }, do: 'rejectLength' },
+  { when: { place: ['inner'], length: ['longer'] }, do: 'rejectLength' },
   { when: { place: ['inner'], length: ['right'], index: ['all'] }, do: 'trustIndex' },
   { when: { place: ['inner'], length: ['right'], index: ['part'] }, do: 'scanBehindIndex' },
   { when: { place: ['inner'], length: ['right'], index: ['none'] }, do: 'scan' },
@@ -77,15 +77,15 @@ export const SEGMENT_CASES: readonly Case<SegmentAction>[] = [
 export const FRAME_FACTS = {
   /** `durable`: below the sync mark or in an inner segment. */
   zone: ['durable', 'open'],
-  frame: ['sound', 'bad'],
+  frame: ['valid', 'invalid'],
 } as const
 
-export type FrameAction = 'keep' | 'rot' | 'end'
+export type FrameAction = 'keep' | 'corrupt' | 'end'
 
 export const FRAME_CASES: readonly Case<FrameAction>[] = [
-  { when: { frame: ['sound'] }, do: 'keep' },
+  { when: { frame: ['valid'] }, do: 'keep' },
   // It was acknowledged, so truncating it could elect a leader without it. A peer repairs it.
-  { when: { zone: ['durable'], frame: ['bad'] }, do: 'rot' },
+  { when: { zone: ['durable'], frame: ['invalid'] }, do: 'corrupt' },
   // A torn tail that was never reported as stable.
-  { when: { zone: ['open'], frame: ['bad'] }, do: 'end' },
+  { when: { zone: ['open'], frame: ['invalid'] }, do: 'end' },
 ]

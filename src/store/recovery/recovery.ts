@@ -5,11 +5,8 @@
 import { assert, present } from '../../lib/assert.ts'
 import {
   FRAME_HEADER_BYTES,
-  FrameKind,
-  frameCommand,
   frameEndsSegment,
   frameIndex,
-  frameKind,
   frameOffset,
   framePreviousCrc,
   frameTerm,
@@ -19,19 +16,21 @@ import { type BadRange, CorruptRanges } from '../segment/corrupt-ranges.ts'
 import type { DescriptorPool } from '../fs/descriptor-pool.ts'
 import { storeErrors } from '../common/errors.ts'
 import { type FileSystem, type OpenFile, type ReadableFile, readExactly } from '../fs/file-system.ts'
-import { SCAN_CHUNK_BYTES, findFrame, scanFrames } from '../segment/frame-scan.ts'
+import { findFrame, SCAN_CHUNK_BYTES, scanFrames } from '../segment/frame-scan.ts'
 import { givenBy } from '../fs/tolerant-read.ts'
 import { beginSegment, endSegment, syncFile } from '../commitlog/log-files.ts'
 import { LogOutline, type TermRun } from '../segment/log-outline.ts'
 import type { LogPosition } from '../common/log-position.ts'
 import type { LogStart } from '../commitlog/log-start.ts'
-import { FRAME_CASES, SEGMENT_CASES, decide } from './recovery-table.ts'
+import { decide, FRAME_CASES, SEGMENT_CASES } from './recovery-table.ts'
 import type { SegmentIndex } from '../segment/segment-index.ts'
 import type { SegmentIndexes } from '../segment/segment-indexes.ts'
 import { SegmentList } from '../segment/segment-list.ts'
 import { Segment, segmentName } from '../segment/segment.ts'
 import type { MarkContent } from '../commitlog/sync-mark.ts'
 import { tailDamage, type TailDamage } from './tail-damage.ts'
+import { membershipOf } from '../segment/frame-parser.ts'
+import type { RecoveryReport } from '../commitlog/commit-log.ts'
 
 export interface RecoveryDeps {
   readonly fileSystem: FileSystem
@@ -56,16 +55,6 @@ export interface RecoveredLog {
   /** The offset up to which index files cover the log. */
   readonly indexedOffset: number
   readonly report: RecoveryReport
-}
-
-export interface RecoveryReport {
-  readonly segmentCount: number
-  /** Bytes scanned because no index file covered them. */
-  readonly scannedBytes: number
-  /** Bytes beyond the sync mark that were rewritten and fsynced. */
-  readonly rewrittenBytes: number
-  /** Bytes of torn tail and padding that were truncated. */
-  readonly cutBytes: number
 }
 
 /** Recovers the segments at `offsets`, the first of which is the log start. */
@@ -146,7 +135,7 @@ class Recovery {
       length: size < next - offset ? 'shorter' : size > next - offset ? 'longer' : 'right',
       index: index === undefined || index.end.offset > next ? 'none' : index.end.offset === next ? 'all' : 'part',
     })
-    if (action === 'refuseLength') throw lengthError(path, size, next - offset, index)
+    if (action === 'rejectLength') throw lengthError(path, size, next - offset, index)
     if (index !== undefined && action !== 'scan') this.#trust(segment, index)
     if (action !== 'trustIndex') {
       this.#indexedOffset ??= offset
@@ -175,7 +164,7 @@ class Recovery {
             ? 'all'
             : 'part',
     })
-    if (action === 'refuseLength') throw lengthError(path, size, durableEnd - offset, index)
+    if (action === 'rejectLength') throw lengthError(path, size, durableEnd - offset, index)
     if (index !== undefined && action !== 'scan') this.#trust(segment, index)
     const given = givenBy(file)
     if (action !== 'trustIndex') await this.#scan(segment, given, offset + size, durableEnd)
@@ -230,7 +219,7 @@ class Recovery {
       })
       if (end.fault === undefined) break
       const at = segment.end.offset
-      const action = decide(FRAME_CASES, { zone: at < durableEnd ? 'durable' : 'open', frame: 'bad' })
+      const action = decide(FRAME_CASES, { zone: at < durableEnd ? 'durable' : 'open', frame: 'invalid' })
       if (action === 'end') break
       await this.#skipRot(segment, file, durableEnd)
     }
@@ -296,13 +285,6 @@ class Recovery {
     await syncFile(file)
     this.#rewrittenBytes = to - from
   }
-}
-
-export function membershipOf(frame: Buffer): Buffer | undefined {
-  if (frameKind(frame, 0) !== FrameKind.membership) return undefined
-  const bytes = frameCommand(frame, 0)
-  // Copy, because a view would retain the whole read chunk.
-  return Buffer.from(bytes ?? [])
 }
 
 function lengthError(path: string, size: number, expected: number, index?: SegmentIndex): Error {

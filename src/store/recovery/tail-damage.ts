@@ -11,7 +11,7 @@ import { type ReadableFile, readExactly, SECTOR_BYTES } from '../fs/file-system.
 import { findFrame } from '../segment/frame-scan.ts'
 import { endBeforePadding, PADDING_BYTE } from '../segment/padding.ts'
 
-export type TailDamage = 'unwritten' | 'rot'
+export type TailDamage = 'unwritten' | 'corrupt'
 
 /** Up to this many trailing bytes of a frame may look like padding, because it ends in text or a number. */
 const LIKE_PADDING_BYTES = 8
@@ -37,10 +37,10 @@ export async function tailDamage(tail: Tail): Promise<TailDamage | undefined> {
   const end = from + (isHead ? frameLength(head, 0) : FRAME_HEADER_BYTES)
   // Apparent padding may belong to the frame: the rest of a written sector, or the frame's last few bytes.
   const reach = Math.min(Math.max(base + roundUp(written - base), written + LIKE_PADDING_BYTES), until)
-  if (end > reach && sound === undefined) return (await isWhole(tail, written)) ? 'rot' : undefined
+  if (end > reach && sound === undefined) return (await isWhole(tail, written)) ? 'corrupt' : undefined
   const checked = Math.min(end, sound?.offset ?? until)
   const bytes = await readExactly(file, from - base, Math.min(roundUp(checked - base), until - base) - (from - base))
-  return bytes !== undefined && lacksSector(bytes, from - base, checked - from) ? 'unwritten' : 'rot'
+  return bytes !== undefined && lacksSector(bytes, from - base, checked - from) ? 'unwritten' : 'corrupt'
 }
 
 /** Distinguishes a corrupt length field from a partial write: the bytes up to about `written` form a valid frame. */

@@ -1,8 +1,11 @@
 /** Splits bytes into frames: all or nothing for entries from a peer, the valid prefix for a file. */
 import {
-  FRAME_HEADER_BYTES,
   type ExpectedFrame,
+  FRAME_HEADER_BYTES,
+  frameCommand,
   frameFault,
+  FrameKind,
+  frameKind,
   frameLength,
   frameTerm,
   headFault,
@@ -92,4 +95,12 @@ export function soundFrames(bytes: Buffer): Buffer[] {
 
 function bad(message: string): Error {
   return storeErrors.create('RAFT_BAD_ENTRIES', message)
+}
+
+/** The payload of a membership frame; undefined for any other kind. */
+export function membershipOf(frame: Buffer): Buffer | undefined {
+  if (frameKind(frame, 0) !== FrameKind.membership) return undefined
+  const bytes = frameCommand(frame, 0)
+  // Copy, because a view would retain the whole read chunk.
+  return Buffer.from(bytes ?? [])
 }

@@ -2,6 +2,7 @@
 import { assert } from '../../lib/assert.ts'
 import { SparseIndex } from './sparse-index.ts'
 import type { LogPosition } from '../common/log-position.ts'
+import type { FileSystem } from '../fs/file-system.ts'
 
 /** A segment is named after its start offset, padded to this many digits (RocketMQ UtilAll.offset2FileName). */
 const NAME_DIGITS = 20
@@ -82,4 +83,31 @@ export class Segment {
     this.#points?.truncateAfter(to.index)
     this.#end = to
   }
+}
+
+/** The segment offsets in ascending order. Deletes segments below the log start, left by an interrupted retention. */
+export async function listSegments(deps: {
+  readonly fileSystem: FileSystem
+  readonly folder: string
+  readonly startOffset: number
+}): Promise<number[]> {
+  const { fileSystem, folder, startOffset } = deps
+  const offsets: number[] = []
+  for (const name of await fileSystem.readdir(folder)) {
+    const offset = segmentOffset(name)
+    if (offset !== undefined) offsets.push(offset)
+  }
+  offsets.sort((a, b) => a - b)
+  const kept = offsets.filter((offset) => offset >= startOffset)
+  for (const offset of offsets) {
+    if (offset < startOffset) await removeSegment(fileSystem, folder, offset)
+  }
+  if (kept.length < offsets.length) await fileSystem.fsyncFolder(folder)
+  return kept
+}
+
+export async function removeSegment(fileSystem: FileSystem, folder: string, offset: number): Promise<void> {
+  const path = `${folder}/${segmentName(offset)}`
+  await fileSystem.unlink(`${path}.index`)
+  await fileSystem.unlink(path)
 }

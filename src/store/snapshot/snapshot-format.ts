@@ -264,5 +264,5 @@ function* chunked<T>(all: Iterable<T>): Generator<T[]> {
 }
 
 function damaged(why: string): Error {
-  return storeErrors.create('STORE_RESET_DAMAGED', `invalid snapshot: ${why}`)
+  return storeErrors.create('STORE_SNAPSHOT_CORRUPT', `invalid snapshot: ${why}`)
 }

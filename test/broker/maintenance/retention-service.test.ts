@@ -22,7 +22,7 @@ describe('retention', () => {
   test('lets go later where the log has rotted that tells where queues begin: a peer brings that, if the node does not end', async () => {
     const { world, table, fatals, pass } = begin()
     table.offset = 200
-    world.failure = Object.assign(new Error('damaged'), { code: 'STORE_ROT' })
+    world.failure = Object.assign(new Error('damaged'), { code: 'STORE_CORRUPT' })
     await pass()
     world.failure = undefined
     await pass()

@@ -96,7 +96,7 @@ function setup(file: ConstructorParameters<typeof ModeSwitch>[0]['file'] = {}, f
 describe('the switch of the mode', () => {
   test.each([
     ['sync', true, 'durable'],
-    ['async', true, 'writtenWhileWhole'],
+    ['async', true, 'writtenWhileHealthy'],
     ['async', false, 'written'],
   ] as const)('a leader in %s flush (flush when a peer is down: %s) asks for %s', (flush, whenDown, demand) => {
     const { table, demands, modeSwitch, leadership } = setup({}, whenDown)
@@ -143,7 +143,7 @@ describe('the switch of the mode', () => {
     clock.advance(1000)
     for (let round = 0; round < 4; round++) await Promise.resolve()
     expect(table.current).toEqual({ flush: 'async', replication: 'async' })
-    expect(demands).toEqual(['writtenWhileWhole'])
+    expect(demands).toEqual(['writtenWhileHealthy'])
   })
 
   test('a file that says nothing has no opinion', () => {

@@ -221,6 +221,6 @@ test('options that cannot work are refused with the rule they break', () => {
   expect(() => raftConfig({ stallMs: 600 })).toThrow('stallMs must be below electionTimeoutMinMs')
   expect(() => raftConfig({ maxInflightBytes: 10 })).toThrow('maxInflightBytes')
   expect(() => raftConfig({ maxUncommittedBytes: 10 })).toThrow('maxUncommittedBytes')
-  expect(() => raftConfig({ maxReadWaiters: 0 })).toThrow('maxReadWaiters must be a number above 0')
+  expect(() => raftConfig({ maxReadWaiters: 0 })).toThrow('maxReadWaiters must be a positive number')
   expect(raftConfig({ heartbeatMs: 50 })).toMatchObject({ heartbeatMs: 50, electionTimeoutMinMs: 500 })
 })

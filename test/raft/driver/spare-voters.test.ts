@@ -41,7 +41,7 @@ function led({ answerMs, learners = [], config }: Group) {
   }
   const shipper = new EntrySender({
     core: node.core,
-    config: raftConfig({ commitDelayMs: 5, ...config }),
+    config: raftConfig({ commitDelayMs: 5, spareDelayMs: 20, ...config }),
     clock,
     log: silentLog,
     store: {

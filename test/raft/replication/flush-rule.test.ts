@@ -4,7 +4,7 @@ import { canSpareOne } from '../../../src/raft/replication/flush-rule.ts'
 import { OneCore, only } from '../one-core.ts'
 
 /** A leader of term 2 over `a`, `b`, `c` whose own empty entry (1) is committed, told what to ask for. */
-function leader(demand: 'durable' | 'written' | 'writtenWhileWhole'): OneCore {
+function leader(demand: 'durable' | 'written' | 'writtenWhileHealthy'): OneCore {
   const node = new OneCore({ log: [1], hardState: { term: 1 } })
   node.elect(['b', 'c'])
   node.ack('b', 2)
@@ -125,7 +125,7 @@ describe('the flush rule', () => {
 
 describe('async flush while a peer is down', () => {
   test('while everybody is up written is enough; when one more could not be spared it must be durable', () => {
-    const node = leader('writtenWhileWhole')
+    const node = leader('writtenWhileHealthy')
     node.isDurable = false
     node.ack('b', 2)
     node.ack('c', 2)
@@ -155,7 +155,7 @@ describe('async flush while a peer is down', () => {
   })
 
   test('a peer that is silent for an election timeout counts as down', () => {
-    const node = leader('writtenWhileWhole')
+    const node = leader('writtenWhileHealthy')
     node.wait(20)
     expect(node.core.leading?.isFlushing).toBe(false)
     for (let ms = 0; ms < 600; ms += 100) {

@@ -79,7 +79,7 @@ test('damage that two readers meet together is told once', async () => {
   const { disk, log, rot } = await coldLog()
   disk.flip(FIRST_SEGMENT, 100, 1)
   const codes = await Promise.all([codeOf(() => entry(log, 1)), codeOf(() => entry(log, 1))])
-  expect(codes).toEqual(['STORE_ROT', 'STORE_ROT'])
+  expect(codes).toEqual(['STORE_CORRUPT', 'STORE_CORRUPT'])
   expect(rot).toMatchObject([{ first: 1, last: 1 }])
 })
 

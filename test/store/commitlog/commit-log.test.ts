@@ -400,7 +400,7 @@ describe('opening', () => {
       (disk: FaultyFileSystem) => ruin(disk, 'data/identity'),
       'STORE_SLOTS_CORRUPT',
     ],
-    ['the identity is gone', (disk: FaultyFileSystem) => disk.remove('data/identity'), 'STORE_NAMELESS_LOG'],
+    ['the identity is gone', (disk: FaultyFileSystem) => disk.remove('data/identity'), 'STORE_IDENTITY_MISSING'],
   ] as const)('refuses a folder where %s', async (_what, harm, code) => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
@@ -421,8 +421,8 @@ describe('opening', () => {
     const theirs = await disk.open('data/commitlog/00000000001073741824', 'create')
     await theirs.writev([Buffer.from('messages')], 0)
     await theirs.close()
-    expect(await codeOf(() => openNode(disk))).toBe('STORE_NAMELESS_LOG')
-    expect(await codeOf(() => openNode(disk))).toBe('STORE_NAMELESS_LOG')
+    expect(await codeOf(() => openNode(disk))).toBe('STORE_IDENTITY_MISSING')
+    expect(await codeOf(() => openNode(disk))).toBe('STORE_IDENTITY_MISSING')
     expect((await readFile(disk, 'data/commitlog/00000000001073741824'))?.toString()).toBe('messages')
     expect(disk.paths()).toEqual(['data/commitlog/00000000001073741824'])
   })

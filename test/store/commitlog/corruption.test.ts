@@ -38,7 +38,7 @@ async function stopped(
   return frames
 }
 
-/** What every reader gets: the frame that was written, or `STORE_ROT`. */
+/** What every reader gets: the frame that was written, or `STORE_CORRUPT`. */
 async function checkReads(log: CommitLog, frames: readonly Buffer[]): Promise<number> {
   let damaged = 0
   for (const frame of frames) {
@@ -46,7 +46,7 @@ async function checkReads(log: CommitLog, frames: readonly Buffer[]): Promise<nu
     const read = await outcome(async () => log.read(index, index, 1))
     if (read.code === undefined)
       expect(Buffer.concat(read.value?.bytes ?? []).equals(frame), `entry ${index}`).toBe(true)
-    else expect(read.code).toBe('STORE_ROT')
+    else expect(read.code).toBe('STORE_CORRUPT')
     const at = await outcome(async () => log.frameAt(frameOffset(frame, 0) + frame.length - 1))
     expect(at.code).toBe(read.code)
     if (at.code === undefined) expect(at.value?.equals(frame), `frame of entry ${index}`).toBe(true)
@@ -161,7 +161,7 @@ describe.each(['clean', 'killed'] as const)('after a %s stop', (stop) => {
   test('a place that the medium does not give back is fetched from a peer as well', async () => {
     const { node, disk: damaged } = await openDamaged(() => undefined)
     damaged.spoil('data/commitlog/00000000000000000000', frameOffset(frames[2] ?? Buffer.alloc(0), 0))
-    expect((await outcome(async () => node.log.read(3, 3, 1))).code).toBe('STORE_ROT')
+    expect((await outcome(async () => node.log.read(3, 3, 1))).code).toBe('STORE_CORRUPT')
     expect(node.rot).toHaveLength(1)
     await repairAll(node.log, frames)
     expect(await checkReads(node.log, frames)).toBe(0)
@@ -172,7 +172,7 @@ describe.each(['clean', 'killed'] as const)('after a %s stop', (stop) => {
       rot(disk, frameOffset(frames[50] ?? Buffer.alloc(0), 0)),
     )
     damaged.fail('pread', 'EIO', { path: /\/0{20}$/, times: Infinity })
-    expect((await outcome(async () => node.log.read(3, 3, 1))).code).toBe('STORE_ROT')
+    expect((await outcome(async () => node.log.read(3, 3, 1))).code).toBe('STORE_CORRUPT')
     damaged.heal()
     expect(await checkReads(node.log, frames)).toBeGreaterThan(1)
     for (const range of node.log.badRanges()) await node.log.readAgain(range)
@@ -253,7 +253,7 @@ test('damage right before the frames in memory takes none of those that leave me
   await asked.promise
   await grow(20)
   given.resolve()
-  expect((await reading).code).toBe('STORE_ROT')
+  expect((await reading).code).toBe('STORE_CORRUPT')
   expect(log.badRanges()).toMatchObject([{ first: lost + 1, last: lost + 1, end: starts[lost + 1] }])
   const codes = await Promise.all(
     starts.map(async (_, at) => (await outcome(async () => log.read(at + 1, at + 1, 1))).code),

@@ -177,7 +177,7 @@ describe('a disk in trouble', () => {
     const world = await World.create()
     fill(world, 10)
     world.disk.fault = (operation) => (operation === 'sync' ? broken() : undefined)
-    await expect(world.store.checkpoint()).rejects.toThrow('could not be synced')
+    await expect(world.store.checkpoint()).rejects.toThrow('failed to sync')
     expect(world.fatals.map(errorCode)).toEqual(['STORE_SYNC_FAILED'])
   })
 
@@ -392,7 +392,8 @@ async function damagedWorld(...indexes: readonly number[]): Promise<World> {
   const read = log.frameAt.bind(log)
   log.frameAt = async (offset) => {
     const frame = await read(offset)
-    if (frame !== undefined && rotten.includes(frame)) throw storeErrors.create('STORE_ROT', 'it is damaged on disk')
+    if (frame !== undefined && rotten.includes(frame))
+      throw storeErrors.create('STORE_CORRUPT', 'it is damaged on disk')
     return frame
   }
   return world
@@ -404,7 +405,7 @@ describe('a damaged entry', () => {
     const pull = async (queueOffset: number) =>
       store.pull({ topic: 'a', queueId: 0, queueOffset, maxCount: 32, maxBytes: 1e6 })
     expect(await pull(0)).toMatchObject({ status: 'found', count: 5, nextQueueOffset: 5 })
-    await expect(pull(5)).rejects.toMatchObject({ code: 'STORE_ROT' })
+    await expect(pull(5)).rejects.toMatchObject({ code: 'STORE_CORRUPT' })
     expect(await pull(6)).toMatchObject({ status: 'found', count: 4, nextQueueOffset: 10 })
   })
 

@@ -1,7 +1,7 @@
 import { fc, test } from '@fast-check/vitest'
 import { describe, expect } from 'vitest'
 import { CheckpointReader, encodeCheckpoint } from '../../../src/store/checkpoint/checkpoint-codec.ts'
-import { EMPTY_CLOCK_HISTORY, UNKNOWN_CLOCK_HISTORY, withEntry } from '../../../src/store/indexes/clock-steps.ts'
+import { EMPTY_CLOCK_HISTORY, UNKNOWN_CLOCK_HISTORY, withEntry } from '../../../src/store/common/clock-steps.ts'
 import { datedSegments, RetentionClock } from '../../../src/store/commitlog/retention.ts'
 import { World } from '../consumequeue/world.ts'
 

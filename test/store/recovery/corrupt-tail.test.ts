@@ -59,7 +59,7 @@ describe.each([
     const { disk, frames } = await killed()
     const { length } = disk.content(SEGMENT)
     disk.flip(SEGMENT, frameOffset(frames[index - 1] ?? Buffer.alloc(0), 0) + byte, 0)
-    expect(await toldAt(disk)).toEqual({ damage: 'rot', length, lastIndex: index - 1 })
+    expect(await toldAt(disk)).toEqual({ damage: 'corrupt', length, lastIndex: index - 1 })
   })
 
   test('whatever sectors of a write a loss of power kept, it is not taken for rot', async () => {
@@ -72,7 +72,7 @@ describe.each([
       const torn = withoutSectors(whole, from, () => random.next() < 0.5, blank)
       disk.put(SEGMENT, torn)
       const { damage } = await toldAt(disk)
-      expect(damage, `seed ${seed}`).not.toBe('rot')
+      expect(damage, `seed ${seed}`).not.toBe('corrupt')
       seen.add(String(damage))
     }
     expect([...seen].sort()).toEqual(['undefined', 'unwritten'])
@@ -132,7 +132,7 @@ describe('behind the mark', () => {
     disk.kill()
     disk.put(SEGMENT, Buffer.concat([disk.content(SEGMENT), Buffer.alloc(3_000, PADDING_BYTE)]))
     disk.flip(SEGMENT, byte, 0)
-    expect(await toldAt(disk)).toMatchObject({ damage: 'rot', lastIndex: 0 })
+    expect(await toldAt(disk)).toMatchObject({ damage: 'corrupt', lastIndex: 0 })
   })
 })
 

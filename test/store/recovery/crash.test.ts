@@ -264,7 +264,7 @@ describe.each([
         else disk.kill()
         const node = await openNode(disk, {
           clock: new ManualClock(),
-          onDamagedTail: (damage) => Promise.resolve(expect(damage, `crash at ${at}`).not.toBe('rot')),
+          onDamagedTail: (damage) => Promise.resolve(expect(damage, `crash at ${at}`).not.toBe('corrupt')),
         })
         const found = await checkRecovered(node, model)
         await checkGoesOn(disk, node, found, random)

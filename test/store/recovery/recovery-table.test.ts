@@ -46,5 +46,5 @@ describe.each(TABLES)('the recovery table of a %s', (_name, table, facts) => {
 })
 
 test('a found state outside the tables is a bug, not a guess', () => {
-  expect(() => decide(FRAME_CASES, { zone: 'nowhere', frame: 'bad' })).toThrow('recovery case')
+  expect(() => decide(FRAME_CASES, { zone: 'nowhere', frame: 'invalid' })).toThrow('recovery case')
 })

@@ -164,7 +164,7 @@ describe('a follower behind the log start', () => {
       const sent = i % 2 === 0 ? bytes : bytes.subarray(0, random.integer(0, bytes.length - 1))
       if (sent.equals(whole)) continue
       const code = await stageResetState(disk, '/node/reset', [sent]).catch(errorCode)
-      expect(code).toBe('STORE_RESET_DAMAGED')
+      expect(code).toBe('STORE_SNAPSHOT_CORRUPT')
       expect(await disk.stat('/node/reset')).toBeUndefined()
     }
   })

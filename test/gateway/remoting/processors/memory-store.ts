@@ -51,7 +51,7 @@ export class MemoryStore {
   }
 
   #rot(): Error {
-    return storeErrors.create(this.isRotLost ? 'STORE_LOST' : 'STORE_ROT', 'it is damaged on disk')
+    return storeErrors.create(this.isRotLost ? 'STORE_LOST' : 'STORE_CORRUPT', 'it is damaged on disk')
   }
 
   read(): void {

@@ -8,9 +8,9 @@ import { pid } from 'node:process'
 import { Level } from 'level'
 import { errorCode } from '../../lib/errors.ts'
 import { PRIVATE_FILE, restrictFilesIn } from '../../lib/private-files.ts'
-import { withLackCode } from '../metadata/database.ts'
+import { withLackCode } from './resource-retry.ts'
 import { storeErrors } from '../common/errors.ts'
-import type { FileSystem, FolderLock } from '../fs/file-system.ts'
+import type { FileSystem, FolderLock } from './file-system.ts'
 
 /**
  * Directories locked by this process, by device and inode. An fcntl lock does not exclude its own process, and LevelDB

@@ -1,7 +1,6 @@
 import { expect, test } from 'vitest'
-import type { CommitTarget } from '../../../src/store/commitlog/commit-target.ts'
+import { type CommitTarget, watchedTarget } from '../../../src/store/commitlog/group-commit.ts'
 import { LOG_ORIGIN } from '../../../src/store/common/log-position.ts'
-import { watchedTarget } from '../../../src/store/commitlog/instrumented-target.ts'
 
 /** A disk on which everything is done at once. */
 const target: CommitTarget = {
