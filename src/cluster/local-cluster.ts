@@ -6,8 +6,7 @@ import type { Clock } from '../lib/clock.ts'
 import { silentLog } from '../lib/log.ts'
 import type { Namesrv } from '../namesrv/namesrv.ts'
 import { formatNamesrvOptions } from '../namesrv/options.ts'
-import type { FolderLock } from '../store/fs/file-system.ts'
-import { nodeFileSystem } from '../store/fs/node-file-system.ts'
+import { type FolderLock, nodeFileSystem } from '../store/index.ts'
 import { startNamesrv } from '../host/start-namesrv.ts'
 import {
   ensureLocalSecret,

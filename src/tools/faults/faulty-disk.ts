@@ -9,7 +9,7 @@
  *     a read-only file system     { on: 'write', code: 'EROFS' }, { on: 'name', code: 'EROFS' }
  */
 import { type Clock, sleep } from '../../lib/clock.ts'
-import type { FileSystem, FolderLock, OpenFile, OpenMode } from '../../store/fs/file-system.ts'
+import type { FileSystem, FolderLock, OpenFile, OpenMode } from '../../store/index.ts'
 
 /** `name`: names that are made, changed or removed. */
 export type DiskOperation = 'read' | 'write' | 'sync' | 'name'

@@ -1,5 +1,5 @@
 import type { Clock } from '../../lib/clock.ts'
-import { nodeFileSystem } from '../../store/fs/node-file-system.ts'
+import { nodeFileSystem } from '../../store/index.ts'
 import { FaultyDisk } from './faulty-disk.ts'
 import { WriteBackDisk } from './write-back-disk.ts'
 

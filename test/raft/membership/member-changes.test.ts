@@ -16,7 +16,7 @@ test('no change that needs a voter is begun before that voter told this leader w
 
 test.each(['b', 'c'])('c is not replaced by %s, which has a vote of its own: the group would have one less', (by) => {
   const before = { voters: ['a', 'b', 'c'], outgoing: [], learners: ['d'] }
-  expect(() => targetOf(before, { kind: 'replace', id: 'c', by })).toThrow(`${by} votes already`)
+  expect(() => targetOf(before, { kind: 'replace', id: 'c', by })).toThrow(`${by} is already a voter`)
 })
 
 test.each<MemberChange>([

@@ -168,7 +168,7 @@ describe('a reset', () => {
     expect(node.log.start).toMatchObject({ index: to.start.index, offset: to.start.offset })
     expect(await readAll(node.log)).toHaveLength(kept)
     const again = node.log.reset({ ...to, start: LOG_ORIGIN, install: () => Promise.resolve() })
-    await expect(again).rejects.toThrow('begins behind')
+    await expect(again).rejects.toThrow('is older than the log start')
     await closeNode(node)
     const reopened = await openNode(disk)
     expect(await readAll(reopened.log)).toHaveLength(kept)
