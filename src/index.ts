@@ -3,7 +3,6 @@
  * `raftmq/client`, and the Raft core by `raftmq/raft`.
  */
 export { startCluster } from './cluster/in-process-cluster.ts'
-export type { ClusterNode } from './cluster/cluster-node.ts'
-export type { Cluster, StartClusterOptions } from './cluster/in-process-cluster.ts'
+export type { Cluster, ClusterNode, StartClusterOptions } from './cluster/in-process-cluster.ts'
 export type { BrokerStatus } from './server/running-broker.ts'
 export type { Log } from './lib/log.ts'

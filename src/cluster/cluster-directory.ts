@@ -1,4 +1,4 @@
-/** The folder of a local cluster: `cluster.json` says what it holds; each node has `<broker>/<id>/`. */
+/** The data directory of a local cluster. `cluster.json` records the topology, and each node uses `<broker>/<id>/`. */
 import { chmodSync, existsSync, readFileSync, writeFileSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
 import { randomBytes } from 'node:crypto'
@@ -12,14 +12,17 @@ import { planErrors, plannedKeys, type ClusterShape, type NodePlan, HOST } from 
 
 const SHAPE_FILE = 'cluster.json'
 
-/** Makes the folder, if it is not there. In a project `git add .` would take gigabytes of logs; what somebody else made stays as it is. */
+/**
+ * Creates the directory if needed. A new directory gets a `.gitignore`, so that `git add .` does not pick up gigabytes
+ * of logs.
+ */
 export function makeClusterFolder(dir: string): void {
   const isNew = !existsSync(dir)
   makeFolder(dir)
   if (isNew) writeFileSync(join(dir, '.gitignore'), '*\n', { mode: PRIVATE_FILE })
 }
 
-/** The shape of the cluster in `dir`, or undefined where there is none. */
+/** The topology stored in `dir`; undefined if there is none. */
 export function readShape(dir: string): ClusterShape | undefined {
   let text: string
   try {
@@ -40,8 +43,8 @@ function parse(text: string, dir: string): unknown {
   try {
     return JSON.parse(text)
   } catch (error) {
-    const how = 'write {"nodes": 3, "brokers": 1} into it, with the numbers of this cluster'
-    throw planErrors.create('CLUSTER_INVALID', `${join(dir, SHAPE_FILE)} is damaged: ${how}`, error)
+    const how = 'replace its contents with the node and group counts of this cluster, e.g. {"nodes": 3, "brokers": 1}'
+    throw planErrors.create('CLUSTER_INVALID', `${join(dir, SHAPE_FILE)} is corrupt: ${how}`, error)
   }
 }
 
@@ -51,19 +54,21 @@ export function writeShape(dir: string, { nodes, brokers, removed }: ClusterShap
   nodeTextFiles.write(join(dir, SHAPE_FILE), `${JSON.stringify(shape)}\n`)
 }
 
-/** Writes the node's `broker.properties` and gives its path. */
+/** Writes the node's `broker.properties` and returns its path. */
 export function writeNodeProperties(node: NodePlan, namesrv: string): string {
   makeFolder(node.dir)
   const file = fileOf(node)
   const comment =
-    'Written by raftmq at every start. Settings of your own stay, but for addresses, folders, members and the mode.'
+    'Rewritten by raftmq on every start. Your settings are preserved, except for addresses, directories, members and the mode.'
   nodeTextFiles.write(file, formatProperties([...node.properties, ['namesrvAddr', namesrv]], comment))
   // Earlier versions left it readable by everyone.
   chmodSync(file, PRIVATE_FILE)
   return file
 }
 
-/** `node` with what its file says besides the plan: changed by hand, or by `raftmq config set` while it ran. */
+/**
+ * Merges in the settings from the node's existing file, which may have been edited by hand or with `raftmq config set`.
+ */
 export function withOwnSettings(node: NodePlan): NodePlan {
   const file = fileOf(node)
   if (!existsSync(file)) return node

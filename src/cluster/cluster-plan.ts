@@ -1,11 +1,11 @@
-/** A local cluster as data: who it is made of, where each node listens, and where its data is. Pure. */
+/** Computes the layout of a local cluster: its nodes, ports and data directories. */
 import { inspect } from 'node:util'
 import { promptness } from '../broker/metadata/group-mode.ts'
 import { defineErrors } from '../lib/errors.ts'
 
 export const planErrors = defineErrors({
   CLUSTER_INVALID: {
-    doc: 'A local cluster cannot be started as asked: an option is none, a number is out of its range, or the folder holds another one.',
+    doc: 'The local cluster cannot be started: an option is unknown or out of range, or the directory contains a cluster with a different topology.',
     retriable: false,
   },
 })
@@ -16,20 +16,20 @@ export interface ClusterRequest {
   /** See `ClusterShape`. */
   readonly removed?: readonly string[]
   readonly dir: string
-  /** Of a new group; undefined: the files say nothing, and a new group is sync. */
+  /** Applies only to new groups. If undefined, the setting is omitted and new groups use `sync`. */
   readonly flush: 'sync' | 'async' | undefined
   readonly replication: 'sync' | 'async' | undefined
   readonly clusterName: string
-  /** Path of the cluster secret; undefined: the nodes get none. */
+  /** The path of the cluster secret. If undefined, the nodes run without one. */
   readonly clusterSecretFile?: string
-  /** Client port and peer port of node `node` of group `group`, both from 0. */
+  /** The client and peer ports of a node. Both indexes start at 0. */
   readonly ports: (group: number, node: number) => NodePorts
 }
 
 export interface NodePorts {
   readonly client: number
   readonly peer: number
-  /** Nobody else of this cluster has the second port below `client`, where clients with a VIP channel connect. */
+  /** Whether the VIP channel port, `client - 2`, is reserved for this node. */
   readonly hasVip?: boolean
 }
 
@@ -38,7 +38,7 @@ export interface NodePlan {
   readonly id: string
   readonly ports: NodePorts
   readonly dir: string
-  /** The node's `.properties`, but for the name servers. */
+  /** The node's configuration, except for `namesrvAddr`. */
   readonly properties: ReadonlyMap<string, string>
 }
 
@@ -47,10 +47,10 @@ export const MAX_NODES = 7
 export const MAX_BROKERS = 26
 const PORT_STEP_PER_NODE = 10
 const PORT_STEP_PER_BROKER = 100
-/** Of those that left, too: an id is used once, and the ports of the next one would be those of another group. */
+/** Includes removed nodes, because IDs are never reused. More IDs would overlap the ports of the next group. */
 const MAX_IDS = PORT_STEP_PER_BROKER / PORT_STEP_PER_NODE
 
-/** Keys that a plan alone says, whatever else a node's file held. */
+/** Keys for which the plan overrides a node's existing file. */
 export const plannedKeys: ReadonlySet<string> = new Set([
   'brokerClusterName',
   'brokerName',
@@ -69,7 +69,7 @@ export const plannedKeys: ReadonlySet<string> = new Set([
   'dLegerSelfId',
 ])
 
-/** `raftmq up`: client ports `base + 10·node + 100·group`, the peer port is the next one. */
+/** The port layout of `raftmq up`: client port `base + 10·node + 100·group`, and the next port for peers. */
 export function portsFrom(base: number): (group: number, node: number) => NodePorts {
   return (group, node) => {
     const client = base + PORT_STEP_PER_BROKER * group + PORT_STEP_PER_NODE * node
@@ -77,15 +77,17 @@ export function portsFrom(base: number): (group: number, node: number) => NodePo
   }
 }
 
-/** @throws `CLUSTER_INVALID` with what is allowed. */
+/** @throws `CLUSTER_INVALID` if an option is out of range. */
 export function planCluster(request: ClusterRequest): readonly NodePlan[] {
   const { nodes, brokers, flush, replication, removed = [] } = request
   const most = removed.length === 0 ? MAX_NODES : MAX_IDS
-  if (!isCount(nodes, most)) throw invalid(`a group has 1 to ${most} nodes, not ${inspect(nodes)}`)
-  if (!isCount(brokers, MAX_BROKERS)) throw invalid(`a cluster has 1 to ${MAX_BROKERS} groups, not ${inspect(brokers)}`)
-  // Whoever writes JavaScript may say anything, and what is not sync would be async.
+  if (!isCount(nodes, most)) throw invalid(`nodes must be an integer from 1 to ${most}, got ${inspect(nodes)}`)
+  if (!isCount(brokers, MAX_BROKERS))
+    throw invalid(`brokers must be an integer from 1 to ${MAX_BROKERS}, got ${inspect(brokers)}`)
+  // JavaScript callers can pass any value, and a typo must not silently select async.
   for (const [name, value] of Object.entries({ flush, replication })) {
-    if (value !== undefined && promptness(value) === undefined) throw invalid(`${name} is sync or async, not ${value}`)
+    if (value !== undefined && promptness(value) === undefined)
+      throw invalid(`${name} must be sync or async, got ${value}`)
   }
   return range(brokers).flatMap((group) => planGroup(request, group))
 }
@@ -96,7 +98,7 @@ function planGroup(request: ClusterRequest, group: number): readonly NodePlan[] 
     .map((node) => ({ id: `n${node}`, ports: request.ports(group, node) }))
     .filter(({ id }) => request.removed?.includes(nodeKey({ broker, id })) !== true)
   const highest = Math.max(...members.map(({ ports }) => Math.max(ports.client, ports.peer)))
-  if (highest > 65_535) throw invalid(`port ${highest} of ${broker} does not exist; choose a lower --port`)
+  if (highest > 65_535) throw invalid(`port ${highest} for ${broker} exceeds 65535; choose a lower --port`)
   const peers = members.map(({ id, ports }) => `${id}-${HOST}:${ports.peer}`).join(';')
   return members.map(({ id, ports }) => {
     const dir = joinPath(request.dir, broker, id)
@@ -107,7 +109,7 @@ function planGroup(request: ClusterRequest, group: number): readonly NodePlan[] 
       ['bindAddress', HOST],
       ['listenPort', String(ports.client)],
       ['storePathRootDir', joinPath(dir, 'store')],
-      // Off in RocketMQ unless set; a local cluster is there to try things.
+      // Disabled by default in RocketMQ, but useful in a cluster meant for experimenting.
       ['enablePropertyFilter', 'true'],
     ])
     if (ports.hasVip !== true) properties.set('vipChannel', 'false')
@@ -124,12 +126,13 @@ function planGroup(request: ClusterRequest, group: number): readonly NodePlan[] 
 }
 
 /**
- * One more node for the group that `members` are the plans of: its file names them and itself, the log will say more.
- * @throws `CLUSTER_INVALID` for a group of one, which is a master: it takes slaves, and nobody who votes.
+ * Plans an additional node for the group of `members`. Its file lists the initial peers; the Raft log is authoritative
+ * after it joins.
+ * @throws `CLUSTER_INVALID` for a single-node group, which runs as a master and accepts only slaves.
  */
 export function planJoining(members: readonly NodePlan[], id: string, ports: NodePorts): NodePlan {
   const [first] = members
-  if (first?.properties.has('dLegerPeers') !== true) throw invalid('a group of one node cannot be joined')
+  if (first?.properties.has('dLegerPeers') !== true) throw invalid('cannot add a node to a single-node group')
   const peers = [...members, { id, ports }].map((member) => `${member.id}-${HOST}:${member.ports.peer}`).join(';')
   const dir = joinPath(first.dir.slice(0, -first.id.length - 1), id)
   const properties = new Map(first.properties)
@@ -140,28 +143,28 @@ export function planJoining(members: readonly NodePlan[], id: string, ports: Nod
   return { broker: first.broker, id, ports, dir, properties }
 }
 
-/** @throws `CLUSTER_INVALID` when the name server would take the port of a node. */
+/** @throws `CLUSTER_INVALID` if the name server port collides with a port of a node. */
 export function checkNamesrvPort(plans: readonly NodePlan[], namesrvPort: number): void {
   const taken = plans.find(({ ports }) => ports.client === namesrvPort || ports.peer === namesrvPort)
   if (taken === undefined) return
   const whose = `${taken.broker} ${taken.id}`
-  throw invalid(`port ${namesrvPort} of the name server is one of ${whose}: choose another --namesrv-port or --port`)
+  throw invalid(`name server port ${namesrvPort} is also assigned to ${whose}; choose another --namesrv-port or --port`)
 }
 
 export interface ClusterShape {
-  /** Ids that each group was planned with, those of `removed` included. */
+  /** The number of node IDs allocated in each group, including those in `removed`. */
   readonly nodes: number
   readonly brokers: number
-  /** `broker-a/n1`: nodes that are out of their group for good, or that it never needed. They are not started. */
+  /** Nodes that are not started, such as `broker-a/n1`: removed members and unused IDs. */
   readonly removed: readonly string[]
 }
 
 export const nodeKey = ({ broker, id }: Pick<NodePlan, 'broker' | 'id'>): string => `${broker}/${id}`
 
 /**
- * What to start in a folder that may hold a cluster already: its shape where nothing else is asked for. More nodes than
- * its groups have now may be asked for: new ones join them.
- * @throws `CLUSTER_INVALID` when another shape is asked for: members are not lost by starting anew.
+ * Chooses the topology for a directory that may already contain a cluster. Defaults to the stored topology; a higher
+ * node count grows the groups.
+ * @throws `CLUSTER_INVALID` for any other change, so that a restart never drops members.
  */
 export function chooseShape(
   asked: { readonly nodes?: number | undefined; readonly brokers?: number | undefined },
@@ -173,19 +176,20 @@ export function chooseShape(
   const { nodes = most, brokers = found.brokers } = asked
   if (brokers !== found.brokers || nodes < most || (nodes > most && found.nodes === 1)) {
     const holds = `--nodes ${most} --brokers ${found.brokers}`
-    const how = 'start it so (nodes leave with raftmq member remove), choose another --dir, or delete the folder'
-    throw invalid(`${dir} holds a cluster of ${holds}: ${how}`)
+    const how =
+      'use those options (shrink a group with raftmq member remove), choose another --dir, or delete the directory'
+    throw invalid(`${dir} contains a cluster with ${holds}; ${how}`)
   }
   return asked.nodes === undefined ? found : grown(found, nodes, dir)
 }
 
-/** Every group with `nodes` that are not gone. One that lost fewer than another leaves the last of the new ids out. */
+/** Grows every group to `nodes` active members. Groups with fewer removed members leave the last new IDs unused. */
 function grown(found: ClusterShape, nodes: number, dir: string): ClusterShape {
   const groups = goneOf(found)
   const planned = nodes + Math.max(...groups.map(({ gone }) => gone))
   if (planned > MAX_IDS) {
-    const why = `those that left included, a group has at most ${MAX_IDS} in its life here`
-    throw invalid(`${dir} has no room for ${nodes} nodes of a group: ${why}`)
+    const why = `a local group is limited to ${MAX_IDS} node IDs, including removed nodes`
+    throw invalid(`cannot grow the groups in ${dir} to ${nodes} nodes: ${why}`)
   }
   const unneeded = groups.flatMap(({ broker, gone }) =>
     range(planned)
@@ -195,7 +199,7 @@ function grown(found: ClusterShape, nodes: number, dir: string): ClusterShape {
   return { ...found, nodes: planned, removed: [...found.removed, ...unneeded] }
 }
 
-/** How many ids of each group are not started. */
+/** The number of inactive node IDs in each group. */
 function goneOf({ brokers, removed }: ClusterShape): readonly { readonly broker: string; readonly gone: number }[] {
   return range(brokers).map((group) => {
     const broker = brokerName(group)

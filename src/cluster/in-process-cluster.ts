@@ -1,4 +1,6 @@
-/** A cluster inside the caller's process: for test suites and tools. `raftmq up` starts the same with processes. */
+/**
+ * A cluster that runs in the caller's process, for test suites and tools. `raftmq up` uses separate processes instead.
+ */
 import { mkdtempSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -23,59 +25,75 @@ import { thisMachine } from '../host/machine.ts'
 import { makeFolder } from '../host/make-directory.ts'
 import { startNamesrv } from '../host/start-namesrv.ts'
 import { ensureLocalSecret, localSecretFile, localNamesrvOptions } from './cluster-directory.ts'
-import { Member, type ClusterNode } from './cluster-node.ts'
 import { HOST, planCluster, planErrors, planJoining, type NodePlan, type NodePorts } from './cluster-plan.ts'
 import { isPortTaken, unusedPorts } from './free-ports.ts'
 import { isServing } from './readiness.ts'
-import { nodeCredentials } from './node-credentials.ts'
-import { tlsAmongOwn } from './internal-tls.ts'
+import { nodeCredentials, tlsAmongOwn } from './internal-tls.ts'
 
 export const clusterErrors = defineErrors({
   CLUSTER_NOT_READY: {
-    doc: 'A cluster in the caller’s process did not come to take traffic in time; the message says which nodes.',
+    doc: 'An in-process cluster did not become ready in time. The message lists the state of each node.',
     retriable: true,
   },
 })
 
 export interface StartClusterOptions {
-  /** Nodes of a group, 3 if nothing is said; 1 is a single broker. */
+  /** Nodes per broker group. Default 3; 1 starts a standalone broker. */
   readonly nodes?: number | undefined
-  /** Broker groups, 1 if nothing is said. */
+  /** The number of broker groups. Default 1. */
   readonly brokers?: number | undefined
-  /** Where the data is, and stays after `close`. If nothing is said: a temporary folder, gone after `close`. */
+  /** The data directory, which is kept after `close`. Default: a temporary directory that `close` deletes. */
   readonly dir?: string | undefined
-  /** Of groups that are new; sync if nothing is said. What counts is `mode` of a node's status. */
+  /**
+   * The flush and replication modes of new groups. Default `sync`. Existing groups keep their mode; see `status.mode`.
+   */
   readonly flush?: 'sync' | 'async' | undefined
   readonly replication?: 'sync' | 'async' | undefined
-  /** More properties for every node, as in a broker's file (`docs/reference/options.md`). */
+  /** Additional broker properties for every node (`docs/reference/options.md`). */
   readonly properties?: Readonly<Record<string, string>> | undefined
-  /** Where nodes log, as `console` or a logger of pino; nothing is logged if nothing is said. */
+  /** A logger such as `console` or a pino instance. Default: no logging. */
   readonly log?: Log | undefined
-  /** How long to wait until every group takes traffic; 30 s if nothing is said. */
+  /** How long to wait for all groups to become ready. Default 30,000. */
   readonly readyTimeoutMs?: number | undefined
 }
 
+/** A broker node of an in-process cluster. */
+export interface ClusterNode {
+  /** The name of the broker group: broker-a, broker-b, …. */
+  readonly broker: string
+  /** The node ID: n0, n1, …. */
+  readonly id: string
+  /** The client address as host:port. */
+  readonly address: string
+  readonly dir: string
+  /** Undefined while the node is stopped or killed. */
+  readonly status: BrokerStatus | undefined
+}
+
 export interface Cluster {
-  /** Address of the name server, host:port: what clients are given. */
+  /** The name server address (host:port) to pass to clients. */
   readonly namesrv: string
   readonly nodes: readonly ClusterNode[]
-  /** The node of `broker` (the first group if nothing is said) that leads and takes traffic, if there is one. */
+  /** The leader of `broker` (default `broker-a`); undefined if the group has no ready leader. */
   leader(broker?: string): ClusterNode | undefined
-  /** Resolves when every group has a leader that takes traffic and every node that is not killed is up. */
+  /**
+   * Resolves when every group has a ready leader and every running node is ready. Rejects with `CLUSTER_NOT_READY` on
+   * timeout.
+   */
   ready(): Promise<void>
-  /** Stops a node cleanly: leadership is handed over, what is in flight answered. Its data stays. */
+  /** Shuts a node down gracefully: transfers leadership and completes requests in flight. Its data is kept. */
   stop(node: ClusterNode): Promise<void>
-  /** Stops a node as `kill -9` would, as far as that is possible inside a process. Its data stays. */
+  /** Stops a node abruptly, approximating `kill -9`. Its data is kept. */
   kill(node: ClusterNode): void
-  /** Starts a stopped or killed node again on its data. Resolves once it takes part in its group. */
+  /** Restarts a stopped or killed node with its existing data. Resolves when it has started. */
   restart(node: ClusterNode): Promise<void>
-  /** One more node in `broker` (the first group if nothing is said). Resolves once it is filled and votes. */
+  /** Adds a node to `broker` (default `broker-a`). Resolves when it has synced the log and become a voter. */
   addNode(broker?: string): Promise<ClusterNode>
-  /** Takes a node, running or killed, out of its group for good. Resolves once the group is without it. */
+  /** Permanently removes a node, running or not, from its group. Resolves when the change is committed. */
   removeNode(node: ClusterNode): Promise<void>
-  /** Stops everything cleanly, and deletes the folder if it was a temporary one. Safe to call twice. */
+  /** Shuts everything down gracefully and deletes a temporary data directory. Idempotent. */
   close(): Promise<void>
-  /** `await using cluster = await startCluster()` closes it where its block ends. */
+  /** Supports `await using cluster = await startCluster()`. */
   [Symbol.asyncDispose](): Promise<void>
 }
 
@@ -91,18 +109,18 @@ const keys = knownKeys<StartClusterOptions>({
 })
 
 const READY_TIMEOUT_MS = 30_000
-/** Test suites start many clusters at once, and two processes may draw the same port before either listens there. */
+/** Retries port collisions: parallel test processes can pick the same port before either binds it. */
 const TRIES_MAX = 5
 
 /**
- * Starts a name server and broker groups in this process, on free ports of 127.0.0.1, and resolves when they take
- * traffic.
- * @throws `CLUSTER_INVALID`, `CLUSTER_NOT_READY`, `OPTIONS_INVALID`, or what a node says (`STORE_*`, …).
+ * Starts a name server and broker groups in this process, on free ports of 127.0.0.1. Resolves when they are ready.
+ * @throws `CLUSTER_INVALID`, `CLUSTER_NOT_READY`, `OPTIONS_INVALID`, or the startup error of a node (such as
+ * `STORE_*`).
  */
 export async function startCluster(options: StartClusterOptions = {}): Promise<Cluster> {
   const fault = shapeFault(options, 'startCluster', keys)
   if (fault !== undefined) throw planErrors.create('CLUSTER_INVALID', fault)
-  // What a file says in vain is a warning, which nobody sees in a test.
+  // A broker only warns about unknown keys, which would go unnoticed in a test.
   const unknown = Object.keys(options.properties ?? {}).find((key) => brokerKeys.of(key).class === 'unknown')
   if (unknown !== undefined) throw planErrors.create('CLUSTER_INVALID', `properties: ${brokerKeys.whyNot(unknown)}`)
   const dir = options.dir === undefined ? mkdtempSync(join(tmpdir(), 'raftmq-')) : resolve(options.dir)
@@ -119,12 +137,46 @@ export async function startCluster(options: StartClusterOptions = {}): Promise<C
   }
 }
 
+class Member implements ClusterNode {
+  readonly plan: NodePlan
+  running: RunningBroker | undefined
+  status: BrokerStatus | undefined
+  /** The most recently started instance, which may still be starting or may have stopped. */
+  last: Promise<RunningBroker> | undefined
+
+  constructor(plan: NodePlan) {
+    this.plan = plan
+  }
+
+  get broker(): string {
+    return this.plan.broker
+  }
+
+  get id(): string {
+    return this.plan.id
+  }
+
+  get address(): string {
+    return `${HOST}:${this.plan.ports.client}`
+  }
+
+  get dir(): string {
+    return this.plan.dir
+  }
+
+  /** Limits `console.log` and test output to the public fields. */
+  [inspect.custom](): ClusterNode {
+    const { broker, id, address, dir, status } = this
+    return { broker, id, address, dir, status }
+  }
+}
+
 class InProcessCluster implements Cluster {
   readonly #dir: string
   readonly #options: StartClusterOptions
   readonly #changed = new Set<() => void>()
   #members: readonly Member[] = []
-  /** Ids that were given, by group: none is given twice. */
+  /** The highest node ID allocated in each group. IDs are never reused. */
   readonly #lastId = new Map<string, number>()
   #namesrv: Namesrv | undefined
   #namesrvProperties: ReadonlyMap<string, string> = new Map()
@@ -188,7 +240,7 @@ class InProcessCluster implements Cluster {
     }
     const overdue = systemClock.after(readyTimeoutMs, () => {
       const states = this.#members.map(({ broker, id, status }) => `${broker} ${id}: ${describe(status)}`).join(', ')
-      const message = `the cluster does not take traffic after ${readyTimeoutMs} ms (${states})`
+      const message = `the cluster is not ready after ${readyTimeoutMs} ms (${states})`
       end.reject(clusterErrors.create('CLUSTER_NOT_READY', message))
     })
     this.#changed.add(look)
@@ -219,7 +271,7 @@ class InProcessCluster implements Cluster {
   async restart(node: ClusterNode): Promise<void> {
     const member = this.#memberOf(node)
     if (member.running !== undefined) return
-    // What was killed a moment ago may hold its folder still.
+    // A node that was just killed may still hold its directory lock.
     await (await member.last?.catch(() => undefined))?.ended
     await this.#run(member)
   }
@@ -227,7 +279,7 @@ class InProcessCluster implements Cluster {
   async addNode(broker = 'broker-a'): Promise<ClusterNode> {
     const plans = this.#members.filter((member) => member.broker === broker).map(({ plan }) => plan)
     const last = this.#lastId.get(broker)
-    if (last === undefined) throw new TypeError(`no group of this cluster: ${broker}`)
+    if (last === undefined) throw new TypeError(`unknown broker group: ${broker}`)
     const [client = 0, peer = 0] = await unusedPorts(2, systemRandom)
     const plan = planJoining(plans, `n${last + 1}`, { client, peer })
     this.#lastId.set(broker, last + 1)
@@ -244,7 +296,7 @@ class InProcessCluster implements Cluster {
   async removeNode(node: ClusterNode): Promise<void> {
     const member = this.#memberOf(node)
     await this.#withAdmin((admin) => admin.changeMembers(node.broker, { change: 'remove', id: node.id }))
-    // It hears that it is out, and ends by itself; a killed one has nothing to end.
+    // A running node shuts itself down when it learns of its removal.
     await member.running?.ended
     this.#members = this.#members.filter((other) => other !== member)
   }
@@ -272,7 +324,7 @@ class InProcessCluster implements Cluster {
   }
 
   async #close(): Promise<void> {
-    // One that is starting would run on, and one that was killed may write still, in a folder that is gone.
+    // Also close nodes that are starting or were killed, so that nothing writes to the directory after it is deleted.
     await Promise.all(this.#members.map(async ({ last }) => (await last?.catch(() => undefined))?.close()))
     await this.#namesrv?.close()
     if (this.#options.dir === undefined) await rm(this.#dir, { recursive: true, force: true })
@@ -303,7 +355,7 @@ class InProcessCluster implements Cluster {
     void this.#watch(member, running, log)
   }
 
-  /** A node whose disk or an invariant failed is as good as killed. */
+  /** Treats a node that hit a fatal error as killed. */
   async #watch(member: Member, running: RunningBroker, log: Log): Promise<void> {
     const reason = await running.ended
     if (member.running !== running) return
@@ -317,7 +369,7 @@ class InProcessCluster implements Cluster {
     return readBrokerOptions(propertiesOf(said, 'startCluster'), thisMachine())
   }
 
-  /** Programs in JavaScript hand in what `leader` gave them, also where nobody leads. */
+  /** Accepts undefined because JavaScript callers may pass the result of `leader()` unchecked. */
   #memberOf(node: ClusterNode | undefined): Member {
     const member = this.#members.find(({ broker, id }) => broker === node?.broker && id === node.id)
     if (member === undefined) throw new TypeError(`not a node of this cluster: ${inspect(node)}`)

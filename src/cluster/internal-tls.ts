@@ -1,14 +1,19 @@
-/** How whoever started a cluster speaks to it: by TLS, as one of its servers, where one of them speaks nothing else. */
+/** The TLS settings and credentials for admin requests to a local cluster. */
 import { readFileSync } from 'node:fs'
 import type { ClientTls } from '../client/core/client-tls.ts'
+import { accessOptions } from '../broker/config/options-access.ts'
+import type { EnvironmentCredentials } from '../host/environment-credentials.ts'
 import { planErrors } from './cluster-plan.ts'
 
-/** Started so, the nodes would look for the name server for ever. */
+/** With this configuration the nodes could never reach the name server. */
 const APART =
-  'some servers of this cluster speak TLS alone, and others not at all: the lines with tls.server go into ' +
-  'namesrv/namesrv.properties and the broker.properties of every node in its folder (docs/operations/tls.md)'
+  'some servers in this cluster enforce TLS while others have it disabled; add the tls.server.* settings to ' +
+  'namesrv/namesrv.properties and to the broker.properties of every node (docs/operations/tls.md)'
 
-/** `servers`: the properties of the name server and of the nodes. Errors: `CLUSTER_INVALID`. */
+/**
+ * Uses a server's certificate if any server enforces TLS. `servers` holds the properties of the name server and of each node.
+ * @throws `CLUSTER_INVALID` if their TLS modes are incompatible.
+ */
 export function tlsAmongOwn(servers: readonly ReadonlyMap<string, string>[]): ClientTls | undefined {
   const strict = servers.find((properties) => properties.get('tls.server.mode') === 'enforcing')
   if (strict === undefined) return undefined
@@ -20,7 +25,17 @@ export function tlsAmongOwn(servers: readonly ReadonlyMap<string, string>[]): Cl
     cert: readFileSync(said('certPath')),
     key: readFileSync(said('keyPath')),
     passphrase: said('keyPassword'),
-    // They are all on this machine, and its own.
+    // The servers were started by this process and listen on loopback.
     rejectUnauthorized: false,
   }
+}
+
+/** The credentials of a super user defined in a node's configuration, for admin requests to the local cluster. */
+export function nodeCredentials(file: ReadonlyMap<string, string>): EnvironmentCredentials {
+  const inner = accessOptions.innerClientAuthenticationCredentials.parse(
+    file.get('innerClientAuthenticationCredentials') ?? '',
+  )
+  if (inner !== undefined) return inner
+  const first = accessOptions.initAuthenticationUser.parse(file.get('initAuthenticationUser') ?? '')
+  return first === undefined ? {} : { accessKey: first.username, secretKey: first.password }
 }

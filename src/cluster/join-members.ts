@@ -1,13 +1,13 @@
-/** Makes the nodes of a local cluster members of their groups where they are not: added, and promoted once filled. */
+/** Adds the new nodes of a local cluster to their groups and promotes them after their initial sync. */
 import { Admin } from '../client/admin/admin.ts'
 import type { ClientTls } from '../client/core/client-tls.ts'
 import { sleep, type Clock } from '../lib/clock.ts'
 import { responseCodeOf } from '../client/core/errors.ts'
 import { errorMessage } from '../lib/errors.ts'
 import { ResponseCode } from '../remoting/codes.ts'
-import { HOST, type NodePlan } from './cluster-plan.ts'
 import { environmentCredentials } from '../host/environment-credentials.ts'
-import { nodeCredentials } from './node-credentials.ts'
+import { HOST, type NodePlan } from './cluster-plan.ts'
+import { nodeCredentials } from './internal-tls.ts'
 
 export interface JoinRequest {
   readonly plans: readonly NodePlan[]
@@ -20,11 +20,11 @@ export interface JoinRequest {
 const RETRY_MS = 1_000
 const REFUSALS_MAX = 5
 
-/** Goes on in the background until every planned node is a voter, or was removed. */
+/** Runs in the background until every planned node is a voter or has been removed. */
 export class Joining {
   readonly #request: JoinRequest
   readonly #admin: Admin
-  /** Resolves when every planned node is a voter or was removed, or it was stopped. */
+  /** Resolves on completion or after `stop`. */
   readonly done: Promise<void>
   #isStopped = false
   #refusals = 0
@@ -55,7 +55,7 @@ export class Joining {
     this.#admin.close()
   }
 
-  /** False: to be tried again, as its nodes may only be starting. */
+  /** Returns false if the attempt should be retried, for example because the nodes are still starting. */
   async #join(broker: string): Promise<boolean> {
     const { plans, say } = this.#request
     let name = ''
@@ -71,13 +71,13 @@ export class Joining {
       }
       return true
     } catch (error) {
-      if (name !== '' && !this.#isStopped) say(`${name} did not join its group yet: ${errorMessage(error)}`)
+      if (name !== '' && !this.#isStopped) say(`${name} has not joined its group yet: ${errorMessage(error)}`)
       if (responseCodeOf(error) !== ResponseCode.NO_PERMISSION) return false
       this.#refusals += 1
       if (this.#refusals < REFUSALS_MAX) return false
-      // It would be refused for ever, and the cluster takes traffic as it is.
+      // Retrying cannot succeed, and the cluster is usable without the membership check.
       say(
-        `who is in ${broker} is not looked at (${errorMessage(error)}): RAFTMQ_ACCESS_KEY and RAFTMQ_SECRET_KEY are asked for`,
+        `cannot check the membership of ${broker} (${errorMessage(error)}); set RAFTMQ_ACCESS_KEY and RAFTMQ_SECRET_KEY`,
       )
       return true
     }

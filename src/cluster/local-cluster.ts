@@ -1,4 +1,4 @@
-/** The local cluster of `raftmq up`: a name server in this process, each node in a process of its own. */
+/** The local cluster of `raftmq up`: a name server in this process and each node in a child process. */
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import type { ClientTls } from '../client/core/client-tls.ts'
@@ -34,13 +34,13 @@ import { tlsAmongOwn } from './internal-tls.ts'
 import { supervise, type SupervisedNode, type Supervisor } from './supervisor.ts'
 
 export interface LocalClusterRequest {
-  /** What is not said is as in the folder, else three nodes and one group. */
+  /** Defaults to the stored topology, or to three nodes in one group. */
   readonly nodes: number | undefined
   readonly brokers: number | undefined
   readonly dir: string
   readonly namesrvPort: number
   readonly port: number
-  /** Of groups that are new; what is not said is sync. */
+  /** Applies only to new groups. Default `sync`. */
   readonly flush: 'sync' | 'async' | undefined
   readonly replication: 'sync' | 'async' | undefined
   readonly restart: boolean
@@ -58,7 +58,7 @@ export interface LocalCluster {
   kill(): void
 }
 
-/** @throws `CLUSTER_INVALID`, `STORE_LOCKED`, or the system's error (a port in use, a folder that cannot be written). */
+/** @throws `CLUSTER_INVALID`, `STORE_LOCKED`, or a system error such as a port in use or an unwritable directory. */
 export async function startLocalCluster(
   request: LocalClusterRequest,
   deps: { readonly clock: Clock; readonly say: (line: string) => void },
@@ -75,7 +75,8 @@ export async function startLocalCluster(
     ports: portsFrom(request.port),
   })
   checkNamesrvPort(plans, request.namesrvPort)
-  // A start that fails leaves no folder behind; in one that is there already, who works on it is the better answer.
+  // For a new directory, check ports first so that a failed start creates nothing. For an existing one, take the lock
+  // first, because its error is more helpful.
   const isNew = !existsSync(dir)
   if (isNew) await checkPortsAreFree(plans, request.namesrvPort)
   makeClusterFolder(dir)
@@ -88,7 +89,7 @@ export async function startLocalCluster(
   try {
     if (!isNew) await checkPortsAreFree(plans, request.namesrvPort)
     const ofNodes = plans.map((plan) => withOwnSettings(plan).properties)
-    // Before anything runs: a certificate that cannot be read leaves no nodes behind.
+    // Read the certificates before starting anything, so that a failure leaves no processes running.
     tls = tlsAmongOwn([new Map(formatNamesrvOptions(namesrvOptions)), ...ofNodes])
     ensureLocalSecret(dir)
     namesrv = await startNamesrv(namesrvOptions, silentLog)
@@ -105,7 +106,7 @@ export async function startLocalCluster(
     await release(namesrv, lock)
     throw error
   }
-  // Nodes that a folder has more than its groups have members: they were asked for now, or before a crash.
+  // The plan may contain nodes that are not members yet: requested in this run, or in one that crashed.
   const joining = isNew ? undefined : new Joining({ plans: plans.map(withOwnSettings), namesrv: address, tls, ...deps })
   return {
     dir,

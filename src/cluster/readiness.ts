@@ -1,10 +1,10 @@
-/** Whether a local cluster takes traffic, and what is missing until it does. */
+/** Readiness checks for a local cluster. */
 import type { BrokerStatus } from '../server/running-broker.ts'
 
 interface Watched {
   readonly plan: { readonly broker: string }
   readonly status: BrokerStatus | undefined
-  /** It is out of its group for good: nobody waits for it. */
+  /** Removed nodes are ignored. */
   readonly isRemoved?: boolean
 }
 
@@ -12,7 +12,7 @@ interface Named extends Watched {
   readonly plan: { readonly broker: string; readonly id: string }
 }
 
-/** Whether every group has a leader that takes traffic and knows its mode, and every node is up and knows it. */
+/** Whether every node is ready and every group has a ready leader with a known mode. */
 export function isServing(nodes: readonly Watched[]): boolean {
   const members = nodes.filter(isMember)
   const led = new Set(
@@ -23,7 +23,7 @@ export function isServing(nodes: readonly Watched[]): boolean {
   return members.every(({ plan, status }) => status?.isReady === true && led.has(plan.broker))
 }
 
-/** What `isServing` waits for: each node that is not there yet, and how it is. */
+/** Describes the nodes that are not ready. */
 export function notServing(nodes: readonly Named[]): string {
   const waiting = nodes.filter((node) => isMember(node) && node.status?.isReady !== true)
   return waiting.map(({ plan, status }) => `${plan.broker} ${plan.id} ${stateOf(status)}`).join(', ')
@@ -32,6 +32,6 @@ export function notServing(nodes: readonly Named[]): string {
 const isMember = ({ isRemoved }: Watched): boolean => isRemoved !== true
 
 function stateOf(status: BrokerStatus | undefined): string {
-  if (status === undefined) return 'does not run yet'
-  return status.leader === null ? 'sees no leader' : `is ${status.role}, and not ready`
+  if (status === undefined) return 'is not running'
+  return status.leader === null ? 'has no leader' : `is a ${status.role} but not ready`
 }

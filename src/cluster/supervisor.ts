@@ -1,4 +1,4 @@
-/** Keeps the nodes of a local cluster running, each in a process of its own. */
+/** Runs each node of a local cluster in a child process and restarts it if it exits. */
 import { fork, type ChildProcess } from 'node:child_process'
 import { closeSync, openSync } from 'node:fs'
 import { join } from 'node:path'
@@ -8,16 +8,14 @@ import type { Clock } from '../lib/clock.ts'
 import { deferred } from '../lib/deferred.ts'
 import { defineErrors } from '../lib/errors.ts'
 import { readFromChild, type ToChild } from '../host/child-channel.ts'
+import { describeError } from '../host/user-errors.ts'
 import type { NodePlan } from './cluster-plan.ts'
-import { newsOf } from './node-events.ts'
 import { nodeSurroundings } from './node-environment.ts'
 import { isServing, notServing } from './readiness.ts'
-import { nextDelayMs } from './restart-delay.ts'
-import { describeError } from '../host/user-errors.ts'
 
 export const supervisorErrors = defineErrors({
   CLUSTER_NODE_FAILED: {
-    doc: 'A node of a local cluster did not start; the message says which and why.',
+    doc: 'A node of a local cluster failed to start. The message names the node and the cause.',
     retriable: false,
   },
 })
@@ -25,37 +23,36 @@ export const supervisorErrors = defineErrors({
 export interface SupervisedNode {
   readonly plan: NodePlan
   readonly pid: number | undefined
-  /** Undefined while it is not running or has not said anything yet. */
+  /** Undefined while the node is down or has not reported its status. */
   readonly status: BrokerStatus | undefined
 }
 
 export interface SupervisorDeps {
   readonly nodes: readonly NodePlan[]
-  /** Makes the node's folder and its `.properties` file where they are gone, and gives the file's path. May throw. */
+  /** Writes the node's `.properties` file, recreating its directory if needed, and returns the path. May throw. */
   readonly configOf: (node: NodePlan) => string
   readonly restart: boolean
   readonly verbose: boolean
   readonly clock: Clock
-  /** A node was removed from its group: it has ended and is not started again. */
+  /** Called when a node has been removed from its group. It is not restarted. */
   readonly removed: (node: NodePlan) => void
-  /** One line for the person. */
+  /** Prints a line of progress. */
   readonly say: (line: string) => void
 }
 
 export interface Supervisor {
   readonly nodes: readonly SupervisedNode[]
-  /** Resolves when every group has a leader that takes traffic and every node is up. Rejects when a node cannot start. */
+  /** Resolves when all nodes are ready and every group has a leader. Rejects if a node fails to start. */
   readonly ready: Promise<void>
-  /** Asks all nodes to stop cleanly and waits for them; one that does not within `STOP_WITHIN_MS` is killed. */
+  /** Shuts down all nodes gracefully and kills those that exceed the shutdown timeout. */
   stop(): Promise<void>
-  /** Kills all nodes at once. */
+  /** Kills all nodes with SIGKILL. */
   kill(): void
 }
 
-/** A start that takes longer is no longer waited for without a word. */
+/** Print the state of the nodes if startup takes longer than this. */
 const SLOW_START_MS = 10_000
 
-/** How long a clean stop of a node may take. */
 const STOP_WITHIN_MS = 15_000
 
 interface Child {
@@ -63,7 +60,7 @@ interface Child {
   process: ChildProcess | undefined
   status: BrokerStatus | undefined
   startedMs: number
-  /** Deaths in a row soon after the start. */
+  /** Consecutive crashes shortly after startup. */
   quickDeaths: number
   failure: string | undefined
   isRemoved: boolean
@@ -72,7 +69,7 @@ interface Child {
 export function supervise(deps: SupervisorDeps): Supervisor {
   const { clock, say } = deps
   const ready = deferred<void>()
-  // Whoever waits for it hears of a rejection; nobody has to be waiting already.
+  // Avoids an unhandled rejection before the caller awaits the promise.
   ready.promise.catch(() => undefined)
   let isReady = false
   let isStopping = false
@@ -86,11 +83,11 @@ export function supervise(deps: SupervisorDeps): Supervisor {
     isRemoved: false,
   }))
   const slow = clock.after(SLOW_START_MS, () => {
-    say(`not ready after ${SLOW_START_MS / 1000} s: ${notServing(children)}; the node.log of each says more`)
+    say(`not ready after ${SLOW_START_MS / 1000} s: ${notServing(children)}; see the node.log files for details`)
   })
   for (const child of children) start(child)
 
-  /** What fails here is this node's alone: it counts as a death of it, and the others go on. */
+  /** A failure here counts as a crash of this node and does not affect the others. */
   function start(child: Child): void {
     child.startedMs = clock.monotonicMs()
     child.failure = undefined
@@ -99,7 +96,7 @@ export function supervise(deps: SupervisorDeps): Supervisor {
       forked = forkNode(deps, child.plan)
     } catch (error) {
       child.failure = describeError(error)
-      return ended(child, 'it could not be started')
+      return ended(child, 'spawn failed')
     }
     child.process = forked
     forked.on('message', (message) => {
@@ -107,8 +104,8 @@ export function supervise(deps: SupervisorDeps): Supervisor {
     })
     forked.on('error', (error) => {
       child.failure = error.message
-      // A process that was never there has no exit.
-      if (forked.pid === undefined && child.process === forked) ended(child, 'it could not be started')
+      // A process that failed to spawn emits no exit event.
+      if (forked.pid === undefined && child.process === forked) ended(child, 'spawn failed')
     })
     forked.on('exit', (code, signal) => {
       if (child.process === forked) ended(child, signal === null ? `exit code ${code}` : signal)
@@ -145,18 +142,18 @@ export function supervise(deps: SupervisorDeps): Supervisor {
     child.status = undefined
     if (isStopping) return
     if (child.isRemoved) {
-      say(`${nameOf(child.plan)} is out of its group for good; it is not started again`)
+      say(`${nameOf(child.plan)} was removed from its group and will not be restarted`)
       return look()
     }
     const why = child.failure === undefined ? how : `${how}: ${child.failure}`
     if (!isReady && child.failure !== undefined) {
-      const message = `${nameOf(child.plan)} did not start: ${child.failure}`
+      const message = `${nameOf(child.plan)} failed to start: ${child.failure}`
       return ready.reject(supervisorErrors.create('CLUSTER_NODE_FAILED', message))
     }
-    if (!deps.restart) return say(`${nameOf(child.plan)} died (${why}); it stays dead (--no-restart)`)
+    if (!deps.restart) return say(`${nameOf(child.plan)} exited (${why}); not restarting because of --no-restart`)
     child.quickDeaths = clock.monotonicMs() - child.startedMs < QUICK_DEATH_MS ? child.quickDeaths + 1 : 0
     const delayMs = nextDelayMs(child.quickDeaths)
-    say(`${nameOf(child.plan)} died (${why}); restarting ${delayMs === 0 ? 'now' : `in ${delayMs} ms`}`)
+    say(`${nameOf(child.plan)} exited (${why}); restarting ${delayMs === 0 ? 'now' : `in ${delayMs} ms`}`)
     if (delayMs === 0) return start(child)
     clock.after(delayMs, () => {
       if (!isStopping) start(child)
@@ -181,7 +178,7 @@ export function supervise(deps: SupervisorDeps): Supervisor {
         if (running?.connected === true) running.send(stop, () => {})
       }
       const overdue = clock.after(STOP_WITHIN_MS, () => {
-        say(`a node did not stop within ${STOP_WITHIN_MS / 1000} s and is killed`)
+        say(`killing the nodes that did not stop within ${STOP_WITHIN_MS / 1000} s`)
         signalAll('SIGKILL')
       })
       await Promise.all(exits)
@@ -208,7 +205,7 @@ function forkNode(deps: SupervisorDeps, plan: NodePlan): ChildProcess {
   }
 }
 
-/** A node that lived longer than this died of something new, and is restarted at once. */
+/** A node that ran for longer than this is restarted without backoff. */
 const QUICK_DEATH_MS = 10_000
 
 function exitOf(child: ChildProcess): Promise<void> {
@@ -218,3 +215,26 @@ function exitOf(child: ChildProcess): Promise<void> {
 }
 
 const nameOf = ({ broker, id }: Pick<NodePlan, 'broker' | 'id'>): string => `${broker} ${id}`
+
+const FIRST_DELAY_MS = 200
+const MAX_DELAY_MS = 5000
+
+/** The restart delay: none after the first crash, then exponential backoff. */
+export function nextDelayMs(quickDeaths: number): number {
+  if (quickDeaths <= 1) return 0
+  return Math.min(FIRST_DELAY_MS * 2 ** (quickDeaths - 2), MAX_DELAY_MS)
+}
+
+/**
+ * The events to print for a status change. Elections before the cluster is ready are omitted, because the startup
+ * summary shows the leaders.
+ */
+export function newsOf(before: BrokerStatus | undefined, now: BrokerStatus, isUp: boolean): string[] {
+  const news: string[] = []
+  if (now.isDiskFull && before?.isDiskFull !== true) news.push('is rejecting writes because its disk is full')
+  if (!now.isDiskFull && before?.isDiskFull === true) news.push('is accepting writes again; disk space is available')
+  if (isUp && leads(now) && !leads(before)) news.push(`became leader (term ${now.term})`)
+  return news
+}
+
+const leads = (status: BrokerStatus | undefined): boolean => status?.role === 'leader' && status.isReady

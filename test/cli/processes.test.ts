@@ -69,7 +69,7 @@ test('up prints one JSON line when ready, restarts a killed node and shuts down 
   expect(others).toHaveLength(2)
   process.kill(leaderPid, 'SIGKILL')
   await up.said('died (SIGKILL); restarting now')
-  await up.said(/leads \(term \d+\)/)
+  await up.said(/became leader \(term \d+\)/)
   const second = raftmq(...args.with(5, String(await freePorts(1))))
   expect(await second.exit).toBe(1)
   expect(second.errors()).toBe(
@@ -111,7 +111,7 @@ test('up restarts a node whose directory was deleted without affecting the other
   const { id = '' } = nodes.find(({ pid }) => pid === follower) ?? {}
   rmSync(join(dir, 'data', 'broker-a', id), { recursive: true, force: true, maxRetries: 20, retryDelay: 50 })
   process.kill(follower, 'SIGKILL')
-  await up.said(`broker-a ${id} died`)
+  await up.said(`broker-a ${id} exited`)
   await expect.poll(() => existsSync(join(dir, 'data', 'broker-a', id, 'node.log')), { timeout: 20_000 }).toBe(true)
   // A file in place of the directory prevents the restart. The supervisor reports that and retries with backoff.
   const [leader = 0] = pids
@@ -119,7 +119,7 @@ test('up restarts a node whose directory was deleted without affecting the other
   rmSync(join(dir, 'data', 'broker-a', second), { recursive: true, force: true, maxRetries: 20, retryDelay: 50 })
   writeFileSync(join(dir, 'data', 'broker-a', second), '')
   if (isAlive(leader)) process.kill(leader, 'SIGKILL')
-  await up.said(new RegExp(`broker-a ${second} died \\(it could not be started: .*\\); restarting in 200 ms`))
+  await up.said(new RegExp(`broker-a ${second} exited \\(spawn failed: .*\\); restarting in 200 ms`))
   expect(pids.filter((pid) => pid !== leader && pid !== follower).every(isAlive)).toBe(true)
   up.child.kill('SIGTERM')
   expect(await up.exit).toBe(0)
@@ -134,12 +134,12 @@ test('up reports an invalid node option, both on restart and at startup', async 
   process.kill(pidsOf(up.output())[0] ?? 0, 'SIGKILL')
   const reason = /maxInFlightBytes is "much", it must be an integer/
   await up.said(reason)
-  expect(up.errors()).toMatch(/broker-a n0 died \(exit code 1: .*broker\.properties:\d+: maxInFlightBytes is "much"/)
+  expect(up.errors()).toMatch(/broker-a n0 exited \(exit code 1: .*broker\.properties:\d+: maxInFlightBytes is "much"/)
   up.child.kill('SIGTERM')
   expect(await up.exit).toBe(0)
   const again = raftmq(...args)
   expect(await again.exit).toBe(1)
-  expect(again.errors()).toMatch(/^raftmq: broker-a n0 did not start: .*maxInFlightBytes is "much"/m)
+  expect(again.errors()).toMatch(/^raftmq: broker-a n0 failed to start: .*maxInFlightBytes is "much"/m)
 }, 60_000)
 
 test('up reports a port in use with the option to change and creates no directory', async () => {
@@ -148,11 +148,11 @@ test('up reports a port in use with the option to change and creates no director
   for (const [port, message] of [
     [
       base - 1,
-      `port ${base - 1} of the name server is in use by another process: end that, or choose another --namesrv-port`,
+      `port ${base - 1} (name server) is already in use; stop the other process or choose another --namesrv-port`,
     ],
     [
       base + 11,
-      `port ${base + 11} of broker-a n1 for its peers is in use by another process: end that, or choose another --port`,
+      `port ${base + 11} (broker-a n1 peer port) is already in use; stop the other process or choose another --port`,
     ],
   ] as const) {
     const held = createServer()
@@ -170,7 +170,7 @@ test('up honors --no-restart, and nodes exit when their supervisor is killed', a
   await up.said(READY)
   const [pid = 0] = pidsOf(up.output())
   process.kill(pid, 'SIGKILL')
-  await up.said('it stays dead')
+  await up.said('not restarting')
   up.child.kill('SIGKILL')
   await up.exit
   const again = raftmq(...(await upArguments()))

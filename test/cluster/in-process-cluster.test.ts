@@ -75,7 +75,7 @@ test.each([{ flush: 'yes' }, { replication: 'SYNC' }])(
     const [[name, value] = []] = Object.entries(mode)
     await expect(Reflect.apply(startCluster, undefined, [{ ...mode, nodes: 1 }])).rejects.toMatchObject({
       code: 'CLUSTER_INVALID',
-      message: `${name} is sync or async, not ${value}`,
+      message: `${name} must be sync or async, got ${value}`,
     })
   },
 )
@@ -156,7 +156,7 @@ test('rejects unknown and invalid options', async () => {
     message: 'properties: a broker has no maxMessageSiz; did you mean maxMessageSize?',
   })
   await expect(Reflect.apply(startCluster, undefined, [{ nodes: '3' }])).rejects.toMatchObject({
-    message: "a group has 1 to 7 nodes, not '3'",
+    message: "nodes must be an integer from 1 to 7, got '3'",
   })
 })
 

@@ -18,7 +18,9 @@ test('uses the certificate of a server that enforces TLS', () => {
 
 test('rejects a mix of TLS-only and plaintext-only servers', () => {
   expect(() => tlsAmongOwn([new Map(), server('enforcing')])).toThrow(
-    'go into namesrv/namesrv.properties and the broker',
+    'settings to namesrv/namesrv.properties and to the broker',
   )
-  expect(() => tlsAmongOwn([server('enforcing'), server('disabled')])).toThrow('speak TLS alone, and others not at all')
+  expect(() => tlsAmongOwn([server('enforcing'), server('disabled')])).toThrow(
+    'enforce TLS while others have it disabled',
+  )
 })

@@ -20,9 +20,8 @@ import {
   type ClusterRequest,
   type NodePlan,
 } from '../../src/cluster/cluster-plan.ts'
-import { newsOf } from '../../src/cluster/node-events.ts'
+import { newsOf, nextDelayMs } from '../../src/cluster/supervisor.ts'
 import { isServing } from '../../src/cluster/readiness.ts'
-import { nextDelayMs } from '../../src/cluster/restart-delay.ts'
 import { formatProperties, parseProperties } from '../../src/lib/properties.ts'
 import { LiveOptions } from '../../src/namesrv/live-options.ts'
 import { nodeTextFiles } from '../../src/namesrv/text-files.ts'
@@ -118,9 +117,9 @@ describe('local cluster plan', () => {
   })
 
   test('rejects invalid sizes and ports', () => {
-    expect(() => planCluster({ ...request, nodes: 8 })).toThrow('a group has 1 to 7 nodes, not 8')
-    expect(() => planCluster({ ...request, nodes: 2.5 })).toThrow('a group has 1 to 7 nodes, not 2.5')
-    expect(() => planCluster({ ...request, brokers: 0 })).toThrow('a cluster has 1 to 26 groups, not 0')
+    expect(() => planCluster({ ...request, nodes: 8 })).toThrow('nodes must be an integer from 1 to 7, got 8')
+    expect(() => planCluster({ ...request, nodes: 2.5 })).toThrow('nodes must be an integer from 1 to 7, got 2.5')
+    expect(() => planCluster({ ...request, brokers: 0 })).toThrow('brokers must be an integer from 1 to 26, got 0')
     expect(() => planCluster({ ...request, ports: portsFrom(65_530) })).toThrow('port 65551 of broker-a does not exist')
   })
 
@@ -129,7 +128,7 @@ describe('local cluster plan', () => {
     expect(() => checkNamesrvPort(plans, 9_876)).not.toThrow()
     for (const port of [10_921, 10_922]) {
       expect(() => checkNamesrvPort(plans, port)).toThrow(
-        `port ${port} of the name server is one of broker-a n1: choose another --namesrv-port or --port`,
+        `name server port ${port} is also assigned to broker-a n1; choose another --namesrv-port or --port`,
       )
     }
   })
@@ -148,18 +147,20 @@ describe('local cluster plan', () => {
     expect(chooseShape({}, undefined, 'd')).toEqual({ nodes: 3, brokers: 1, removed: [] })
     expect(chooseShape({}, found, 'd')).toEqual(found)
     expect(chooseShape({ nodes: 5 }, { ...found, removed: [] }, 'd')).toEqual({ ...found, removed: [] })
-    expect(() => chooseShape({ nodes: 3 }, found, 'd')).toThrow('d holds a cluster of --nodes 5 --brokers 2')
-    expect(() => chooseShape({ brokers: 3 }, found, 'd')).toThrow('d holds a cluster of --nodes 5 --brokers 2')
+    expect(() => chooseShape({ nodes: 3 }, found, 'd')).toThrow('d contains a cluster with --nodes 5 --brokers 2')
+    expect(() => chooseShape({ brokers: 3 }, found, 'd')).toThrow('d contains a cluster with --nodes 5 --brokers 2')
   })
 
   test('does not count removed nodes', () => {
     const found = { nodes: 5, brokers: 1, removed: ['broker-a/n4', 'broker-a/n0'] }
     expect(chooseShape({ nodes: 3 }, found, 'd')).toEqual(found)
     expect(chooseShape({ nodes: 4 }, found, 'd')).toEqual({ ...found, nodes: 6 })
-    expect(() => chooseShape({ nodes: 2 }, found, 'd')).toThrow('d holds a cluster of --nodes 3 --brokers 1')
+    expect(() => chooseShape({ nodes: 2 }, found, 'd')).toThrow('d contains a cluster with --nodes 3 --brokers 1')
     expect(() =>
       chooseShape({ nodes: 7 }, { ...found, nodes: 6, removed: [...found.removed, 'broker-a/n1', 'broker-a/n2'] }, 'd'),
-    ).toThrow('d has no room for 7 nodes of a group: those that left included, a group has at most 10 in its life here')
+    ).toThrow(
+      'cannot grow the groups in d to 7 nodes: a local group is limited to 10 node IDs, including removed nodes',
+    )
     const plans = planCluster({ ...request, ...chooseShape({ nodes: 5 }, found, 'd') })
     expect(plans.map(({ id }) => id)).toEqual(['n1', 'n2', 'n3', 'n5', 'n6'])
     expect(plans[0]?.properties.get('dLegerPeers')).toBe(
@@ -181,7 +182,7 @@ describe('local cluster plan', () => {
   test('grows an existing group, unless it is a single node without a peer port', () => {
     const found = { nodes: 3, brokers: 1, removed: [] }
     expect(chooseShape({ nodes: 5 }, found, 'd')).toEqual({ ...found, nodes: 5 })
-    expect(() => chooseShape({ nodes: 3 }, { ...found, nodes: 1 }, 'd')).toThrow('d holds a cluster of --nodes 1')
+    expect(() => chooseShape({ nodes: 3 }, { ...found, nodes: 1 }, 'd')).toThrow('d contains a cluster with --nodes 1')
   })
 
   test("lists the current members and itself in a joining node's file", () => {
@@ -231,19 +232,19 @@ describe('local cluster', () => {
     } as const
     const full = { ...follower, isDiskFull: true }
     const leader = { ...follower, role: 'leader', term: 2 } as const
-    expect(newsOf(follower, leader, true)).toEqual(['leads (term 2)'])
+    expect(newsOf(follower, leader, true)).toEqual(['became leader (term 2)'])
     expect(newsOf(follower, leader, false)).toEqual([])
     expect(newsOf(leader, leader, true)).toEqual([])
-    expect(newsOf(undefined, full, false)).toEqual(['takes no writes until there is room: its disk is full'])
+    expect(newsOf(undefined, full, false)).toEqual(['is rejecting writes because its disk is full'])
     expect(newsOf(full, full, true)).toEqual([])
-    expect(newsOf(full, follower, true)).toEqual(['takes writes again: its disk has room'])
+    expect(newsOf(full, follower, true)).toEqual(['is accepting writes again; disk space is available'])
   })
 
   test('names cluster.json when it is corrupt', () => {
     const dir = temporaryFolder()
     expect(readShape(dir)).toBeUndefined()
     writeFileSync(join(dir, 'cluster.json'), '')
-    expect(() => readShape(dir)).toThrow(`${join(dir, 'cluster.json')} is damaged`)
+    expect(() => readShape(dir)).toThrow(`${join(dir, 'cluster.json')} is corrupt`)
   })
 
   test('restarts a node immediately, with backoff after repeated crashes', () => {

@@ -30,7 +30,7 @@ test('reports the missing nodes if the cluster is not ready after ten seconds', 
   clock.advance(9_999)
   expect(said).toEqual([])
   clock.advance(1)
-  expect(said).toEqual(['not ready after 10 s: broker-a n0 does not run yet; the node.log of each says more'])
+  expect(said).toEqual(['not ready after 10 s: broker-a n0 is not running; see the node.log files for details'])
 })
 
 test('lists running nodes only until they are ready', () => {
