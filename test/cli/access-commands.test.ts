@@ -30,7 +30,7 @@ function as(accessKey: string, secretKey: string, words: readonly string[], inpu
   const credentials = environmentCredentials({ RAFTMQ_ACCESS_KEY: accessKey, RAFTMQ_SECRET_KEY: secretKey })
   const [noun = '', ...rest] = words
   const where = noun === 'produce' ? [noun, '-n', cluster.namesrv, ...rest] : [...words, '-n', cluster.namesrv]
-  return commands(where, { ...at, io: { ...at.io, connecting: credentials } })
+  return commands(where, { ...at, io: { ...at.io, connectionOptions: credentials } })
 }
 
 const root = (...words: readonly string[]): Promise<Outcome> => as('root', 'root-secret', words)

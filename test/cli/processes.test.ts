@@ -68,7 +68,7 @@ test('up prints one JSON line when ready, restarts a killed node and shuts down 
   const [leaderPid = 0, ...others] = pidsOf(up.output())
   expect(others).toHaveLength(2)
   process.kill(leaderPid, 'SIGKILL')
-  await up.said('died (SIGKILL); restarting now')
+  await up.said('exited (SIGKILL); restarting now')
   await up.said(/became leader \(term \d+\)/)
   const second = raftmq(...args.with(5, String(await freePorts(1))))
   expect(await second.exit).toBe(1)

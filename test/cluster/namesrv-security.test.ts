@@ -32,7 +32,10 @@ async function start(properties: Record<string, string> = {}) {
   const run = (line: string, accessKey?: string, secretKey = 'secret') => {
     const at = terminal('')
     const connecting = accessKey === undefined ? {} : { accessKey, secretKey }
-    return commands([...line.split(' '), '-n', cluster.namesrv], { ...at, io: { ...at.io, connecting } })
+    return commands([...line.split(' '), '-n', cluster.namesrv], {
+      ...at,
+      io: { ...at.io, connectionOptions: connecting },
+    })
   }
   return { cluster, run }
 }

@@ -78,7 +78,7 @@ async function benchSend(flags: SendFlags, io: ClientIo): Promise<void> {
         maxInFlight: inFlight,
         compressOverBytes: Number.POSITIVE_INFINITY,
         clock,
-        ...io.connecting,
+        ...io.connectionOptions,
       }),
   )
   const body = Buffer.alloc(size, 0x61)
@@ -124,7 +124,9 @@ async function benchConsume(flags: ConsumeFlags, io: ClientIo): Promise<void> {
   if ((await findTopic(flags, io)) === undefined) throw new Error(`topic ${topic} does not exist`)
   const group = flags.group ?? `raftmq_bench_${clock.nowMs().toString(36)}`
   const consumers = Array.from({ length: connections }, () =>
-    new PushConsumer({ namesrv, group, from: 'first', pullBatch: 1_024, clock, ...io.connecting }).subscribe(topic),
+    new PushConsumer({ namesrv, group, from: 'first', pullBatch: 1_024, clock, ...io.connectionOptions }).subscribe(
+      topic,
+    ),
   )
   const load = new ConsumeLoad({ clock, consumers })
   try {

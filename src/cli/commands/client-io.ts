@@ -23,7 +23,7 @@ export interface ClientIo {
   readonly notes: NodeJS.WritableStream
   readonly clock: Clock
   /** TLS settings and credentials. Undefined means plaintext and anonymous. */
-  readonly connecting?: Connecting
+  readonly connectionOptions?: Connecting
   /** Returns a signal that aborts on SIGINT or SIGTERM. */
   interrupted(): AbortSignal
 }
@@ -35,7 +35,7 @@ export function processIo(): ClientIo {
     notes: process.stderr,
     clock: systemClock,
     // Evaluated lazily so that a missing certificate file does not break --help.
-    get connecting() {
+    get connectionOptions() {
       return connectingOfEnvironment(process.env)
     },
     interrupted() {
@@ -65,7 +65,7 @@ export async function withConnection<Result>(
   io: ClientIo,
   work: (at: AdminConnection) => Promise<Result>,
 ): Promise<Result> {
-  const at = new AdminConnection({ namesrv, clock: io.clock, ...io.connecting })
+  const at = new AdminConnection({ namesrv, clock: io.clock, ...io.connectionOptions })
   try {
     return await work(at)
   } finally {

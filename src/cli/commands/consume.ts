@@ -79,7 +79,7 @@ async function printMessages(
   const isThere = (await findTopic(flags, io)) !== undefined
   if (!isThere) note(io, `topic ${topic} does not exist yet; waiting for it to be created`)
   const log = isThere ? notingLog(io) : silentLog
-  const consumer = new PushConsumer({ namesrv, ...membership, from, log, clock: io.clock, ...io.connecting })
+  const consumer = new PushConsumer({ namesrv, ...membership, from, log, clock: io.clock, ...io.connectionOptions })
   consumer.subscribe(topic, flags.filter)
   const interrupted = io.interrupted()
   interrupted.addEventListener('abort', () => void consumer.close(), { once: true })

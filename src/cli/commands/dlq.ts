@@ -98,7 +98,12 @@ function rowOf({ message, topic, isResent }: DeadLetter): Row {
 function resend({ group, id, toTopic = false, ...flags }: ResendFlags, io: ClientIo): Promise<void> {
   return withConnection(flags, io, async (at) => {
     const letters = new DeadLetters(at, group)
-    const producer = new Producer({ namesrv: flags.namesrv, group: 'raftmq_dlq', clock: io.clock, ...io.connecting })
+    const producer = new Producer({
+      namesrv: flags.namesrv,
+      group: 'raftmq_dlq',
+      clock: io.clock,
+      ...io.connectionOptions,
+    })
     await producer.start()
     try {
       const options = id === undefined ? { toTopic } : { ids: id, toTopic }

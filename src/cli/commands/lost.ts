@@ -145,7 +145,12 @@ class LostSender {
   constructor(to: LostSenderDeps, io: ClientIo) {
     this.#to = to
     this.#io = io
-    this.#producer = new Producer({ namesrv: to.namesrv, group: 'raftmq_lost', clock: io.clock, ...io.connecting })
+    this.#producer = new Producer({
+      namesrv: to.namesrv,
+      group: 'raftmq_lost',
+      clock: io.clock,
+      ...io.connectionOptions,
+    })
   }
 
   start(): Promise<void> {

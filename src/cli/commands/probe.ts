@@ -52,7 +52,7 @@ async function probe(at: AdminConnection, flags: ProbeFlags, io: ClientIo): Prom
     namesrv,
     group: 'raftmq_probe',
     clock: io.clock,
-    ...io.connecting,
+    ...io.connectionOptions,
     retries: 0,
     compressOverBytes: Infinity,
   })

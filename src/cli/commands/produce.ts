@@ -33,7 +33,13 @@ async function produce(messages: readonly string[], flags: ProduceFlags, io: Cli
   const { namesrv, topic, tag, key } = flags
   const more = { ...(tag === undefined ? {} : { tag }), ...(key === undefined ? {} : { keys: key }) }
   await findTopic(flags, io)
-  const producer = new Producer({ namesrv, group: 'raftmq_produce', ...WINDOW, clock: io.clock, ...io.connecting })
+  const producer = new Producer({
+    namesrv,
+    group: 'raftmq_produce',
+    ...WINDOW,
+    clock: io.clock,
+    ...io.connectionOptions,
+  })
   await producer.start()
   const interrupted = io.interrupted()
   const startMs = io.clock.monotonicMs()

@@ -62,7 +62,7 @@ export interface CheckOptions {
 type MessageNumber = number
 const SEQUENCES = 2 ** 40
 
-type Fate = 'acknowledged' | 'failed' | 'undecided' | 'doubtful'
+type Fate = 'acknowledged' | 'failed' | 'undecided' | 'acknowledgedAfterRetry'
 
 interface Reader {
   /** queue → queueOffset → message. */
@@ -117,7 +117,7 @@ class Book {
     const message = event.producer * SEQUENCES + event.sequence
     if (event.type === 'received') return this.#takeReceived(event, message)
     if (event.type === 'acknowledged') {
-      this.#fates.set(message, event.mayBeTwice ? 'doubtful' : 'acknowledged')
+      this.#fates.set(message, event.mayBeTwice ? 'acknowledgedAfterRetry' : 'acknowledged')
       this.#acknowledgedAt.set(message, place(event.queue, event.queueOffset))
       return
     }
@@ -152,7 +152,7 @@ class Book {
       counts: this.#counts,
       lost: [...this.#lost].map(nameOf),
       sent: this.#sent,
-      acknowledged: countOf('acknowledged', 'doubtful'),
+      acknowledged: countOf('acknowledged', 'acknowledgedAfterRetry'),
       failed: countOf('failed'),
       undecided: countOf('undecided'),
       received: this.#received,
@@ -196,7 +196,7 @@ class Book {
 
   #judgeTwice(message: MessageNumber, first: string, second: string, doubled: Set<MessageNumber>): void {
     const fate = this.#fates.get(message)
-    if (fate === 'doubtful' || fate === 'undecided') doubled.add(message)
+    if (fate === 'acknowledgedAfterRetry' || fate === 'undecided') doubled.add(message)
     else this.#find('duplicated', `${name(message)} is at ${first} and at ${second}`)
   }
 

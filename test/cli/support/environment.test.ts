@@ -47,5 +47,5 @@ test('every client created by a command uses the connection settings from the en
   })
   // Most commands share the connection created in `client-io.ts`.
   expect(made.length).toBeGreaterThan(5)
-  expect(made.filter((client) => !client.includes('...io.connecting'))).toEqual([])
+  expect(made.filter((client) => !client.includes('...io.connectionOptions'))).toEqual([])
 })
