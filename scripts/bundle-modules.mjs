@@ -1,14 +1,18 @@
 // Bundles the compiled modules into one chunk per set of entry points. Node.js takes longer to resolve and link
 // hundreds of files than to run them (docs/internals/decisions/0024-module-bundling.md).
-import { readdirSync, readFileSync, rmSync } from 'node:fs'
+import { copyFileSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { isAbsolute, join, posix, relative, sep } from 'node:path'
+import { fileURLToPath } from 'node:url'
+
+/** The parts of zod that we use are bundled: loading the whole package would slow down every process start. */
+const ZOD = fileURLToPath(new URL('../node_modules/zod/', import.meta.url))
 
 /** Modules that are imported or started by path. */
 const ENTRIES = ['index', 'client/index', 'raft/index', 'cli/main', 'tools/experiments/faulty-broker']
 
 /**
  * Replaces the compiled modules in `directory` with bundles and source maps. The code is not minified or reordered,
- * packages remain imports, and declaration files are left in place.
+ * packages other than zod remain imports, and declaration files are left in place.
  */
 export async function bundleModules(directory) {
   // Imported lazily because the scripts load before dependencies are installed.
@@ -16,11 +20,12 @@ export async function bundleModules(directory) {
   const pathOf = (id) => relative(directory, id).replaceAll(sep, '/')
   const bundle = await rollup({
     input: Object.fromEntries(ENTRIES.map((entry) => [entry, join(directory, `${entry}.js`)])),
-    external: (id) => !id.startsWith('.') && !isAbsolute(id),
-    treeshake: false,
+    external: (id) => !id.startsWith('.') && !isAbsolute(id) && id !== 'zod/mini',
+    treeshake: { moduleSideEffects: (_id, isExternal) => isExternal },
     // Compiler helpers read the top-level `this`; do not rewrite it.
     context: 'this',
     onLog(level, log) {
+      if ([log.id, ...(log.ids ?? [])].some((id) => id?.startsWith(ZOD))) return
       if (level === 'warn') throw new Error(log.message)
     },
     plugins: [moduleLocations(pathOf)],
@@ -36,13 +41,19 @@ export async function bundleModules(directory) {
     minifyInternalExports: false,
   })
   await bundle.close()
+  copyFileSync(join(ZOD, 'LICENSE'), join(directory, 'chunks/zod.LICENSE'))
 }
 
 /** Loads the compiler's source maps and preserves each module's original `import.meta.url`. */
 function moduleLocations(pathOf) {
   return {
     name: 'module-locations',
-    load: (id) => ({ code: readFileSync(id, 'utf8'), map: readFileSync(`${id}.map`, 'utf8') }),
+    resolveId: (id) => (id === 'zod/mini' ? join(ZOD, 'mini/index.js') : undefined),
+    load(id) {
+      if (id.startsWith(ZOD)) return undefined
+      const [code, map] = [id, `${id}.map`].map((path) => readFileSync(path, 'utf8'))
+      return { code, map, moduleSideEffects: 'no-treeshake' }
+    },
     // An application's bundler would try to resolve `new URL(path, import.meta.url)` as an asset.
     resolveImportMeta(property, { chunkId, moduleId }) {
       if (property !== 'url') return undefined
