@@ -27,7 +27,7 @@ export const coreMutants: readonly Mutant[] = [
     find: 'batch.hardSequence > this.#hardDone',
     replace: 'batch.hardSequence < 0',
     scope: 'core',
-    script: 'vote-leaves-after-it-is-saved',
+    script: 'vote-is-sent-after-it-is-saved',
     known: 'DLedger T3',
   },
   {
@@ -55,7 +55,7 @@ export const coreMutants: readonly Mutant[] = [
     replace: '',
     and: { file: 'raft/replication/progress', find: 'this.durable = 0', replace: '' },
     scope: 'core',
-    script: 'restarted-peer-starts-from-nothing',
+    script: 'restarted-peer-resets-progress',
     known: 'incarnations',
   },
   {
@@ -69,7 +69,7 @@ export const coreMutants: readonly Mutant[] = [
       replace: 'id === this.#node.id ? this.#node.log.lastIndex : (this.#progress.get(id)?.countedDurable ?? 0))',
     },
     scope: 'core',
-    script: 'own-append-waits-for-the-disk',
+    script: 'leader-append-waits-for-the-disk',
     known: 'thesis 10.2.1',
   },
   {
@@ -78,7 +78,7 @@ export const coreMutants: readonly Mutant[] = [
     find: '(this.#doubts.has(voter) ? undefined : this.#votes.get(voter))',
     replace: '(this.#votes.get(voter))',
     scope: 'core',
-    script: 'log-in-doubt-completes-no-quorum',
+    script: 'untrusted-log-completes-no-quorum',
     known: 'NATS 7567, Redpanda: why fsync',
   },
   {
@@ -115,7 +115,7 @@ export const coreMutants: readonly Mutant[] = [
       replace: 'return this.durable',
     },
     scope: 'core',
-    script: 'empty-disk-is-filled-by-a-real-leader',
+    script: 'deposed-leader-cannot-complete-initial-sync',
     known: 'untrusted log rule',
   },
   {
@@ -133,7 +133,7 @@ export const coreMutants: readonly Mutant[] = [
     find: 'batch.lastIndex = Math.min(batch.lastIndex, index)',
     replace: 'batch.lastIndex = Math.max(batch.lastIndex, 0)',
     scope: 'core',
-    script: 'truncation-takes-back-what-was-stable',
+    script: 'truncation-lowers-stable-index',
     known: 'rabbitmq/ra 637',
   },
   {

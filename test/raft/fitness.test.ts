@@ -3,8 +3,8 @@ import { present } from '../../src/lib/assert.ts'
 import { statusOf } from '../../src/raft/core/status.ts'
 import { only, OneCore } from './one-core.ts'
 
-describe('a node whose entries behind the commit are damaged, and in no other log', () => {
-  test('does not campaign, until its log was cut there', () => {
+describe('a node with unrepairable corruption after the commit index', () => {
+  test('does not campaign until the corrupt entries are truncated', () => {
     const node = new OneCore({ log: [1, 1, 1] })
     node.core.setFitness({ damagedFrom: 3 })
     node.wait(5000)
@@ -14,7 +14,7 @@ describe('a node whose entries behind the commit are damaged, and in no other lo
     expect(only(node.wait(5000), 'preVote')).not.toEqual([])
   })
 
-  test('as leader hands over or stops', () => {
+  test('transfers leadership or steps down if it is the leader', () => {
     const leader = new OneCore({ log: [1] })
     leader.elect()
     leader.ack('b', 1)
@@ -24,7 +24,7 @@ describe('a node whose entries behind the commit are damaged, and in no other lo
     expect(leader.core.role).toBe('follower')
   })
 
-  test('as candidate stands no more', () => {
+  test('abandons its candidacy', () => {
     const node = new OneCore({ log: [1, 1] })
     node.wait(1040)
     expect(node.core.role).toBe('preCandidate')
@@ -32,7 +32,7 @@ describe('a node whose entries behind the commit are damaged, and in no other lo
     expect(node.core.role).toBe('follower')
   })
 
-  test('votes for a log that has all before them, and says that it may have acknowledged more', () => {
+  test('votes for a log that covers its intact prefix, and marks the vote as untrusted', () => {
     const node = new OneCore({ log: [1, 1, 1] })
     node.core.setFitness({ damagedFrom: 3 })
     const vote = { type: 'vote', lastTerm: 1, transfer: false } as const
@@ -43,7 +43,7 @@ describe('a node whose entries behind the commit are damaged, and in no other lo
   })
 })
 
-test('a node that cannot apply what is committed neither stands nor leads, and votes without a doubt', () => {
+test('a node that cannot apply a committed entry neither leads nor campaigns, but casts a trusted vote', () => {
   const leader = new OneCore({ log: [1] })
   leader.elect()
   leader.core.setFitness({ stuckAt: 1 })
@@ -57,7 +57,7 @@ test('a node that cannot apply what is committed neither stands nor leads, and v
   expect(only(leader.wait(5000), 'preVote')).not.toEqual([])
 })
 
-test('a leader that sends its state to who cannot apply an entry sends no entries before that has all of it', () => {
+test('a leader keeps sending a repair snapshot until the follower confirms installation', () => {
   const leader = new OneCore({ log: [1, 1, 1] })
   leader.elect()
   leader.ack('b', 4)
@@ -68,7 +68,7 @@ test('a leader that sends its state to who cannot apply an entry sends no entrie
   expect(state()).toBe('replicate')
   leader.answer('b', beat, { stuckAt: 2 })
   expect(state()).toBe('snapshot')
-  // A peer gave the entry meanwhile, or another one is the first now.
+  // The follower's report changes during the transfer, for example after a peer repaired the entry.
   leader.answer('b', beat, { stuckAt: 4 })
   leader.answer('b', beat)
   expect(state()).toBe('snapshot')
@@ -78,7 +78,7 @@ test('a leader that sends its state to who cannot apply an entry sends no entrie
   expect(state()).toBe('probe')
 })
 
-test('an append that the log cannot be cut for yet counts as lost, and is taken when it comes again', () => {
+test('drops an append whose truncation is not possible yet, and accepts the retry', () => {
   const node = new OneCore({ log: [1, 1, 1] })
   node.canCut = false
   expect(node.append('b', { term: 2, after: [1, 1], terms: [2] })).toEqual([])
@@ -91,7 +91,7 @@ test('an append that the log cannot be cut for yet counts as lost, and is taken 
   expect(node.terms).toEqual([1, 2])
 })
 
-test('who leaves leadership leaves it to a voter whose disk is good, be another one as far', () => {
+test('prefers a healthy successor over an equally up-to-date unhealthy one', () => {
   const leader = new OneCore({ log: [1] })
   leader.elect()
   for (const voter of ['b', 'c']) leader.ack(voter, 2)
@@ -101,10 +101,10 @@ test('who leaves leadership leaves it to a voter whose disk is good, be another 
   expect(leader.core.leading?.bestSuccessor()).toBe('c')
 })
 
-describe('a node whose disk is slow', () => {
+describe('a node with a slow disk', () => {
   const beat = { type: 'heartbeat', term: 2, session: 1, round: 1, sent: 1, commit: 0, durable: true } as const
 
-  test('says so to its leader, and stands and votes as before', () => {
+  test('reports it to the leader but still campaigns', () => {
     const node = new OneCore({ log: [1] })
     expect(only(node.hear<'heartbeat'>('b', beat), 'heartbeatReply')[0]).not.toHaveProperty('diskBad')
     node.core.setFitness({ diskSlow: true })
@@ -113,7 +113,7 @@ describe('a node whose disk is slow', () => {
   })
 
   test.each([{ diskFull: true }, { damagedFrom: 1 }, { stuckAt: 1 }, { isLate: true }])(
-    'says so as well as one that could not lead, or of little use: %o',
+    'reports other health problems in the same way: %o',
     (fitness) => {
       const node = new OneCore({ log: [1] })
       node.core.setFitness(fitness)
@@ -121,7 +121,7 @@ describe('a node whose disk is slow', () => {
     },
   )
 
-  test('counts for its leader as one with a good disk only after it has said so', () => {
+  test('is considered healthy only after a heartbeat reply confirms it', () => {
     const leader = new OneCore({ log: [1] })
     leader.elect()
     const isGood = (): boolean | undefined => statusOf(leader.core, 0, 0).progress['b']?.isDiskGood

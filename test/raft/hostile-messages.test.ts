@@ -1,4 +1,4 @@
-/** Replicas under messages that no correct peer sends: none stops, and the group elects and commits afterwards. */
+/** Sends replicas messages that no correct peer would. None may stop, and the group must still elect and commit. */
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { isMessage } from '../../src/raft/protocol/message-guards.ts'
@@ -10,7 +10,7 @@ const ids = ['n0', 'n1', 'n2']
 const MAX = Number.MAX_SAFE_INTEGER
 const CEILING = termCeiling(new ManualClock().nowMs())
 
-/** Scripted groups are deterministic: this shows the cluster id that `formed` draws. */
+/** Scripted groups are deterministic, so this reveals the cluster id that `bootstrappedGroup` generates. */
 async function replayOfFormation(): Promise<string[]> {
   const group = new ScriptedGroup()
   for (const command of ['group n0 n1 n2', 'boot n0 n1 n2']) await group.run(command)
@@ -19,19 +19,19 @@ async function replayOfFormation(): Promise<string[]> {
 
 const clusterId = /"clusterId":"(\w+)"/.exec((await replayOfFormation()).join())?.[1]
 
-/** Entries 1 to 3 of term 1 are committed everywhere; n0 leads. */
+/** A group led by n0 in which entries 1 to 3 of term 1 are committed on all nodes. */
 async function formed(): Promise<ScriptedGroup> {
   const group = new ScriptedGroup()
   for (const command of ['form n0 n1 n2', 'propose n0 2', 'stabilize n0 n1 n2']) await group.run(command)
   return group
 }
 
-/** As the transport does: only what passes the guard is delivered. */
+/** Delivers the message only if it passes the type guard, as the transport does. */
 async function inject(group: ScriptedGroup, message: unknown, payload: readonly Uint8Array[] = []): Promise<string[]> {
   return isMessage(message) && ids.includes(message.to) ? group.inject({ message, payload }) : []
 }
 
-/** Lets time pass until one entry is committed on all nodes. Returns everything that happened. */
+/** Advances time until a new entry is committed on all nodes. Returns the transcript. */
 async function recover(group: ScriptedGroup): Promise<string[]> {
   const lines: string[] = []
   for (let round = 0; round < 100; round++) {
@@ -47,7 +47,7 @@ async function recover(group: ScriptedGroup): Promise<string[]> {
   throw new Error(`the group did not recover: ${(await group.run('status')).join('; ')}`)
 }
 
-const stops = (lines: readonly string[]): readonly string[] => lines.filter((line) => line.includes(' ends: '))
+const stops = (lines: readonly string[]): readonly string[] => lines.filter((line) => line.includes(' fails: '))
 
 /** Entries in the format of the simulated disk. */
 const framesOf = (runs: readonly { term: number; first: number; last: number }[]): Uint8Array[] =>
@@ -112,7 +112,7 @@ const head = { from: id, to: fc.constantFrom(...ids), term: fc.oneof(fc.constant
 const anyMessage = fc.oneof(
   ...Object.entries(bodies).map(([type, body]) => fc.record({ type: fc.constant(type), ...head, ...body })),
 )
-/** Answers in the leader's term and in a session that it knows, which random fields seldom are. */
+/** Replies with the leader's term and a valid session, which random fields rarely produce. */
 const inSession = anyMessage.chain((message) =>
   fc
     .constantFrom({ from: 'n1', session: 2 }, { from: 'n2', session: 3 })
@@ -149,7 +149,7 @@ describe('terms', () => {
     for (const to of ids) expect(await inject(group, { ...vote, to, term })).toEqual([])
   })
 
-  test('repeated jumps up to the highest accepted term leave room for elections, also after a restart', async () => {
+  test('elections still work after repeated jumps to the highest accepted term and a restart', async () => {
     const group = await formed()
     for (let term = 2; term < MAX; term *= 2) {
       for (const [at, to] of ids.entries()) await inject(group, { ...vote, to, term: term / 2 ** at })
@@ -176,9 +176,9 @@ describe('a forged leader', () => {
     ['a replacement of committed entries', { prevIndex: 1, runs: [{ term: 2, first: 2, last: 2 }] }],
     ['a second leader of the term', { term: 1, runs: [{ term: 1, first: 4, last: 4 }] }],
     ['a membership without voters', bringing([])],
-    ['a membership of strangers', bringing(['x', 'y'])],
-    ['a joint membership with strangers', bringing(['x', 'y'], ids)],
-  ])('changes nothing with %s', async (_, change) => {
+    ['a membership of unknown nodes', bringing(['x', 'y'])],
+    ['a joint membership with unknown nodes', bringing(['x', 'y'], ids)],
+  ])('cannot change the state with %s', async (_, change) => {
     const group = await formed()
     const before = await group.run('status')
     const message = { ...append, runs: [run], ...change }
@@ -187,7 +187,7 @@ describe('a forged leader', () => {
     expect(await group.run('status')).toEqual(before)
   })
 
-  test('truncates nothing by announcing entries that it does not send', async () => {
+  test('cannot truncate the log by announcing entries without sending them', async () => {
     const group = await formed()
     for (const command of ['propose n0', 'deliver n0>n1', 'sync n1']) await group.run(command)
     expect(await inject(group, { ...append, runs: [run] })).toEqual([expect.stringContaining('frames end at 3')])

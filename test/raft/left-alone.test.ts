@@ -3,7 +3,7 @@ import { OneCore } from './one-core.ts'
 
 const alone = { voters: ['a'], outgoing: [], learners: [], removed: ['b', 'c'] }
 
-test('who goes on alone hears none of those that are out, from its start on: they are a majority of what the group was', () => {
+test('the survivor of a forced recovery ignores the removed majority from startup', () => {
   const node = new OneCore({ log: [1, 1, 9], memberships: [{ index: 3, membership: alone }] })
   expect(node.append('b', { term: 20, after: [2, 1], terms: [20] })).toEqual([])
   expect(node.hear<'vote'>('c', { type: 'vote', term: 30, lastIndex: 9, lastTerm: 20, transfer: false })).toEqual([])
@@ -14,7 +14,7 @@ test('who goes on alone hears none of those that are out, from its start on: the
   expect(node.core.node.commit).toBe(4)
 })
 
-test('a disk is a survivor only until what that cost is told', () => {
+test('the survivor flag is cleared once the loss is reported', () => {
   const node = new OneCore({
     log: [1],
     hardState: { trusted: false, survivor: true },

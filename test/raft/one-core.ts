@@ -1,4 +1,4 @@
-/** One core among imagined peers: messages in, messages out, nothing else. Its log and disk are perfect and silent. */
+/** A test harness for a single `RaftCore`: messages in, messages out, with an ideal log and disk. */
 import { seededRandom } from '../../src/lib/prng.ts'
 import { raftConfig, type RaftConfig } from '../../src/raft/protocol/config.ts'
 import { RaftCore, type Ready } from '../../src/raft/core/core.ts'
@@ -10,9 +10,9 @@ export interface OneCoreOptions {
   readonly id?: string
   readonly voters?: readonly string[]
   readonly membership?: Membership
-  /** Terms of the entries from index 1 on. */
+  /** The term of each entry, from index 1. */
   readonly log?: readonly number[]
-  /** Of these entries those that brought one. */
+  /** The membership entries among them. */
   readonly memberships?: readonly MembershipEntry[]
   readonly hardState?: Partial<HardState>
   readonly seed?: number
@@ -20,18 +20,18 @@ export interface OneCoreOptions {
   readonly nowMs?: number
 }
 
-/** A message without what every message from `peer` to the core carries. */
+/** A message without its `from` and `to` fields. */
 export type Said<Type extends Message['type']> = Omit<Extract<Message, { type: Type }>, 'to' | 'from'>
 
 export interface SaidAppend {
-  /** The leader's. */
+  /** The leader's term. */
   readonly term: number
-  /** The entry before those that it brings. */
+  /** The entry that precedes the new ones. */
   readonly after: readonly [index: number, term: number]
-  /** Of the entries that it brings, one by one. */
+  /** The term of each new entry. */
   readonly terms?: readonly number[]
   readonly commit?: number
-  /** Whether they have to be on the medium before they are acknowledged. */
+  /** Whether the entries must be fsynced before they are acknowledged. */
   readonly durable?: boolean
 }
 
@@ -39,14 +39,14 @@ export class OneCore {
   readonly core: RaftCore
   readonly id: string
   readonly truncations: number[] = []
-  /** What stable was said to mean, one after the other. */
+  /** The arguments of all `setDurable` calls. */
   readonly flushAsked: boolean[] = []
-  /** What its own appends are worth: on the medium, or only written. */
+  /** Whether local appends become durable or only written. */
   isDurable = true
   nowMs: number
-  /** Whether frames are taken. */
+  /** Whether `appendFrames` succeeds. */
   takesFrames = true
-  /** Whether the log can be cut now. */
+  /** Whether `truncateAfter` succeeds. */
   canCut = true
 
   constructor(options: OneCoreOptions = {}) {
@@ -85,7 +85,7 @@ export class OneCore {
     })
   }
 
-  /** Terms of the log, entry by entry. */
+  /** The term of each entry in the log. */
   get terms(): number[] {
     const terms: number[] = []
     for (const run of this.core.node.log.toRuns())
@@ -93,15 +93,15 @@ export class OneCore {
     return terms
   }
 
-  /** Hands in a message from `from`; returns everything that comes out, own messages delivered. */
+  /** Delivers a message from `from` and returns the resulting messages to peers. */
   hear<Type extends Message['type']>(from: string, said: Said<Type>): Message[] {
-    // The fields of the message of that type, with the two that are the same for all: what Omit took off is put back.
+    // The compiler cannot see that adding `from` and `to` restores the omitted fields.
     // oxlint-disable-next-line typescript/no-unsafe-type-assertion
     this.core.step({ ...said, from, to: this.id } as unknown as Message)
     return this.drain()
   }
 
-  /** `from` answers a heartbeat as one that holds everything it speaks of, and says `and` beside that. */
+  /** Replies to a heartbeat as a fully caught-up follower with the given health fields. */
   answer(
     from: string,
     { term, session, round, sent }: Heartbeat,
@@ -111,7 +111,7 @@ export class OneCore {
     return this.hear<'heartbeatReply'>(from, { type: 'heartbeatReply', term, session, round, ...held, ...and })
   }
 
-  /** Moves the time on, tick by tick. */
+  /** Advances time tick by tick and returns the messages sent. */
   wait(ms: number): Message[] {
     const out: Message[] = []
     for (let left = ms; left > 0; left -= 20) {
@@ -122,12 +122,12 @@ export class OneCore {
     return out
   }
 
-  /** What is to be done now, without doing it. */
+  /** Takes the pending output without processing it. */
   ready(): Ready {
     return this.core.ready()
   }
 
-  /** Everything that leaves, its conditions met; what the core says to itself is heard. */
+  /** Processes all output: stabilizes the log, delivers self-addressed messages and returns the others. */
   drain(): Message[] {
     const out: Message[] = []
     while (this.core.node.hasOutput || this.core.leading !== undefined) {
@@ -143,13 +143,13 @@ export class OneCore {
     return out
   }
 
-  /** As the driver does: an own ack claims of durability what is true. */
+  /** Caps the durable index of a self-acknowledgement, as the driver does. */
   #asItLeaves(message: Message): Message {
     if (message.type !== 'appendReply') return message
     return { ...message, durable: Math.min(message.durable, this.core.node.durable) }
   }
 
-  /** Makes it the leader of the next term, by the votes of `voters`. */
+  /** Makes the node leader of the next term with the votes of `voters`. */
   elect(voters: readonly string[] = ['b']): Message[] {
     this.wait(1040)
     const { term } = this.core
@@ -161,7 +161,7 @@ export class OneCore {
     return out
   }
 
-  /** `follower` says that it holds everything up to `match`. */
+  /** Delivers an acknowledgement up to `match` from `follower`. */
   ack(follower: string, match: number, durable = match): Message[] {
     const session = this.core.leading?.progress.get(follower)?.session ?? 0
     return this.hear<'appendReply'>(follower, {
@@ -175,7 +175,7 @@ export class OneCore {
     })
   }
 
-  /** What a leader says of the entries behind `after`. */
+  /** Delivers an append from the leader `from`. */
   append(from: string, { term, after, terms = [], commit = 0, durable = true }: SaidAppend): Message[] {
     const [prevIndex, prevTerm] = after
     return this.hear<'append'>(from, {
@@ -191,7 +191,7 @@ export class OneCore {
     })
   }
 
-  /** An append of term 2 from `leader` that brings `membership` as entry 2. */
+  /** Delivers an append of term 2 that carries `membership` as entry 2. */
   hearMembership(leader: string, membership: Membership, commit: number): Message[] {
     return this.hear<'append'>(leader, {
       type: 'append',
@@ -211,7 +211,7 @@ export class OneCore {
   }
 }
 
-/** Terms, entry by entry from `after + 1`, as runs. */
+/** Converts per-entry terms, starting at index `after + 1`, to runs. */
 export function runsOf(terms: readonly number[], after = 0): TermRun[] {
   const runs: { term: number; first: number; last: number }[] = []
   for (const [at, term] of terms.entries()) {

@@ -1,6 +1,5 @@
 /**
- * The sentences of the paper ("In Search of an Understandable Consensus Algorithm", extended version), each with the test that
- * holds the core to it.
+ * One test for each rule of the Raft paper ("In Search of an Understandable Consensus Algorithm", extended version).
  */
 import { describe, expect, test } from 'vitest'
 import { OneCore, only } from './one-core.ts'
@@ -52,7 +51,7 @@ describe('elections', () => {
     expect(beats.map((beat) => beat.to).sort()).toEqual(['b', 'c'])
   })
 
-  test('if a follower receives no communication over the election timeout, it begins an election (§5.2), asking first (thesis §9.6)', () => {
+  test('a follower that receives no communication over the election timeout begins an election (§5.2) with a PreVote (thesis §9.6)', () => {
     const node = new OneCore({ log: [1] })
     const asked = only(node.wait(1040), 'preVote')
     expect(asked.map((each) => each.to)).toEqual(['b', 'c'])
@@ -60,7 +59,7 @@ describe('elections', () => {
     expect(node.core.term).toBe(1)
   })
 
-  test('to begin an election, a follower increments its term, votes for itself and asks all others in parallel (§5.2)', () => {
+  test('to begin an election, a follower increments its term, votes for itself and issues RequestVote in parallel (§5.2)', () => {
     const node = new OneCore({ log: [1] })
     node.wait(1040)
     node.core.step({ type: 'preVoteReply', from: 'b', to: 'a', term: 2, granted: true })
@@ -69,7 +68,7 @@ describe('elections', () => {
     expect(only(ready.messages, 'vote').map((vote) => vote.to)).toEqual(['b', 'c'])
   })
 
-  test('the own vote counts like any other: once it is saved (figure 2, persistent state)', () => {
+  test('a candidate counts its own vote only after it is persisted (figure 2, persistent state)', () => {
     const node = new OneCore({ log: [1] })
     node.wait(1040)
     node.core.step({ type: 'preVoteReply', from: 'b', to: 'a', term: 2, granted: true })
@@ -118,7 +117,7 @@ describe('elections', () => {
     expect(ready.messages).toMatchObject([{ type: 'voteReply', granted: true }])
   })
 
-  test('a candidate that hears of a leader of its own term returns to follower state (§5.2)', () => {
+  test('a candidate that receives AppendEntries from a leader of its term returns to follower state (§5.2)', () => {
     const node = new OneCore({ log: [1] })
     node.wait(1040)
     node.hear<'preVoteReply'>('b', { type: 'preVoteReply', term: 2, granted: true })
@@ -127,7 +126,7 @@ describe('elections', () => {
     expect(node.core.leader).toBe('c')
   })
 
-  test('when nobody wins, each candidate times out and starts a new election (§5.2)', () => {
+  test('after a split vote, each candidate times out and starts a new election (§5.2)', () => {
     const node = new OneCore({ log: [1] })
     node.wait(1040)
     node.hear<'preVoteReply'>('b', { type: 'preVoteReply', term: 2, granted: true })
@@ -149,7 +148,7 @@ describe('elections', () => {
 })
 
 describe('replication', () => {
-  test('a leader appends first, then sends the entry to every other server, before its own disk is done (§5.3, thesis §10.2.1)', () => {
+  test('a leader replicates an entry in parallel with its own disk write (§5.3, thesis §10.2.1)', () => {
     const leader = new OneCore({ log: [1] })
     leader.elect()
     leader.ack('b', 2)
@@ -176,7 +175,7 @@ describe('replication', () => {
     expect(leader.core.node.commit).toBe(4)
   })
 
-  test('two followers commit an entry that the leader’s own disk does not hold yet (thesis §10.2.1)', () => {
+  test('two followers can commit an entry before it is on the leader’s disk (thesis §10.2.1)', () => {
     const leader = new OneCore({ log: [1] })
     leader.elect()
     leader.ack('b', 2)
@@ -208,7 +207,7 @@ describe('replication', () => {
     expect(node.core.node.commit).toBe(3)
   })
 
-  test('if the follower has no entry with the same index and term, it refuses the new entries (§5.3)', () => {
+  test('a follower without an entry of the same index and term rejects the new entries (§5.3)', () => {
     const node = new OneCore({ log: [1, 2] })
     expect(node.append('b', { term: 3, after: [3, 2], terms: [3] })).toMatchObject([
       { type: 'appendReject', prevIndex: 3, hintIndex: 2, hintTerm: 2 },
@@ -227,7 +226,7 @@ describe('replication', () => {
     expect(out).toMatchObject([{ type: 'appendReply', match: 2 }])
   })
 
-  test('an old append of the same leader cuts nothing off: its entries are all here (§5.3)', () => {
+  test('a delayed append from the same leader truncates nothing (§5.3)', () => {
     const node = new OneCore({ log: [1] })
     node.append('b', { term: 2, after: [1, 1], terms: [2, 2, 2] })
     node.append('b', { term: 2, after: [1, 1], terms: [2] })
@@ -235,7 +234,7 @@ describe('replication', () => {
     expect(node.truncations).toEqual([])
   })
 
-  test('an ack stands on the entries before it: it leaves after they are stable (figure 2)', () => {
+  test('an acknowledgement is sent only after its entries are stable (figure 2)', () => {
     const node = new OneCore({ log: [1] })
     node.core.step({
       type: 'append',
@@ -264,7 +263,7 @@ describe('replication', () => {
     ['f', [1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3]],
   ]
   for (const [name, log] of figure7) {
-    test(`the leader forces follower (${name}) of figure 7 to duplicate its own log, one question a term (§5.3)`, () => {
+    test(`the leader forces follower (${name}) of figure 7 to duplicate its log, with one probe per term (§5.3)`, () => {
       const leader = new OneCore({ log: [1, 1, 1, 4, 4, 5, 5, 6, 6, 6], hardState: { term: 7 } })
       leader.elect()
       const follower = new OneCore({ id: 'b', log, hardState: { term: Math.max(7, log.at(-1) ?? 0) } })
@@ -332,7 +331,7 @@ describe('safety', () => {
     expect(leader.terms).toEqual([1, 1, 2])
   })
 
-  test('RPCs are idempotent: an append that is here already is acked again (§5.5)', () => {
+  test('RPCs are idempotent: a duplicate append is acknowledged again (§5.5)', () => {
     const node = new OneCore({ log: [1] })
     node.append('b', { term: 2, after: [1, 1], terms: [2] })
     expect(node.append('b', { term: 2, after: [1, 1], terms: [2] })).toMatchObject([{ type: 'appendReply', match: 2 }])
@@ -340,8 +339,8 @@ describe('safety', () => {
   })
 })
 
-describe('what RaftMQ adds', () => {
-  test('a node that stood still reads what it was sent before it calls anybody silent', () => {
+describe('RaftMQ extensions', () => {
+  test('a follower does not time out immediately after a process pause', () => {
     const node = new OneCore({ log: [1] })
     node.append('b', { term: 1, after: [1, 1] })
     node.nowMs += 30_000
@@ -350,7 +349,7 @@ describe('what RaftMQ adds', () => {
     expect(node.core.leader).toBe('b')
   })
 
-  test('a leader that stood still does not step down before it has read', () => {
+  test('a leader does not step down immediately after a process pause', () => {
     const leader = new OneCore({ log: [1] })
     leader.elect()
     leader.nowMs += 30_000
@@ -358,7 +357,7 @@ describe('what RaftMQ adds', () => {
     expect(leader.core.role).toBe('leader')
   })
 
-  test('what it reads then before its clock ticks was heard now: it waits no longer for who says nothing more', () => {
+  test('contact after a pause but before the next tick is not extended by the pause', () => {
     const node = new OneCore({ log: [1] })
     node.append('b', { term: 1, after: [1, 1] })
     node.nowMs += 30_000
@@ -377,7 +376,7 @@ describe('what RaftMQ adds', () => {
     expect(leader.core.role).toBe('follower')
   })
 
-  test('an empty disk neither votes nor campaigns, and says so with every answer', () => {
+  test('a node with an empty disk neither votes nor campaigns, and reports initial sync in its replies', () => {
     const node = new OneCore({ hardState: { filled: false, term: 1 } })
     node.wait(5000)
     expect(node.core.role).toBe('follower')
@@ -390,7 +389,7 @@ describe('what RaftMQ adds', () => {
     expect(ack?.filling).toBe(node.core.node.start)
   })
 
-  test('acks of a disk that is being filled do not commit, and it is a voter once it holds an entry that the others committed', () => {
+  test('acknowledgements count only after initial sync, which completes once the others commit the barrier entry', () => {
     const leader = new OneCore({ log: [1] })
     leader.elect()
     const answer = (match: number, filling: number): ReturnType<OneCore['hear']> => {
@@ -418,7 +417,7 @@ describe('what RaftMQ adds', () => {
     expect(leader.core.node.commit).toBe(4)
   })
 
-  test('the answer of a process that is gone counts for nothing once its successor was met', () => {
+  test('ignores replies from a peer’s previous incarnation', () => {
     const leader = new OneCore({ log: [1] })
     leader.elect()
     const session = leader.core.leading?.progress.get('b')?.session ?? 0
@@ -428,14 +427,14 @@ describe('what RaftMQ adds', () => {
     expect(leader.core.node.commit).toBe(0)
   })
 
-  test('frames that the store refuses are as good as lost: an answer would have them sent again at once, without end', () => {
+  test('does not reply to frames that the store rejects, which would cause a resend loop', () => {
     const node = new OneCore({ log: [1] })
     node.takesFrames = false
     expect(node.append('b', { term: 2, after: [1, 1], terms: [2] })).toEqual([])
     expect(node.terms).toEqual([1])
   })
 
-  test('a node with a full disk campaigns after the others, and a leader with one hands over or stops', () => {
+  test('a follower with a full disk campaigns last, and a leader with one transfers leadership or steps down', () => {
     const follower = new OneCore({ log: [1] })
     follower.core.setFitness({ diskFull: true })
     follower.append('b', { term: 1, after: [1, 1] })
@@ -453,7 +452,7 @@ describe('what RaftMQ adds', () => {
     expect(leader.core.role).toBe('follower')
   })
 
-  test('when the connection to the leader breaks, the election comes at once', () => {
+  test('a follower campaigns early when its connection to the leader breaks', () => {
     const node = new OneCore({ log: [1] })
     node.append('b', { term: 1, after: [1, 1] })
     node.core.peerLost('b')

@@ -1,4 +1,4 @@
-/** The arithmetic against models that are too simple to be wrong. */
+/** Checks quorum and log arithmetic against naive models. */
 import { fc, test } from '@fast-check/vitest'
 import { describe, expect } from 'vitest'
 import { LogRuns } from '../../src/raft/state/log-runs.ts'
@@ -20,7 +20,7 @@ const membership: fc.Arbitrary<Membership> = fc.record({
 })
 const values = fc.tuple(...ids.map(() => fc.nat(20))).map((each) => new Map(ids.map((id, at) => [id, each[at] ?? 0])))
 
-/** Every set of voters of which more than half are in it. */
+/** All majorities of the given voters. */
 function majorities(of: readonly string[]): string[][] {
   const all = Array.from({ length: 2 ** of.length }, (_, bits) => of.filter((_, at) => (bits >> at) & 1))
   return all.filter((set) => set.length * 2 > of.length)
@@ -28,7 +28,7 @@ function majorities(of: readonly string[]): string[][] {
 
 describe('quorums', () => {
   test.prop([membership, values], { numRuns: 300 })(
-    'a value is reached when some majority, and during a change some majority of each, has it',
+    'quorumValue is the highest value held by a majority of each configuration',
     (members, value) => {
       const reached = (of: readonly string[]): number =>
         of.length === 0
@@ -42,14 +42,14 @@ describe('quorums', () => {
 
   test.prop([membership, fc.array(fc.constantFrom(true, false, undefined), { minLength: 7, maxLength: 7 })], {
     numRuns: 300,
-  })('an election is won when it cannot be lost any more, and lost when it cannot be won', (members, votes) => {
+  })('an election is decided exactly when the missing votes cannot change it', (members, votes) => {
     const voteOf = (id: string): boolean | undefined => votes[ids.indexOf(id)]
     const wins = (open: boolean): boolean => hasQuorum(members, (id) => voteOf(id) ?? open)
     expect(tally(members, voteOf)).toBe(wins(false) ? 'won' : wins(true) ? 'pending' : 'lost')
   })
 
   test.prop([fc.uniqueArray(fc.constantFrom(...ids), { minLength: 1 }), fc.nat(127), fc.nat(127)], { numRuns: 300 })(
-    'two quorums share a node',
+    'any two quorums intersect',
     (of, first, second) => {
       const members = { voters: of, outgoing: [], learners: [] }
       if (!hasQuorum(members, inSet(first)) || !hasQuorum(members, inSet(second))) return
@@ -58,14 +58,14 @@ describe('quorums', () => {
   )
 })
 
-/** Ascending terms, entry by entry. */
+/** Non-decreasing terms, one per entry. */
 const terms = fc.array(fc.nat(3), { maxLength: 30 }).map((steps) => {
   let term = 1
   return steps.map((step) => (term += step === 3 ? 1 : 0))
 })
 
-describe('a log as term runs is the log as an array', () => {
-  test.prop([terms, fc.nat(30)])('terms, ends and slices', (log, at) => {
+describe('LogRuns behaves like an array of terms', () => {
+  test.prop([terms, fc.nat(30)])('term lookups, bounds and slices', (log, at) => {
     const runs = new LogRuns({ index: 0, term: 0 }, runsOf(log))
     expect(runs.lastIndex).toBe(log.length)
     expect(runs.lastTerm).toBe(log.at(-1) ?? 0)
@@ -75,28 +75,25 @@ describe('a log as term runs is the log as an array', () => {
     if (log.length > 0) expect(runs.slice(first, log.length)).toEqual(runsOf(log.slice(first - 1), first - 1))
   })
 
-  test.prop([terms, terms, fc.nat(30), fc.nat(30)])(
-    'appends, truncations and a start that moves',
-    (log, more, cut, start) => {
-      const runs = new LogRuns({ index: 0, term: 0 }, runsOf(log))
-      const kept = Math.min(cut, log.length)
-      runs.truncateAfter(kept)
-      const lastTerm = log[kept - 1] ?? 0
-      const tail = more.map((term) => term + lastTerm)
-      runs.append(runsOf(tail, kept))
-      const whole = [...log.slice(0, kept), ...tail]
-      const from = Math.min(start, whole.length)
-      runs.moveStart({ index: from, term: whole[from - 1] ?? 0 })
-      expect(runs.start.index).toBe(from)
-      for (let index = from; index <= whole.length + 1; index++) {
-        expect(runs.termAt(index)).toBe(index === 0 ? 0 : whole[index - 1])
-      }
-      if (from > 0) expect(runs.termAt(from - 1)).toBeUndefined()
-      expect(runs.toRuns()).toEqual(runsOf(whole.slice(from), from))
-    },
-  )
+  test.prop([terms, terms, fc.nat(30), fc.nat(30)])('append, truncation and compaction', (log, more, cut, start) => {
+    const runs = new LogRuns({ index: 0, term: 0 }, runsOf(log))
+    const kept = Math.min(cut, log.length)
+    runs.truncateAfter(kept)
+    const lastTerm = log[kept - 1] ?? 0
+    const tail = more.map((term) => term + lastTerm)
+    runs.append(runsOf(tail, kept))
+    const whole = [...log.slice(0, kept), ...tail]
+    const from = Math.min(start, whole.length)
+    runs.moveStart({ index: from, term: whole[from - 1] ?? 0 })
+    expect(runs.start.index).toBe(from)
+    for (let index = from; index <= whole.length + 1; index++) {
+      expect(runs.termAt(index)).toBe(index === 0 ? 0 : whole[index - 1])
+    }
+    if (from > 0) expect(runs.termAt(from - 1)).toBeUndefined()
+    expect(runs.toRuns()).toEqual(runsOf(whole.slice(from), from))
+  })
 
-  test.prop([terms, terms, fc.nat(30)])('where other entries differ first', (log, other, after) => {
+  test.prop([terms, terms, fc.nat(30)])('the first conflicting index', (log, other, after) => {
     const runs = new LogRuns({ index: 0, term: 0 }, runsOf(log))
     const prev = Math.min(after, log.length)
     if (other.length === 0) return
@@ -106,7 +103,7 @@ describe('a log as term runs is the log as an array', () => {
   })
 
   test.prop([terms, fc.nat(32), fc.integer({ min: 0, max: 12 })])(
-    'what may be shared with (index, term)',
+    'the highest possible match for (index, term)',
     (log, index, term) => {
       const runs = new LogRuns({ index: 0, term: 0 }, runsOf(log))
       let at = Math.min(index, log.length)
@@ -116,7 +113,7 @@ describe('a log as term runs is the log as an array', () => {
   )
 
   test.prop([terms, fc.integer({ min: 1, max: 30 }), fc.integer({ min: 1, max: 4 })])(
-    'how far some runs reach',
+    'ranges limited to a number of runs',
     (log, first, maxRuns) => {
       if (first > log.length) return
       const runs = new LogRuns({ index: 0, term: 0 }, runsOf(log))
@@ -130,7 +127,7 @@ describe('a log as term runs is the log as an array', () => {
 
 describe('memberships', () => {
   test.prop([fc.uniqueArray(fc.integer({ min: 1, max: 40 }), { maxLength: 8 }), fc.nat(40), fc.nat(40)])(
-    'the one in force is the last that is kept',
+    'the last retained membership is in effect',
     (indexes, cut, start) => {
       indexes.sort((a, b) => a - b)
       const memberships = new Memberships(named(0), [], 0)
@@ -146,12 +143,12 @@ describe('memberships', () => {
   )
 })
 
-describe('a follower’s window', () => {
+describe('the in-flight window', () => {
   test.prop([
     fc.array(fc.oneof(fc.record({ send: fc.integer({ min: 1, max: 9 }) }), fc.record({ ack: fc.nat(60) })), {
       maxLength: 40,
     }),
-  ])('counts what is on the way, in messages and in bytes, and never lets match pass next', (steps) => {
+  ])('counts messages and bytes, and keeps match below next', (steps) => {
     const window = { maxInflightMessages: 5, maxInflightBytes: 40 }
     const inflights = new Inflights(window)
     const progress = new Progress({ id: 'b', next: 1, session: 1, nowMs: 0, window })

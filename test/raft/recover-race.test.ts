@@ -7,10 +7,10 @@ test('a trusted node that returns just after `recover --confirm` does not help a
     for (const command of commands) await group.run(command)
     return (await group.run('status')).join('\n')
   }
-  // n2 is killed but keeps its power. Entries 2 and 3 are acknowledged without it, and only n0 keeps them.
-  await run('form n0 n1 n2', 'crash n2', 'propose n0 2', 'stabilize n0 n1', 'power-cut n0 0', 'power-cut n1 2')
-  await run('lose n0 n1 n2', 'boot n0 n1', 'accept-doubt n0 n1', 'boot n2')
-  // n0 is slow to answer.
+  // n2 is killed without a power loss. Entries 2 and 3 commit without it, and only n0 retains them.
+  await run('form n0 n1 n2', 'crash n2', 'propose n0 2', 'stabilize n0 n1', 'power-loss n0 0', 'power-loss n1 2')
+  await run('lose n0 n1 n2', 'boot n0 n1', 'accept-untrusted n0 n1', 'boot n2')
+  // n0 is slow to reply.
   const slow = await run('tick n1 1100', 'stabilize n1 n2', 'tick n1 1100', 'stabilize n1 n2')
   expect(slow).not.toContain('leader')
   const done = await run('stabilize n0 n1 n2', 'tick n0 1100', 'stabilize n0 n1 n2')

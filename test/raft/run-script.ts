@@ -1,10 +1,11 @@
 /**
- * A script is blocks with an empty line between them: comments (#), one command, and after `----` what it made happen.
+ * A script consists of blocks separated by blank lines. A block has comments (#), commands, and their output after
+ * `----`.
  */
 import type { ReplicaClass } from '../../sim/core/simulation.ts'
 import { ScriptedGroup } from './scripted-group.ts'
 
-/** Runs the commands of `script`; returns it with what happens now. */
+/** Runs the commands of `script` and returns it with the actual output. */
 export async function runScript(script: string, Replica?: ReplicaClass): Promise<string> {
   const group = new ScriptedGroup(Replica)
   const blocks: string[] = []

@@ -1,6 +1,6 @@
 /**
- * A group of replicas in which nothing happens by itself: time, disks and messages move when a script says so. What
- * happens is written down, line by line, and the simulation's checkers look on.
+ * A group of replicas whose clocks, disks and network advance only on script commands. It records a transcript and runs
+ * the simulator's invariant checkers.
  */
 import { silentLog } from '../../src/lib/log.ts'
 import { seededRandom, type Random } from '../../src/lib/prng.ts'
@@ -32,7 +32,7 @@ interface Process {
   readonly replica: RealReplica<number>
   readonly disk: OpenDisk
   readonly met: Map<NodeId, number>
-  /** What the disk has to do still. */
+  /** Pending disk operations. */
   io: { readonly work: DiskWork; readonly run: () => void }[]
   committed: Index
   alive: boolean
@@ -45,10 +45,10 @@ interface Parcel {
 
 const slowReads: DiskFaults = { ...calmDisk, slowReadRate: 1, slowReadMs: 1 }
 
-/** Awaited to let what is resolved go on. */
+/** Awaited to drain the microtask queue. */
 const settled = Promise.resolve()
 
-/** Election timeouts are always the longest; a leader counts as alive for half of that. */
+/** Always picks the maximum election timeout. Leader stickiness lasts half of that. */
 function scriptRandom(seed: number): Random {
   const random = seededRandom(seed)
   return {
@@ -77,18 +77,18 @@ export class ScriptedGroup {
     this.#Replica = Replica
   }
 
-  /** Runs one command; returns what happened. */
+  /** Runs one command and returns its transcript. */
   async run(command: string): Promise<string[]> {
     this.#lines = []
     const [name = '', ...args] = command.trim().split(/\s+/)
     const handler = this.#commands[name]
-    if (handler === undefined) throw new Error(`no command ${name}`)
+    if (handler === undefined) throw new Error(`unknown command ${name}`)
     await handler(args)
     await this.#settle()
     return this.#lines
   }
 
-  /** Delivers a message that no node of the group sent; returns what happened. */
+  /** Delivers a forged message and returns the transcript. */
   async inject(envelope: Envelope): Promise<string[]> {
     this.#lines = []
     this.#node(envelope.message.to).process?.replica.receive(envelope.message.from, envelope)
@@ -115,13 +115,13 @@ export class ScriptedGroup {
         node.disk = new Disk(node.disk.serial + 1)
       }
     },
-    // power-cut NODE COUNT: in async flush; of what was durable for Raft the last COUNT entries are gone, and it knows
-    'power-cut': ([id = '', count = '0']) => {
+    // power-loss NODE COUNT: under async flush, loses the last COUNT stable entries and makes the log untrusted
+    'power-loss': ([id = '', count = '0']) => {
       this.#crash(id)
       this.#node(id).disk.losePower(Number(count))
     },
-    // accept-doubt NODES: as an operator says it to those that are there, of them
-    'accept-doubt': (ids) => ids.forEach((id) => this.#process(id).replica.acceptDoubt(ids)),
+    // accept-untrusted NODES: forced recovery among these nodes
+    'accept-untrusted': (ids) => ids.forEach((id) => this.#process(id).replica.acceptDoubt(ids)),
     // tick NODE MS
     tick: async ([id = '', ms = '0']) => {
       for (let left = Number(ms); left > 0; left -= 20) {
@@ -135,12 +135,12 @@ export class ScriptedGroup {
         const entry = replica.propose(++this.#proposed)
         this.#say(
           entry === undefined
-            ? `refused: ${replica.proposeRefusal()}`
+            ? `rejected: ${replica.proposeRefusal()}`
             : `${id} proposes (${entry.index}, ${entry.term})`,
         )
       }
     },
-    // sync NODES: their disks do all they have to do
+    // sync NODES: completes all their pending disk writes
     sync: async (ids) => {
       for (const id of ids) await this.#sync(id)
     },
@@ -151,23 +151,23 @@ export class ScriptedGroup {
     drop: ([link = '']) => {
       this.#links.delete(link)
     },
-    // duplicate FROM>TO: the next message is there twice
+    // duplicate FROM>TO: duplicates the next message
     duplicate: ([link = '']) => {
       const next = this.#links.get(link)?.[0]
       if (next !== undefined) this.#links.get(link)?.push(next)
     },
-    // stabilize NODES: disks and messages among these, until nothing is left to do
+    // stabilize NODES: runs disks and messages among these nodes until they are idle
     stabilize: async (ids) => {
       for (let busy = true; busy; ) {
         busy = await this.#exchange(ids)
         if (busy) continue
-        // The commit that no append carries follows a moment later.
+        // A standalone commit notification is sent after a short delay.
         for (const id of ids) this.#node(id).process?.clock.advance(1)
         await this.#settle()
         busy = await this.#exchange(ids)
       }
     },
-    // form VOTERS [/ LEARNERS]: a group that works; how it came to be is in formation.txt
+    // form VOTERS [/ LEARNERS]: a bootstrapped group; see bootstrap.txt for the steps
     form: async (args) => {
       for (const command of [`group ${args.join(' ')}`, `boot ${args.filter((id) => id !== '/').join(' ')}`])
         await this.run(command)
@@ -175,16 +175,16 @@ export class ScriptedGroup {
       this.#lines = []
       await this.run('status')
     },
-    // sync-once, save-once, read-once NODE: what its disk has to do of this kind now, and not what that leads to
+    // sync-once, save-once, read-once NODE: completes the pending operations of this kind, but no follow-up ones
     'sync-once': ([id = '']) => this.#work(id, 'sync'),
     'save-once': ([id = '']) => this.#work(id, 'save'),
     'read-once': ([id = '']) => this.#work(id, 'read'),
-    // slow-reads NODE on|off: reads end when a script says so
+    // slow-reads NODE on|off: reads complete only on read-once
     'slow-reads': ([id = '', state = 'on']) => {
       this.#node(id).slowReads = state === 'on'
     },
     lose: (ids) => {
-      // Everything on the way to and from these is lost.
+      // Drops all in-flight messages to and from these nodes.
       for (const link of this.#links.keys())
         if (ids.some((id) => link.split('>').includes(id))) this.#links.delete(link)
     },
@@ -192,8 +192,8 @@ export class ScriptedGroup {
       this.#process(from)
         .replica.transferLeadership(to)
         .then(
-          () => this.#say(`${from} handed over to ${to}`),
-          (error: Error) => this.#say(`${from} did not hand over: ${error.message}`),
+          () => this.#say(`${from} transferred leadership to ${to}`),
+          (error: Error) => this.#say(`${from} transfer failed: ${error.message}`),
         )
     },
     read: ([id = '']) => {
@@ -208,16 +208,16 @@ export class ScriptedGroup {
           (error: Error) => this.#say(`${id} may not read: ${error.message}`),
         )
     },
-    'drop-front': ([id = '', index = '0']) => {
+    compact: ([id = '', index = '0']) => {
       const { disk, replica } = this.#process(id)
       disk.dropUpTo(Number(index))
       replica.logStartMoved()
     },
     full: ([id = '', state = 'on']) => this.#process(id).replica.setFitness({ diskFull: state === 'on' }),
-    // stuck NODE INDEX: that committed entry has rotted before it was applied, and no peer gives it again
+    // stuck NODE INDEX: this committed, unapplied entry is corrupt and no peer can repair it
     stuck: ([id = '', index = '0']) => this.#process(id).replica.setFitness({ stuckAt: Number(index) }),
-    // told NODE: what the election of this leader may have lost is in the log
-    told: ([id = '']) => this.#process(id).replica.lossTold(),
+    // report-loss NODE: this leader has committed the loss report of its unclean election
+    'report-loss': ([id = '']) => this.#process(id).replica.lossTold(),
     lost: ([id = '', peer = '']) => this.#process(id).replica.peerLost(peer),
     'fail-sync': ([id = '']) => {
       this.#node(id).disk.failNextSync = true
@@ -236,7 +236,7 @@ export class ScriptedGroup {
         voters: args.slice(0, at),
         learners: args.slice(at + 1),
       })
-      this.#say(typeof index === 'string' ? `refused: ${index}` : `change at ${index}`)
+      this.#say(typeof index === 'string' ? `rejected: ${index}` : `change at ${index}`)
     },
     status: () => {
       for (const { id, process } of this.#nodes.values()) {
@@ -247,7 +247,7 @@ export class ScriptedGroup {
         const { role, term, startIndex, stableIndex, commitIndex, filled, trusted } = process.replica.status()
         const terms = process.disk.state().runs.map((run) => `${run.first}..${run.last}@${run.term}`)
         this.#say(
-          `${id} ${role} term ${term} start ${startIndex} commit ${commitIndex} stable ${stableIndex} log ${terms.join(' ') || '-'}${filled ? '' : ' (empty disk)'}${trusted ? '' : ' (in doubt)'}`,
+          `${id} ${role} term ${term} start ${startIndex} commit ${commitIndex} stable ${stableIndex} log ${terms.join(' ') || '-'}${filled ? '' : ' (empty disk)'}${trusted ? '' : ' (untrusted)'}`,
         )
       }
     },
@@ -308,11 +308,11 @@ export class ScriptedGroup {
         },
         truncated: (index) => this.#say(`${id} truncates after ${index}`),
         reset: (state) => {
-          this.#say(`${id} is reset to ${state.start.index}`)
+          this.#say(`${id} installs snapshot ${state.start.index}`)
           process.committed = Math.max(process.committed, state.start.index)
         },
         fatal: (error) => {
-          this.#say(`${id} ends: ${error.message}`)
+          this.#say(`${id} fails: ${error.message}`)
           this.#crash(id)
         },
       },
@@ -339,7 +339,7 @@ export class ScriptedGroup {
     if (node.process === undefined) return
     node.process.alive = false
     node.process = undefined
-    // Nothing that was not synced survives: the worst that can happen.
+    // Worst case: no unsynced write survives.
     node.disk.crash({ next: () => 1, integer: (low) => low })
   }
 
@@ -352,7 +352,7 @@ export class ScriptedGroup {
     return busy
   }
 
-  /** Everything that the disk writes; reads that a script made slow wait for it. */
+  /** Completes all pending writes. Slow reads stay pending. */
   async #sync(id: NodeId): Promise<boolean> {
     let busy = false
     while ((await this.#work(id, 'save')) || (await this.#work(id, 'sync'))) busy = true
@@ -405,7 +405,7 @@ export class ScriptedGroup {
     }
   }
 
-  /** By the group's first membership, or by the one in force where it is committed: a change lies between them. */
+  /** Accepts a majority of either the initial or the current membership, since a change may lie between them. */
   #isOnMajority(index: Index, entry: Entry, { voters, outgoing }: Membership): boolean {
     const holds = (id: NodeId): boolean => {
       const { disk } = this.#node(id)
@@ -433,7 +433,7 @@ export class ScriptedGroup {
 
   #node(id: NodeId): Node {
     const node = this.#nodes.get(id)
-    if (node === undefined) throw new Error(`no node ${id}`)
+    if (node === undefined) throw new Error(`unknown node ${id}`)
     return node
   }
 

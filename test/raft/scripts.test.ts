@@ -4,11 +4,11 @@ import { runScript } from './run-script.ts'
 
 const folder = new URL('scripts/', import.meta.url)
 
-// RAFT_SCRIPTS_REWRITE=1 writes what happens now into the scripts. Commit that only if you understand every line of it.
+// RAFT_SCRIPTS_REWRITE=1 overwrites the expected output. Review every changed line before committing it.
 const rewrite = process.env['RAFT_SCRIPTS_REWRITE'] === '1'
 
 for (const file of readdirSync(folder).filter((name) => name.endsWith('.txt'))) {
-  test(`${file.slice(0, -4).replaceAll('-', ' ')}: every message and its effect is as written`, async () => {
+  test(`${file.slice(0, -4).replaceAll('-', ' ')}: matches the recorded transcript`, async () => {
     const path = new URL(file, folder)
     const before = readFileSync(path, 'utf8')
     const after = await runScript(before)

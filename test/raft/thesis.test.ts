@@ -1,11 +1,8 @@
-/**
- * The sentences of the thesis ("Consensus: Bridging Theory and Practice"), each with the test that holds the core to it; those of
- * the paper are in `paper.test.ts`.
- */
+/** One test for each rule of the Raft thesis ("Consensus: Bridging Theory and Practice"). See also `paper.test.ts`. */
 import { expect, test } from 'vitest'
 import { OneCore, only } from './one-core.ts'
 
-test('a server that hears a leader within the minimum election timeout does not update its term or grant a vote (thesis §4.2.3)', () => {
+test('a server neither updates its term nor grants a vote within the minimum election timeout of leader contact (thesis §4.2.3)', () => {
   const node = new OneCore({ log: [1] })
   node.append('b', { term: 1, after: [1, 1] })
   expect(node.hear<'vote'>('c', { type: 'vote', term: 9, lastIndex: 9, lastTerm: 9, transfer: false })).toEqual([])
@@ -15,7 +12,7 @@ test('a server that hears a leader within the minimum election timeout does not 
   ])
 })
 
-test('with the leader’s own wish the vote is granted while it is heard (thesis §3.10)', () => {
+test('a vote for a leadership transfer is granted despite a live leader (thesis §3.10)', () => {
   const node = new OneCore({ log: [1] })
   node.append('b', { term: 1, after: [1, 1] })
   const vote = node.hear<'vote'>('c', { type: 'vote', term: 2, lastIndex: 1, lastTerm: 1, transfer: true })
@@ -32,7 +29,7 @@ test('the prior leader brings the target up to date, then sends TimeoutNow; it a
   expect(only(leader.ack('b', 2), 'timeoutNow')).toMatchObject([{ to: 'b' }])
 })
 
-test('a transfer that does not end within an election timeout is aborted, and the leader goes on (thesis §3.10)', () => {
+test('a transfer that does not complete within an election timeout is aborted, and the leader resumes (thesis §3.10)', () => {
   const leader = new OneCore({ log: [1] })
   leader.elect()
   leader.ack('b', 2)
@@ -44,7 +41,7 @@ test('a transfer that does not end within an election timeout is aborted, and th
   expect(leader.core.proposeRefusal()).toBeUndefined()
 })
 
-test('a server told to time out campaigns at once, without a pre-vote (thesis §3.10)', () => {
+test('a server that receives TimeoutNow campaigns immediately, without a PreVote (thesis §3.10)', () => {
   const node = new OneCore({ log: [1] })
   const out = node.hear<'timeoutNow'>('b', { type: 'timeoutNow', term: 1 })
   expect(only(out, 'vote')).toMatchObject([
@@ -62,7 +59,7 @@ test('a leader steps down if an election timeout passes without a round of heart
   expect(leader.core.role).toBe('follower')
 })
 
-test('a leader serves a read once a majority answered a heartbeat sent after it (thesis §6.4)', async () => {
+test('a leader serves a read once a majority has acknowledged a later heartbeat (thesis §6.4)', async () => {
   const leader = new OneCore({ log: [1] })
   leader.elect()
   leader.ack('b', 2)
@@ -80,7 +77,7 @@ test('a leader serves a read once a majority answered a heartbeat sent after it 
   expect(await read).toBe(2)
 })
 
-test('a leader that has committed nothing of its own term does not know the commit yet and serves no read (thesis §6.4)', () => {
+test('a leader serves no read before it has committed an entry of its term (thesis §6.4)', () => {
   const leader = new OneCore({ log: [1] })
   leader.elect()
   const leading = leader.core.leading
@@ -92,7 +89,7 @@ test('a leader that has committed nothing of its own term does not know the comm
   expect(leading?.reads.isWaiting).toBe(false)
 })
 
-test('a server that was away does not raise the term: its pre-vote is refused, and it follows again (thesis §9.6)', () => {
+test('a partitioned server does not raise the term: its PreVote is rejected and it rejoins as a follower (thesis §9.6)', () => {
   const away = new OneCore({ log: [1] })
   away.wait(10_000)
   expect(away.core.term).toBe(1)
@@ -105,7 +102,7 @@ test('a server that was away does not raise the term: its pre-vote is refused, a
   expect(away.core.leader).toBe('c')
 })
 
-test('a vote that comes while its candidate asks whether to stand again elects it in the term in which it stood', () => {
+test('a late vote elects a candidate in its original term during the next PreVote', () => {
   const node = new OneCore({ log: [1] })
   node.wait(1040)
   node.hear<'preVoteReply'>('b', { type: 'preVoteReply', term: 2, granted: true })
@@ -117,7 +114,7 @@ test('a vote that comes while its candidate asks whether to stand again elects i
   expect([node.core.role, node.core.term]).toEqual(['leader', 2])
 })
 
-test('an entry is taken by a joint membership only with both majorities (thesis §4.3)', () => {
+test('an entry commits under joint consensus only with both majorities (thesis §4.3)', () => {
   const membership = { voters: ['a', 'b', 'c'], outgoing: ['a', 'd', 'e'], learners: [] }
   const leader = new OneCore({ membership, log: [1] })
   leader.elect(['b', 'd'])
@@ -128,7 +125,7 @@ test('an entry is taken by a joint membership only with both majorities (thesis 
   expect(leader.core.node.commit).toBe(2)
 })
 
-test('a membership counts from the moment it is appended, and no longer once it is cut off (thesis §4.1)', () => {
+test('a membership takes effect when appended and is reverted when truncated (thesis §4.1)', () => {
   const node = new OneCore({ log: [1] })
   const membership = { voters: ['a', 'b'], outgoing: [], learners: [] }
   node.hearMembership('b', membership, 0)
@@ -137,7 +134,7 @@ test('a membership counts from the moment it is appended, and no longer once it 
   expect(node.core.node.membership.voters).toEqual(['a', 'b', 'c'])
 })
 
-test('a server that the last membership leaves out can still be elected until it is committed (thesis §4.2.2)', () => {
+test('a removed server can still be elected until its removal is committed (thesis §4.2.2)', () => {
   const node = new OneCore({ log: [1] })
   const without = { voters: ['b', 'c'], outgoing: [], learners: [] }
   node.hearMembership('b', without, 1)
@@ -150,7 +147,7 @@ test('a server that the last membership leaves out can still be elected until it
   expect(only(node.wait(3000), 'preVote')).toEqual([])
 })
 
-test('learners take entries and decide nothing (thesis §4.2.1)', () => {
+test('learners receive entries but neither count toward commits nor campaign (thesis §4.2.1)', () => {
   const membership = { voters: ['a', 'b', 'c'], outgoing: [], learners: ['l'] }
   const leader = new OneCore({ membership, log: [1] })
   leader.elect()

@@ -41,13 +41,13 @@ const of = (topic: string, queueId: number): Sent => ({ topic, queueId, bodyByte
 const YOUNG = SMALL.youngBytes ?? 0
 
 describe('the message store', () => {
-  test('writes a checkpoint ten seconds after the last, however long that took', async () => {
+  test('checkpoints about every ten seconds even if writing takes time', async () => {
     const world = await World.create(3)
     const written: number[] = []
     world.writeAlongside = () => Promise.resolve(void written.push(world.clock.monotonicMs()))
     for (let tenth = 0; tenth < 400; tenth++) {
       world.send(of('a', 0))
-      // Time passes while it is written.
+      // Time passes during the write.
       world.clock.advance(100)
       for (let turn = 0; turn < 7; turn++) await Promise.resolve()
     }
@@ -56,7 +56,7 @@ describe('the message store', () => {
     expect(Math.max(...gaps)).toBeLessThan(13_000)
   })
 
-  test('knows how much room its files have for what comes: they never shrink', async () => {
+  test('reports released pages as reusable bytes', async () => {
     const world = await World.create(3)
     for (let i = 0; i < 2_000; i++) world.send(of('a', 0))
     await world.store.checkpoint()
@@ -65,10 +65,10 @@ describe('the message store', () => {
     expect(world.store.reusableBytes).toBeGreaterThan(5 * 4096)
   })
 
-  test('lets the log go only with what goes alongside, also where the process before ended between the two', async () => {
+  test('writes the companion snapshot before moving the log start, even after a crash between the two', async () => {
     const world = await World.create(7)
     for (let i = 0; i < 30; i++) world.send(of('a', 0))
-    // The process ends here: everything but what goes alongside is on the disk.
+    // Crash here: the checkpoint is durable but its companion is not.
     const isReached = new Promise<void>((resolve) => {
       world.writeAlongside = () => {
         resolve()
@@ -86,7 +86,7 @@ describe('the message store', () => {
   })
 
   test.prop([fc.array(step, { minLength: 1, maxLength: 25 }), fc.nat()], { numRuns: 40 })(
-    'says what a naive model says, through checkpoints, crashes, retention and deleted topics',
+    'matches a naive model across checkpoints, crashes, retention and topic deletion',
     async (steps, seed) => {
       const world = await World.create(seed)
       const begun: Promise<unknown>[] = []
@@ -142,7 +142,7 @@ describe('the message store', () => {
     60_000,
   )
 
-  test('goes on behind 256 TiB of log, of which files keep 48 bits an offset', async () => {
+  test('works beyond 256 TiB of log, although files store 48-bit offsets', async () => {
     const world = await World.create(3, { ...SMALL, tailBytes: 0, cacheBytes: 4096 })
     world.log.endOffset = 2 ** 48 - 40_000
     const fill = (): void => {
@@ -164,7 +164,7 @@ describe('the message store', () => {
     await expectNothingRepaired(world)
   })
 
-  test.each([1, 2, 3, 5, 8])('does not hear of a process that crashed %i turns into its checkpoint', async (ticks) => {
+  test.each([1, 2, 3, 5, 8])('recovers from a crash %i turns into a checkpoint', async (ticks) => {
     const world = await World.create(0)
     world.send(of('c', 0), of('b', 2))
     for (let count = 0; count < 254; count++) world.send(of('a', 0))
@@ -180,7 +180,7 @@ describe('the message store', () => {
     await begun
   })
 
-  test('calls a queue young by how far the log went on since its first message, cold or not', async () => {
+  test('considers a queue young by its distance from the log end, cached or not', async () => {
     const world = await World.create(1)
     world.send({ topic: 'a', queueId: 0 })
     const first = world.log.endOffset
@@ -196,7 +196,7 @@ describe('the message store', () => {
     expect(await world.store.isYoung('c', 0)).toBe(true)
   })
 
-  test('calls a queue young for two minutes, however much is written meanwhile: consumers have yet to hear of it', async () => {
+  test('considers a queue young for two minutes regardless of log growth, so that consumers can discover it', async () => {
     const world = await World.create(1)
     world.log.timestampMs = world.clock.nowMs()
     while (world.log.endOffset <= 2 * YOUNG) world.send({ topic: 'a', queueId: 0, bodyBytes: 60 })
@@ -205,7 +205,7 @@ describe('the message store', () => {
     expect(await world.store.isYoung('a', 0)).toBe(false)
   })
 
-  test('calls no queue young until a clock catches up that was ahead with its first message', async () => {
+  test('does not consider a queue young because of a future timestamp', async () => {
     const world = await World.create(1)
     world.log.timestampMs = world.clock.nowMs() + 86_400_000
     while (world.log.endOffset <= 2 * YOUNG) world.send({ topic: 'a', queueId: 0, bodyBytes: 60 })
@@ -213,7 +213,7 @@ describe('the message store', () => {
   })
 })
 
-/** On a disk that keeps what was synced no page is ever found damaged: repairs would hide what writes did wrong. */
+/** Asserts that no page was repaired. The disk keeps synced data, so a repair would hide a write bug. */
 async function expectNothingRepaired(world: World): Promise<void> {
   expect((await world.store.stats()).repairedPages).toBe(0)
 }

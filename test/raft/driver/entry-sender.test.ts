@@ -7,7 +7,7 @@ import { EntrySender } from '../../../src/raft/driver/entry-sender.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { only, OneCore } from '../one-core.ts'
 
-test('a state that a leader cannot open for a follower, as on a disk that stays full, is warned of once', async () => {
+test('warns once per follower when opening a snapshot keeps failing', async () => {
   const node = new OneCore({ log: [1, 1, 1] })
   node.elect()
   node.core.logStartMoved({ index: 3, term: 1 })
@@ -38,11 +38,11 @@ test('a state that a leader cannot open for a follower, as on a disk that stays 
     shipper.tick(nowMs)
   }
   expect(opened).toBeGreaterThan(50)
-  // Of each of the two.
+  // One warning per follower.
   expect(warnings).toEqual(['failed to read a snapshot for a follower', 'failed to read a snapshot for a follower'])
 })
 
-test('entries that a leader cannot read for a follower are tried again and again, and warned of once', async () => {
+test('retries a failing read for a follower and warns once', async () => {
   const node = new OneCore({ log: [1] })
   node.elect()
   node.ack('b', 1)
@@ -50,7 +50,7 @@ test('entries that a leader cannot read for a follower are tried again and again
   const warnings: string[] = []
   const log: Log = { ...silentLog, warn: (_fields, text) => warnings.push(text) }
   let reads = 0
-  let found: Promise<EntryBytes | undefined> = Promise.reject(new Error('entry 2 is damaged'))
+  let found: Promise<EntryBytes | undefined> = Promise.reject(new Error('entry 2 is corrupt'))
   const shipper = new EntrySender({
     core: node.core,
     config: raftConfig(),
@@ -62,7 +62,7 @@ test('entries that a leader cannot read for a follower are tried again and again
         reads++
         return found
       },
-      openReset: () => Promise.reject(new Error('not asked for')),
+      openReset: () => Promise.reject(new Error('unexpected call')),
       state: () => ({ start: { index: 0, term: 0 }, runs: [], memberships: [] }),
     },
     send() {},
@@ -77,7 +77,7 @@ test('entries that a leader cannot read for a follower are tried again and again
   }
   await tryFor(100)
   expect([reads, warnings.length]).toEqual([100, 1])
-  // A peer had it, and then another one is damaged.
+  // A successful read clears the error, so the next failure is logged again.
   const damaged = found
   found = Promise.resolve(undefined)
   await tryFor(1)

@@ -1,4 +1,4 @@
-/** The outbox by itself: what it keeps, and how it ends. What leaves when is in the scripts. */
+/** Memory bounds and shutdown of the outbox. Message ordering is covered by the scripts. */
 import { expect, test } from 'vitest'
 import { deferred, type Deferred } from '../../../src/lib/deferred.ts'
 import type { AppendReply, Message } from '../../../src/raft/protocol/message.ts'
@@ -10,11 +10,11 @@ interface Opened {
   readonly sync: Deferred<void>
   readonly fatal: unknown[]
   readonly sent: Message[]
-  /** What was said to be stable. */
+  /** The indexes reported as stable. */
   readonly stable: number[]
 }
 
-/** With one save and one sync under way. */
+/** Creates an outbox with one save and one sync in flight. */
 function busy(): Opened {
   const save = deferred<void>()
   const sync = deferred<void>()
@@ -37,20 +37,20 @@ function busy(): Opened {
   return { outbox, save, sync, fatal, sent, stable }
 }
 
-test('closing waits for what is under way, and is not held up by its failure', async () => {
+test('close waits for in-flight operations and resolves even if they fail', async () => {
   const { outbox, save, sync, fatal } = busy()
   let isClosed = false
   const closed = outbox.close().then(() => (isClosed = true))
-  save.reject(new Error('no save'))
+  save.reject(new Error('save failed'))
   await Promise.resolve()
   await Promise.resolve()
   expect(isClosed).toBe(false)
-  sync.reject(new Error('no sync'))
+  sync.reject(new Error('sync failed'))
   await closed
-  expect(fatal.map(String)).toEqual(['Error: no save', 'Error: no sync'])
+  expect(fatal.map(String)).toEqual(['Error: save failed', 'Error: sync failed'])
 })
 
-test('a disk that takes nothing for days lets nothing add up: of the acks that wait for it the last one leaves', async () => {
+test('keeps only the latest acknowledgement while a sync is blocked', async () => {
   const { outbox, save, sync, sent, stable } = busy()
   save.resolve()
   await turns()
@@ -71,7 +71,7 @@ test('a disk that takes nothing for days lets nothing add up: of the acks that w
   expect(stable).toEqual([1])
 })
 
-test('nor does one that hangs while it saves a vote: of what was to be said meanwhile the last is said, and acks as above', async () => {
+test('bounds queued messages while a hard state save is blocked, keeping the latest', async () => {
   const { outbox, save, sync, sent, stable } = busy()
   sync.resolve()
   const to = { from: 'a', to: 'b', term: 1, session: 1 }

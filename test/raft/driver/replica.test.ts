@@ -1,4 +1,4 @@
-/** The driver's own promises: what it refuses, and how it ends. */
+/** The driver's API: events, rejections and shutdown. */
 import { expect, test } from 'vitest'
 import { silentLog } from '../../../src/lib/log.ts'
 import { seededRandom } from '../../../src/lib/prng.ts'
@@ -11,7 +11,7 @@ import { OpenDisk } from '../../../sim/core/open-disk.ts'
 import { codeOf } from '../../support/error-code.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 
-/** Of all disks here: their entries name memberships by their place in it. */
+/** Shared by all simulated disks, whose entries refer to memberships by position in this list. */
 const memberships: Membership[] = []
 
 interface Lone {
@@ -19,7 +19,7 @@ interface Lone {
   readonly clock: ManualClock
   readonly events: string[]
   readonly sent: Envelope[]
-  /** Lets the disk do what it has to do. */
+  /** Completes all pending disk operations. */
   readonly sync: () => Promise<void>
 }
 
@@ -45,7 +45,7 @@ function lone(voters: readonly string[] = ['n0'], config: Partial<RaftConfig> = 
     roleChanged: (state) => events.push(`${state.role} ${state.term}`),
     truncated: (index) => events.push(`truncated ${index}`),
     stable: (index) => events.push(`stable ${index}`),
-    reset: (state) => events.push(`reset ${state.start.index}`),
+    reset: (state) => events.push(`snapshot ${state.start.index}`),
     fatal: (error) => events.push(`fatal ${error.message}`),
   }
   const replica = new Replica<number>({
@@ -78,7 +78,7 @@ function lone(voters: readonly string[] = ['n0'], config: Partial<RaftConfig> = 
   return { replica, clock, events, sent, sync }
 }
 
-test('the owner hears of role, stable and commit in that order, never from within its own call', async () => {
+test('emits role, stable and commit events in order and never re-entrantly', async () => {
   const { replica, events, sync } = lone()
   replica.start()
   expect(events).toEqual([])
@@ -90,7 +90,7 @@ test('the owner hears of role, stable and commit in that order, never from withi
   expect(events.slice(4)).toEqual(['stable 2', 'committed 2'])
 })
 
-test('a cluster id is known once the first entry is committed, and is the same after a restart', async () => {
+test('the cluster id is set when the first entry commits and survives a restart', async () => {
   const disk = new Disk(0)
   const first = lone(['n0'], {}, disk)
   first.replica.start()
@@ -103,7 +103,7 @@ test('a cluster id is known once the first entry is committed, and is the same a
   expect(again.replica.clusterId).toBe(clusterId)
 })
 
-test('a log of another cluster than the hard state beside it is refused', async () => {
+test('rejects a log whose cluster id differs from the hard state', async () => {
   const disk = new Disk(0)
   const first = lone(['n0'], {}, disk)
   first.replica.start()
@@ -112,7 +112,7 @@ test('a log of another cluster than the hard state beside it is refused', async 
   expect(() => lone(['n0'], {}, disk)).toThrow('the hard state to another')
 })
 
-test('proposals beyond the uncommitted window are refused as busy, and taken again after the commit', async () => {
+test('rejects proposals above maxUncommittedEntries as busy until entries commit', async () => {
   const { replica, sync } = lone(['n0'], { maxUncommittedEntries: 3 })
   replica.start()
   await sync()
@@ -123,7 +123,7 @@ test('proposals beyond the uncommitted window are refused as busy, and taken aga
   expect(replica.proposeRefusal()).toBeUndefined()
 })
 
-test('the uncommitted window counts bytes, too', async () => {
+test('rejects proposals above maxUncommittedBytes as busy', async () => {
   const { replica, sync } = lone(['n0'], { maxUncommittedBytes: 64, maxAppendBytes: 32, maxInflightBytes: 64 })
   replica.start()
   await sync()
@@ -132,7 +132,7 @@ test('the uncommitted window counts bytes, too', async () => {
   expect(replica.proposeRefusal()).toBe('busy')
 })
 
-test('who does not lead refuses proposals, reads and transfers with a code', async () => {
+test('a follower rejects proposals, reads and leadership transfers', async () => {
   const { replica } = lone(['n0', 'n1', 'n2'])
   replica.start()
   expect(replica.proposeRefusal()).toBe('notLeader')
@@ -141,7 +141,7 @@ test('who does not lead refuses proposals, reads and transfers with a code', asy
   expect(await codeOf(replica.transferLeadership('n1'))).toBe('RAFT_NOT_LEADER')
 })
 
-test('leadership goes to another voter only', async () => {
+test('rejects a leadership transfer to itself or to a non-member', async () => {
   const { replica, sync } = lone()
   replica.start()
   await sync()
@@ -149,7 +149,7 @@ test('leadership goes to another voter only', async () => {
   expect(await codeOf(replica.transferLeadership('stranger'))).toBe('RAFT_BAD_TARGET')
 })
 
-test('reads beyond the limit are refused, and all that wait are told when the node stops', async () => {
+test('rejects reads above maxReadWaiters, and pending reads on stop', async () => {
   const { replica, sync } = lone(['n0'], { maxReadWaiters: 2 })
   replica.start()
   await sync()
@@ -160,7 +160,7 @@ test('reads beyond the limit are refused, and all that wait are told when the no
   expect(await codeOf(replica.readIndex())).toBe('RAFT_STOPPED')
 })
 
-test('what was proposed leaves with flush, without another turn', async () => {
+test('flush processes proposals without waiting for the end of the turn', async () => {
   const { replica, events, sync } = lone()
   replica.start()
   await sync()
@@ -171,7 +171,7 @@ test('what was proposed leaves with flush, without another turn', async () => {
   expect(events.at(-1)).toBe('committed 2')
 })
 
-test('a full disk leaves a leader without a successor read-only, until there is room', async () => {
+test('a leader with a full disk and no successor is read-only until space is freed', async () => {
   const { replica, clock, sync } = lone()
   replica.start()
   await sync()
@@ -183,7 +183,7 @@ test('a full disk leaves a leader without a successor read-only, until there is 
   expect(replica.proposeRefusal()).toBeUndefined()
 })
 
-test('stop waits until the disk is done with what was asked of it', async () => {
+test('stop waits for in-flight disk operations', async () => {
   const { replica, sync } = lone()
   replica.start()
   await sync()
@@ -199,7 +199,7 @@ test('stop waits until the disk is done with what was asked of it', async () => 
   expect(stopped).toBe(true)
 })
 
-test('time is looked at as seldom as the other times allow', () => {
+test('derives the longest tick interval that the timeouts allow', () => {
   const times = { heartbeatMs: 100, electionTimeoutMinMs: 500, electionTimeoutMaxMs: 1_000 }
   for (const [change, tickMs, stallMs] of [
     [{}, 50, 200],
@@ -213,7 +213,7 @@ test('time is looked at as seldom as the other times allow', () => {
   }
 })
 
-test('options that cannot work are refused with the rule they break', () => {
+test('rejects invalid options and names the violated rule', () => {
   expect(() => raftConfig({ heartbeatMs: 400 })).toThrow('electionTimeoutMinMs must be at least twice heartbeatMs')
   expect(() => raftConfig({ electionTimeoutMaxMs: 500 })).toThrow('electionTimeoutMaxMs')
   expect(() => raftConfig({ tickMs: 150 })).toThrow('tickMs')

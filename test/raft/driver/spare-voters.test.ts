@@ -7,7 +7,7 @@ import { ManualClock } from '../../support/manual-clock.ts'
 import { OneCore, only } from '../one-core.ts'
 
 interface Group {
-  /** How long each follower takes to answer an append. */
+  /** Each follower's append latency. */
   readonly answerMs: Record<string, number>
   readonly learners?: readonly string[]
   readonly config?: Partial<RaftConfig>
@@ -15,7 +15,7 @@ interface Group {
 
 const ENTRY_BYTES = 1_000
 
-/** The leader `a`, whose disk takes no time, with its shipper. Times are milliseconds since it leads. */
+/** Creates leader `a` with an instantaneous disk and an `EntrySender`. Times are milliseconds since its election. */
 function led({ answerMs, learners = [], config }: Group) {
   const followers = Object.keys(answerMs)
   const voters = followers.filter((id) => !learners.includes(id))
@@ -28,7 +28,7 @@ function led({ answerMs, learners = [], config }: Group) {
   const nowMs = (): number => clock.monotonicMs() - clockMs
   const appends: { to: string; atMs: number; entries: number }[] = []
   const proposedMs = new Map<number, number>()
-  /** Of each entry, from its proposal to its commit. */
+  /** The commit latency of each entry. */
   const tookMs: number[] = []
   const turn = (work: () => void): void => {
     node.core.at(nodeMs + nowMs())
@@ -47,7 +47,7 @@ function led({ answerMs, learners = [], config }: Group) {
     store: {
       read: (first, last) => ({ first, last, bytes: [] }),
       byteLength: (first, last) => (last - first + 1) * ENTRY_BYTES,
-      openReset: () => Promise.reject(new Error('not asked for')),
+      openReset: () => Promise.reject(new Error('unexpected call')),
       state: () => ({ start: { index: 0, term: 0 }, runs: [], memberships: [] }),
     },
     send(message) {
@@ -64,7 +64,7 @@ function led({ answerMs, learners = [], config }: Group) {
     tookMs,
     sentTo: (id: string, fromMs = 0) => appends.filter(({ to, atMs }) => to === id && atMs >= fromMs),
     pass: (ms: number) => clock.advance(ms),
-    /** An entry every `everyMs`, for `ms`. */
+    /** Proposes an entry every `everyMs` for `ms`. */
     load(ms: number, everyMs = 2): void {
       for (let left = ms; left > 0; left -= everyMs) {
         turn(() => proposedMs.set(node.propose(), nowMs()))
@@ -74,7 +74,7 @@ function led({ answerMs, learners = [], config }: Group) {
   }
 }
 
-test('a voter that the quickest majority does without gets many entries at once, and no commit is later for it', () => {
+test('batches entries for a spare voter without delaying commits', () => {
   const group = led({ answerMs: { b: 1, c: 1.5 } })
   group.load(100)
   expect(group.sentTo('b')).toHaveLength(50)
@@ -82,7 +82,7 @@ test('a voter that the quickest majority does without gets many entries at once,
   expect(new Set(group.tookMs)).toEqual(new Set([1]))
 })
 
-test('when the load ends the spare voter has every entry, and all know the commit, after three looks', () => {
+test('sends all entries and the commit index within three checks after the load stops', () => {
   const group = led({ answerMs: { b: 1, c: 1.5 } })
   group.load(26)
   group.pass(15)
@@ -90,14 +90,14 @@ test('when the load ends the spare voter has every entry, and all know the commi
   expect(group.leader.hasUntoldCommit).toBe(false)
 })
 
-test('entries that come seldom go to everybody at once', () => {
+test('sends infrequent entries to all voters immediately', () => {
   const group = led({ answerMs: { b: 1, c: 1.5 } })
   group.load(100, 20)
   expect(group.sentTo('c').map(({ atMs }) => atMs)).toEqual([0, 20, 40, 60, 80])
 })
 
 test.each([20, 22, 24, 26, 28, 30, 32, 34, 36, 38])(
-  'a follower that stops after %i ms holds commits up for two looks at most, once',
+  'a follower that stalls after %i ms delays commits once, by at most two checks',
   (stopsMs) => {
     const answerMs = { b: 1, c: 1.5 }
     const group = led({ answerMs })
@@ -113,19 +113,19 @@ test.each([20, 22, 24, 26, 28, 30, 32, 34, 36, 38])(
 test.each([
   { b: 1, c: 3 },
   { b: 3, c: 1 },
-])('of two followers that both keep up, %o, commits wait for the quicker', (answerMs) => {
+])('commits wait only for the faster of two followers: %o', (answerMs) => {
   const group = led({ answerMs })
   group.load(200, 4)
   expect(new Set(group.tookMs)).toEqual(new Set([1]))
 })
 
-test('of five voters two are spare', () => {
+test('two of five voters are spare', () => {
   const group = led({ answerMs: { b: 1.8, c: 1, d: 1.6, e: 1.2 } })
   group.load(100)
   expect(['b', 'c', 'd', 'e'].map((id) => group.sentTo(id, 10).length)).toEqual([5, 45, 5, 45])
 })
 
-test('a spare voter takes the place of one whose connection broke with the next entry', () => {
+test('a spare voter replaces a disconnected follower from the next entry on', () => {
   const answerMs = { b: 1, c: 1.5 }
   const group = led({ answerMs })
   group.load(30)
@@ -135,7 +135,7 @@ test('a spare voter takes the place of one whose connection broke with the next 
   expect(Math.max(...group.tookMs)).toBe(1.5)
 })
 
-test('a voter that has to catch up does not wait', () => {
+test('does not delay a voter that is catching up', () => {
   const group = led({ answerMs: { b: 1, c: 1.5 } })
   const late = present(group.leader.progress.get('c'), 'a follower')
   late.becomeProbe(3)
@@ -145,19 +145,19 @@ test('a voter that has to catch up does not wait', () => {
   expect(group.sentTo('c')).toEqual([{ to: 'c', atMs: 26, entries: 14 }])
 })
 
-test('no more than maxSpareBytes wait for a spare voter', () => {
+test('holds back at most maxSpareBytes', () => {
   const group = led({ answerMs: { b: 1, c: 1.5 }, config: { maxSpareBytes: 4 * ENTRY_BYTES } })
   group.load(100)
   expect(Math.max(...group.sentTo('c').map(({ entries }) => entries))).toBe(4)
 })
 
-test('a learner gets every entry at once, as a master may wait for its slave', () => {
+test('never delays a learner, because a master may wait for its slave', () => {
   const group = led({ answerMs: { b: 1, c: 1.5 }, learners: ['c'] })
   group.load(100)
   expect(group.sentTo('c')).toHaveLength(50)
 })
 
-test('a voter that is to take over gets what waited for it with the next turn', () => {
+test('sends held entries to a leadership transfer target immediately', () => {
   const group = led({ answerMs: { b: 1, c: 1.5 } })
   group.load(28)
   group.leader.transferTo('c')
@@ -165,20 +165,23 @@ test('a voter that is to take over gets what waited for it with the next turn', 
   expect(group.leader.progress.get('c')?.match).toBe(17)
 })
 
-test('where entries count without a flush, every voter gets each at once', () => {
+test('delays no voter under async flush', () => {
   const group = led({ answerMs: { b: 1, c: 1.5 } })
   group.leader.demand('written')
   group.load(100)
   expect(group.sentTo('c')).toHaveLength(50)
 })
 
-test('with a spareDelayMs of 0 every voter gets each entry at once', () => {
+test('delays no voter when spareDelayMs is 0', () => {
   const group = led({ answerMs: { b: 1, c: 1.5 }, config: { spareDelayMs: 0 } })
   group.load(100)
   expect(group.sentTo('c')).toHaveLength(50)
 })
 
-/** A follower of `b` that holds entry 2, and the question of `c`, which does not. */
+/**
+ * Sends a PreVote from the lagging `c` to a follower of `b` that has entry 2. Returns whom that follower then asks for
+ * votes.
+ */
 function askedBySpare(voters: readonly string[], meanwhile: (node: OneCore) => void): string[] {
   const node = new OneCore({ log: [1], voters })
   node.append('b', { term: 1, after: [1, 1], terms: [1] })
@@ -187,12 +190,12 @@ function askedBySpare(voters: readonly string[], meanwhile: (node: OneCore) => v
   return only(said, 'preVote').map(({ to }) => to)
 }
 
-test('where a spare voter misses the leader first, the one that has more asks for the election at once', () => {
+test('the up-to-date follower campaigns immediately when a lagging spare voter times out first', () => {
   expect(askedBySpare(['a', 'b', 'c'], (node) => node.core.peerLost('b'))).toEqual(['b', 'c'])
   expect(askedBySpare(['a', 'b', 'c'], (node) => node.wait(500))).toEqual(['b', 'c'])
 })
 
-test('it does not while it hears its leader, nor of five, where two would at once', () => {
+test('it does not campaign early while the leader is alive, or in a group of five', () => {
   expect(askedBySpare(['a', 'b', 'c'], (node) => node.wait(499))).toEqual([])
   expect(askedBySpare(['a', 'b', 'c', 'd', 'e'], (node) => node.core.peerLost('b'))).toEqual([])
 })

@@ -3,18 +3,18 @@ import { targetOf, type MemberChange } from '../../../src/raft/membership/member
 import { enterJoint, leaveJoint } from '../../../src/raft/membership/memberships.ts'
 import { OneCore } from '../one-core.ts'
 
-test('no change that needs a voter is begun before that voter told this leader what it holds', () => {
+test('rejects a change that depends on a voter until that voter has reported its match index', () => {
   const node = new OneCore({ log: [1] })
   node.elect()
   node.ack('b', 2)
   expect(node.core.node.commit).toBe(2)
-  // Its election is young: c, which may have lost its disk, is not called silent yet.
+  // The leader is new, so c has not timed out yet, although it may have lost its disk.
   expect(node.core.changeMembership({ voters: ['a', 'c'], learners: [] })).toBe('RAFT_WOULD_LOSE_QUORUM')
   node.ack('c', 2)
   expect(node.core.changeMembership({ voters: ['a', 'c'], learners: [] })).toBe(3)
 })
 
-test.each(['b', 'c'])('c is not replaced by %s, which has a vote of its own: the group would have one less', (by) => {
+test.each(['b', 'c'])('rejects replacing c by %s, which is already a voter', (by) => {
   const before = { voters: ['a', 'b', 'c'], outgoing: [], learners: ['d'] }
   expect(() => targetOf(before, { kind: 'replace', id: 'c', by })).toThrow(`${by} is already a voter`)
 })
@@ -22,7 +22,7 @@ test.each(['b', 'c'])('c is not replaced by %s, which has a vote of its own: the
 test.each<MemberChange>([
   { kind: 'remove', id: 'c' },
   { kind: 'replace', id: 'c', by: 'd' },
-])('to $kind a member is no mistake when it is asked for again, neither under way nor when it is done', (change) => {
+])('a $kind request is idempotent during and after the change', (change) => {
   const before = { voters: ['a', 'b', 'c'], outgoing: [], learners: ['d'] }
   const target = targetOf(before, change)
   expect(target?.voters).not.toContain('c')

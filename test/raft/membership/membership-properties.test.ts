@@ -1,4 +1,4 @@
-/** Changes of who takes part, against a model of plain sets. */
+/** Checks membership changes against a model of plain sets. */
 import { fc, test } from '@fast-check/vitest'
 import { describe, expect } from 'vitest'
 import { changeRefusal } from '../../../src/raft/membership/member-rules.ts'
@@ -9,7 +9,7 @@ import type { Membership, MembershipTarget } from '../../../src/raft/protocol/ty
 const ids = ['a', 'b', 'c', 'n3', 'n4', 'n5']
 const everybodyIsWell = { isSettled: true, isHeard: () => true, isCaughtUp: () => true }
 
-/** Who votes, who learns, who is neither; who answers, and who has the log. */
+/** The target role of each node, and which nodes are active and caught up. */
 const step = fc.record({
   roles: fc.array(fc.constantFrom('voter', 'learner', 'none'), { minLength: ids.length, maxLength: ids.length }),
   heard: fc.subarray(ids),
@@ -37,14 +37,14 @@ function mayBegin(model: Model, voters: string[], learners: string[], heard: str
   return voters.length > 0 && majority(voters, isHeard) && majority(model.voters, isHeard)
 }
 
-/** Of a master with two slaves that wants these, after `left` have left. */
+/** Validates a change to `learners` for a master with two slaves and the given removed ids. */
 function refusal(left: readonly string[], learners: readonly string[]): string | undefined {
   const membership = { voters: ['n0'], outgoing: [], learners: ['n2000', 'n3000'], removed: left }
   return changeRefusal({ ...everybodyIsWell, membership }, { voters: ['n0'], learners })
 }
 
-describe('changes of who takes part', () => {
-  test('take slaves without a disk that stays for years, each of them as another one, and none that left ever again', () => {
+describe('membership changes', () => {
+  test('replace ephemeral slaves thousands of times and never readmit a removed id', () => {
     let membership: Membership = { voters: ['n0'], outgoing: [], learners: ['n1', 'n2', 'n3'] }
     const refusalOf = (learners: readonly string[]): string | undefined =>
       changeRefusal({ ...everybodyIsWell, membership }, { voters: ['n0'], learners })
@@ -57,7 +57,7 @@ describe('changes of who takes part', () => {
     for (const gone of ['n1', 'n777', 'n2997']) expect(refusalOf([gone])).toBe('RAFT_ID_USED')
   })
 
-  test('take nobody out for whom there is no room among those that left, and otherwise go on: one may come, and move', () => {
+  test('reject a removal that exceeds the range limit, but still allow other changes', () => {
     const removed = Array.from({ length: 199 }, (_, at) => `n${2 * at + 2}`)
     expect(refusal(removed, ['n2000'])).toBeUndefined()
     expect(refusal(removed, [])).toBe('RAFT_TOO_MANY_MEMBERS')
@@ -68,7 +68,7 @@ describe('changes of who takes part', () => {
   })
 
   test.prop([fc.array(step, { maxLength: 12 })], { numRuns: 500 })(
-    'end where they were asked to, only when a quorum of both ends answers, and nobody who left comes back',
+    'reach the target, require both quorums, and never readmit a removed node',
     (steps) => {
       const model: Model = { voters: new Set(['a', 'b', 'c']), learners: new Set(), removed: new Set() }
       let membership: Membership = { voters: ['a', 'b', 'c'], outgoing: [], learners: [], clusterId: 'x' }
@@ -87,7 +87,7 @@ describe('changes of who takes part', () => {
         expect(begins).toBe(mayBegin(model, voters, learners, heard, caughtUp))
         if (!begins) continue
         const joint = enterJoint(membership, target)
-        // Whoever decides in the middle of the change needs a majority of each end, and no vote of a learner.
+        // The joint configuration needs both majorities and gives learners no vote.
         expect(new Set(joint.voters)).toEqual(new Set(voters))
         expect(new Set(joint.outgoing)).toEqual(model.voters)
         expect(joint.learners.filter((id) => model.voters.has(id))).toEqual([])
@@ -108,7 +108,7 @@ describe('changes of who takes part', () => {
   )
 
   test.prop([fc.uniqueArray(fc.integer({ min: 1, max: 60 }), { maxLength: 20 }), fc.integer({ min: 1, max: 5 })])(
-    'travel a few at a time, and all of them',
+    'are all replicated, a limited number per append',
     (indexes, count) => {
       indexes.sort((a, b) => a - b)
       const memberships = new Memberships({ voters: ['a'], outgoing: [], learners: [] }, [], 0)

@@ -3,14 +3,14 @@ import { expect } from 'vitest'
 import { hasId, highestNumber, lastIds, withIds, withoutId } from '../../../src/raft/membership/removed-ids.ts'
 import type { RemovedIds } from '../../../src/raft/protocol/types.ts'
 
-/** Some that follow on each other, and some that are written in a way of their own. */
+/** A mix of consecutive and non-canonical ids. */
 const id = fc.oneof(
   fc.integer({ min: 0, max: 20 }).map((number) => `n${number}`),
   fc.constantFrom('n007', 'n01', 'a'),
 )
 
 test.prop([fc.array(fc.array(id, { maxLength: 5 }), { maxLength: 10 }), id])(
-  'ids that left are those that were taken in, each once, however few words are made of them',
+  'behaves like a set regardless of how ranges are merged',
   (some, one) => {
     const model = new Set(some.flat())
     const ids = some.reduce<RemovedIds>(withIds, [])
@@ -22,7 +22,7 @@ test.prop([fc.array(fc.array(id, { maxLength: 5 }), { maxLength: 10 }), id])(
   },
 )
 
-test('of tens of thousands that left the last can be told, and the highest', () => {
+test('returns the last and highest ids of a large set', () => {
   const ids: RemovedIds = ['n007', [1, 30_000], [30_002, 30_002]]
   expect(lastIds(ids, 3)).toEqual(['n29999', 'n30000', 'n30002'])
   expect([ids, []].map(highestNumber)).toEqual([30_002, -1])

@@ -1,9 +1,9 @@
-/** What must be on a medium before it is committed: the flush rule, in the leader that uses it. */
+/** Tests the flush rule through the leader: which entries must be fsynced before they commit. */
 import { describe, expect, test } from 'vitest'
 import { canSpareOne } from '../../../src/raft/replication/flush-rule.ts'
 import { OneCore, only } from '../one-core.ts'
 
-/** A leader of term 2 over `a`, `b`, `c` whose own empty entry (1) is committed, told what to ask for. */
+/** A leader of `a`, `b`, `c` in term 2, with its no-op entry committed and the given flush policy. */
 function leader(demand: 'durable' | 'written' | 'writtenWhileHealthy'): OneCore {
   const node = new OneCore({ log: [1], hardState: { term: 1 } })
   node.elect(['b', 'c'])
@@ -34,7 +34,7 @@ describe('the flush rule', () => {
     expect(node.flushAsked.at(-1)).toBe(false)
   })
 
-  test('who takes part changes only once that is durable on a quorum, and async flush goes on behind it', () => {
+  test('a membership change must be durable on a quorum even under async flush', () => {
     const node = leader('written')
     node.isDurable = false
     node.core.leading?.changeMembership({ voters: ['a', 'b', 'c'], learners: ['d'] })
@@ -44,22 +44,22 @@ describe('the flush rule', () => {
     expect(node.core.node.commit).toBe(2)
     for (const peer of ['b', 'c']) node.ack(peer, 3, 3)
     expect(node.core.node.commit).toBe(3)
-    // The joint membership is left by another entry.
+    // A second entry leaves the joint configuration.
     node.drain()
     for (const peer of ['b', 'c']) node.ack(peer, 4, 4)
     node.wait(20)
     expect(node.flushAsked.at(-1)).toBe(false)
   })
 
-  test('going to sync flush, nothing from that place on is committed while anything before it is unflushed', () => {
+  test('after a switch to sync flush, new entries commit only once all earlier ones are durable', () => {
     const node = leader('written')
     node.isDurable = false
-    node.propose() // 3, written by everybody and flushed by nobody
+    node.propose() // 3: written on all nodes, fsynced on none
     node.drain()
     node.ack('b', 3, 2)
     expect(node.core.node.commit).toBe(3)
     node.core.leading?.demand('durable')
-    node.propose() // 4, the change itself
+    node.propose() // 4: the mode change
     node.drain()
     node.ack('b', 4, 2)
     node.ack('c', 4, 2)
@@ -72,7 +72,7 @@ describe('the flush rule', () => {
     expect(node.core.node.commit).toBe(4)
   })
 
-  test('what was written before the change is still committed as it was meant to be', () => {
+  test('entries appended before the switch still commit once written', () => {
     const node = leader('written')
     node.isDurable = false
     node.propose() // 3
@@ -84,7 +84,7 @@ describe('the flush rule', () => {
     expect(node.core.node.commit).toBe(3)
   })
 
-  test('the followers are told with every append and heartbeat what stable means', () => {
+  test('appends and heartbeats carry the flush requirement to followers', () => {
     const node = leader('written')
     expect(only(node.wait(120), 'heartbeat').map(({ durable }) => durable)).toEqual([false, false])
     node.core.leading?.demand('durable')
@@ -95,7 +95,7 @@ describe('the flush rule', () => {
     expect(follower.flushAsked).toEqual([false, true])
   })
 
-  test('an ack claims to be durable only what is', () => {
+  test('a reply reports only fsynced entries as durable', () => {
     const follower = new OneCore({ id: 'b', log: [1] })
     follower.isDurable = false
     follower.append('a', { term: 2, after: [1, 1], terms: [2, 2], durable: false })
@@ -114,7 +114,7 @@ describe('the flush rule', () => {
     expect(beat).toMatchObject({ match: 3, durable: 1 })
   })
 
-  test('what is cut off is not durable any more', () => {
+  test('truncation lowers the durable index', () => {
     const follower = new OneCore({ id: 'b', log: [1, 1, 1] })
     expect(follower.core.node.durable).toBe(3)
     follower.isDurable = false
@@ -124,7 +124,7 @@ describe('the flush rule', () => {
 })
 
 describe('async flush while a peer is down', () => {
-  test('while everybody is up written is enough; when one more could not be spared it must be durable', () => {
+  test('requires fsync only while the group cannot tolerate another failure', () => {
     const node = leader('writtenWhileHealthy')
     node.isDurable = false
     node.ack('b', 2)
@@ -154,7 +154,7 @@ describe('async flush while a peer is down', () => {
     expect(node.core.leading?.isFlushing).toBe(false)
   })
 
-  test('a peer that is silent for an election timeout counts as down', () => {
+  test('treats a peer as down after an election timeout without contact', () => {
     const node = leader('writtenWhileHealthy')
     node.wait(20)
     expect(node.core.leading?.isFlushing).toBe(false)
@@ -172,7 +172,7 @@ describe('async flush while a peer is down', () => {
     [3, 2, false],
     [5, 4, true],
     [5, 3, false],
-  ])('of %i voters %i up: one more can be spared: %s', (count, up, can) => {
+  ])('%i voters with %i up tolerate another failure: %s', (count, up, can) => {
     const voters = Array.from({ length: count }, (_, at) => `n${at}`)
     expect(canSpareOne({ voters, outgoing: [], learners: [] }, (id) => voters.indexOf(id) < up)).toBe(can)
   })

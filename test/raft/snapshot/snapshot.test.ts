@@ -1,4 +1,4 @@
-/** The two ends of a reset: pieces in order, one at a time, and what happens when either end fails. */
+/** Snapshot transfer: chunk ordering, flow control and failures on either side. */
 import { describe, expect, test } from 'vitest'
 import { raftErrors } from '../../../src/raft/protocol/errors.ts'
 import type { Append, ResetChunk, ResetReply } from '../../../src/raft/protocol/message.ts'
@@ -35,10 +35,10 @@ function receiver(failWith?: Error): { receiver: SnapshotReceiver; log: string[]
         if (failWith !== undefined) throw failWith
         return restored
       },
-      taken: (message, position) => log.push(`taken ${position} of reset ${message.reset}`),
-      done: (state, last) => log.push(`done ${state.start.index} with the piece at ${last.position}`),
+      taken: (message, position) => log.push(`acked ${position} of transfer ${message.reset}`),
+      done: (state, last) => log.push(`done ${state.start.index} with the chunk at ${last.position}`),
       refused: (_error, isNews) => {
-        log.push('refused')
+        log.push('failed')
         news.push(isNews)
       },
       fatal: (error) => log.push(`fatal ${String(error)}`),
@@ -46,8 +46,8 @@ function receiver(failWith?: Error): { receiver: SnapshotReceiver; log: string[]
   }
 }
 
-describe('the receiver', () => {
-  test('takes pieces in order, asks for the next when the store took one, and is done with the last', async () => {
+describe('SnapshotReceiver', () => {
+  test('acknowledges each chunk once the store consumed it, and completes with the last', async () => {
     const { receiver: end, log, got } = receiver()
     end.take(chunk(0), [bytes(0, 4)])
     await settle()
@@ -57,42 +57,42 @@ describe('the receiver', () => {
     end.take(chunk(8), [bytes(8, 10)])
     await settle()
     expect(got).toEqual([0, 1, 2, 3, 4, 5, 6, 7, 8, 9])
-    expect(log).toEqual(['taken 4 of reset 1', 'taken 8 of reset 1', 'done 9 with the piece at 8'])
+    expect(log).toEqual(['acked 4 of transfer 1', 'acked 8 of transfer 1', 'done 9 with the chunk at 8'])
     expect(end.isActive).toBe(false)
   })
 
-  test('says where it is to a piece that comes twice or too early', async () => {
+  test('replies with its position to a duplicate or out-of-order chunk', async () => {
     const { receiver: end, log, got } = receiver()
     end.take(chunk(0), [bytes(0, 4)])
     await settle()
     end.take(chunk(0), [bytes(0, 4)])
     end.take(chunk(8), [bytes(8, 10)])
     await settle()
-    expect(log).toEqual(['taken 4 of reset 1', 'taken 4 of reset 1', 'taken 4 of reset 1'])
+    expect(log).toEqual(['acked 4 of transfer 1', 'acked 4 of transfer 1', 'acked 4 of transfer 1'])
     expect(got).toEqual([0, 1, 2, 3])
   })
 
-  test('asks for the beginning when it does not know the rest', () => {
+  test('requests position 0 for an unknown transfer', () => {
     const { receiver: end, log } = receiver()
     end.take(chunk(4), [bytes(4, 8)])
-    expect(log).toEqual(['taken 0 of reset 1'])
+    expect(log).toEqual(['acked 0 of transfer 1'])
     expect(end.isActive).toBe(false)
   })
 
-  test('gives up for another reset, whose first piece is taken once the store let go', async () => {
+  test('aborts for a new transfer and accepts it once the store has released the old one', async () => {
     const { receiver: end, log, got } = receiver()
     end.take(chunk(0), [bytes(0, 4)])
     await settle()
     end.take(chunk(0, { reset: 2 }), [bytes(0, 4)])
     await settle()
-    expect(log).toEqual(['taken 4 of reset 1', 'refused'])
+    expect(log).toEqual(['acked 4 of transfer 1', 'failed'])
     end.take(chunk(0, { reset: 2 }), [bytes(0, 10)])
     await settle()
     expect(got).toHaveLength(10)
-    expect(log.at(-1)).toBe('done 9 with the piece at 0')
+    expect(log.at(-1)).toBe('done 9 with the chunk at 0')
   })
 
-  test('gives up when its term is over, and when it is stopped', async () => {
+  test('aborts on a term change and on stop', async () => {
     const { receiver: end, log } = receiver()
     end.take(chunk(0), [bytes(0, 4)])
     await settle()
@@ -106,10 +106,10 @@ describe('the receiver', () => {
     await settle()
     end.stop()
     await settle()
-    expect(log.filter((line) => line === 'refused')).toHaveLength(2)
+    expect(log.filter((line) => line === 'failed')).toHaveLength(2)
   })
 
-  test('gives up for an append of a later session of its leader, and not for one that was late', async () => {
+  test('aborts on an append from a later session of its leader, but not on a delayed one', async () => {
     const { receiver: end, log } = receiver()
     const append: Append = {
       type: 'append',
@@ -131,20 +131,20 @@ describe('the receiver', () => {
     expect(end.isActive).toBe(true)
     end.overtakenBy({ ...append, session: 3 })
     await settle()
-    expect([end.isActive, log.at(-1)]).toEqual([false, 'refused'])
+    expect([end.isActive, log.at(-1)]).toEqual([false, 'failed'])
   })
 
   test.each([
-    ['bytes that are no state', 'RAFT_BAD_ENTRIES'],
-    ['a disk that has no room for it', 'RAFT_LOG_FULL'],
-  ] as const)('begins again after %s', async (_what, code) => {
+    ['an invalid snapshot', 'RAFT_BAD_ENTRIES'],
+    ['a full disk', 'RAFT_LOG_FULL'],
+  ] as const)('reports a retriable failure after %s', async (_what, code) => {
     const bad = receiver(raftErrors.create(code, 'no'))
     bad.receiver.take(chunk(0), [bytes(0, 10)])
     await settle()
-    expect(bad.log).toEqual(['refused'])
+    expect(bad.log).toEqual(['failed'])
   })
 
-  test('says once why it begins again and again, as on a disk that stays full', async () => {
+  test('flags a repeated error as new only the first time', async () => {
     const { receiver: end, news } = receiver(raftErrors.create('RAFT_LOG_FULL', 'no'))
     for (let round = 0; round < 3; round++) {
       end.take(chunk(0), [bytes(0, 10)])
@@ -156,7 +156,7 @@ describe('the receiver', () => {
     expect(news).toEqual([true, false, false, true])
   })
 
-  test('ends the node when the store fails otherwise', async () => {
+  test('treats any other store error as fatal', async () => {
     const broken = receiver(new Error('disk'))
     broken.receiver.take(chunk(0), [bytes(0, 10)])
     await settle()
@@ -211,8 +211,8 @@ function reply(position: number, change: Partial<ResetReply> = {}): ResetReply {
   return { ...same, position, done: false, ...change }
 }
 
-describe('the sender', () => {
-  test('sends the next piece when one is taken, repeats what is not answered, and closes at the end', async () => {
+describe('SnapshotSender', () => {
+  test('sends the next chunk on acknowledgement, resends on timeout, and closes when done', async () => {
     let closed = 0
     const { sender: end, sent } = sender([source(() => closed++)])
     await settle()
@@ -234,7 +234,7 @@ describe('the sender', () => {
     expect(end.isClosed).toBe(true)
   })
 
-  test('begins again where the follower is', async () => {
+  test('resumes from the position that the follower reports', async () => {
     const { sender: end, sent } = sender([source()])
     await settle()
     end.replied(reply(8))
@@ -244,14 +244,14 @@ describe('the sender', () => {
     expect(sent).toEqual([0, 8, 0])
   })
 
-  test('closes when the follower no longer waits for it', async () => {
+  test('closes when the follower no longer needs the snapshot', async () => {
     const { sender: end, go } = sender([source()])
     go.on = false
     await settle()
     expect(end.isClosed).toBe(true)
   })
 
-  test('tries again later when the state cannot be opened or read', async () => {
+  test('retries after failing to open or read the snapshot', async () => {
     const unreadable: ResetSource = { ...source(), read: () => Promise.reject(new Error('read')) }
     const { sender: end, sent, failed } = sender([new Error('open'), unreadable, source()])
     await settle()
@@ -269,7 +269,7 @@ describe('the sender', () => {
     expect(sent).toEqual([0])
   })
 
-  test('closes a source that opens after nobody wants it', async () => {
+  test('closes a source that opens after the sender was closed', async () => {
     let closed = 0
     const { sender: end, sent } = sender([source(() => closed++)])
     end.close()

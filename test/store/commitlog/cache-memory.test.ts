@@ -19,7 +19,7 @@ function frame(index: number): Buffer {
   return bytes
 }
 
-test('a frame that the tail cache let go is not held in memory until many more have come', async () => {
+test('frames evicted from the tail cache can be garbage-collected immediately', async () => {
   const cache = new TailCache(FRAME_HEADER_BYTES * 20)
   const held: WeakRef<Buffer>[] = []
   for (let index = 1; index <= 100; index++) {
@@ -30,7 +30,7 @@ test('a frame that the tail cache let go is not held in memory until many more h
   expect(held.filter((reference) => reference.deref() !== undefined)).toHaveLength(cache.frameCount)
 })
 
-test('what was read of segments that are dropped is not held in memory until much more is read', async () => {
+test('cached chunks of deleted segments can be garbage-collected immediately', async () => {
   const { log } = await openNode(new FaultyFileSystem(), { options: { readCacheBytes: 1e6 } })
   for (let index = 1; index <= 100; index++) log.append({ index, term: 1 }, draftOf(index))
   await log.stable()

@@ -1,4 +1,4 @@
-/** What happens to the log while somebody waits for its disk. */
+/** Changes to the log while a disk read is in flight. */
 import { expect, test } from 'vitest'
 import { present } from '../../../src/lib/assert.ts'
 import { Loan } from '../../../src/lib/buffer-pool.ts'
@@ -19,7 +19,7 @@ function append(log: CommitLog, count: number, term: number, bodyBytes?: number)
   }
 }
 
-/** A log of term 1 of which nothing is in memory, and no file open for reading. */
+/** A log of term 1 with empty caches and no open read descriptors. */
 async function coldLog(options: Partial<CommitLogOptions> = {}, bodyBytes?: number) {
   const disk = new FaultyFileSystem()
   const before = await openNode(disk, { options })
@@ -29,7 +29,7 @@ async function coldLog(options: Partial<CommitLogOptions> = {}, bodyBytes?: numb
   return { disk, ...(await openNode(disk, { options })) }
 }
 
-/** Holds back the next such operation on a file, a segment unless another is named. */
+/** Blocks the next `operation` on a matching file (by default a segment) until it is released. */
 function holdNext(disk: FaultyFileSystem, wanted: string, file = /\d{20}$/) {
   const [asked, released] = [deferred<void>(), deferred<void>()]
   disk.before = (operation, path) => {
@@ -45,7 +45,7 @@ async function entry(log: CommitLog, index: number, loan?: Loan): Promise<Buffer
   return present((await log.read(index, index, 1, loan))?.bytes[0], 'an entry')
 }
 
-test('what the disk gives from behind a cut that has not reached it yet is not kept for later readers', async () => {
+test('does not cache stale bytes read beyond a pending truncation', async () => {
   const { disk, log } = await coldLog()
   const read = holdNext(disk, 'pread')
   const reading = entry(log, 1)
@@ -59,7 +59,7 @@ test('what the disk gives from behind a cut that has not reached it yet is not k
   expect(frameTerm(await entry(log, 3), 0)).toBe(2)
 })
 
-test.each(['open', 'pread'])('an entry that is dropped while its reader waits for %s is not there', async (step) => {
+test.each(['open', 'pread'])('returns undefined for an entry deleted while its reader waits for %s', async (step) => {
   const { disk, log } = await coldLog()
   const held = holdNext(disk, step)
   const reading = log.read(1, 1, 1)
@@ -69,13 +69,13 @@ test.each(['open', 'pread'])('an entry that is dropped while its reader waits fo
   expect(await reading).toBeUndefined()
 })
 
-test('a segment that somebody else removed is an error, and not taken for one that was dropped', async () => {
+test('fails on an externally removed segment instead of treating it as deleted by retention', async () => {
   const { disk, log } = await coldLog()
   disk.remove(FIRST_SEGMENT)
   expect(await codeOf(() => entry(log, 1))).toBe('ENOENT')
 })
 
-test('damage that two readers meet together is told once', async () => {
+test('reports corruption once when two readers find it concurrently', async () => {
   const { disk, log, rot } = await coldLog()
   disk.flip(FIRST_SEGMENT, 100, 1)
   const codes = await Promise.all([codeOf(() => entry(log, 1)), codeOf(() => entry(log, 1))])
@@ -83,7 +83,7 @@ test('damage that two readers meet together is told once', async () => {
   expect(rot).toMatchObject([{ first: 1, last: 1 }])
 })
 
-test('a frame that another reader brought while this one waited for the index stays as it is while it is lent', async () => {
+test('leases a frame that another reader cached while this one waited for the index', async () => {
   const { disk, log } = await coldLog({ segmentBytes: 500_000, readCacheBytes: 512 * 1024 }, 20_000)
   const readAndGiveBack = async (first: number, last: number): Promise<void> => {
     for (let index = first; index <= last; index++) {

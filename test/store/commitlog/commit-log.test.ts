@@ -30,7 +30,7 @@ async function turns(count = 50): Promise<void> {
 
 const nothing = (): void => undefined
 
-/** Where the first record of a frame lies in the log. */
+/** The log offset of a frame's first record. */
 function firstRecord(frame: Buffer = Buffer.alloc(0)): number {
   return frameOffset(frame, 0) + frameRecordsStart(frame, 0)
 }
@@ -52,7 +52,7 @@ function ruin(disk: FaultyFileSystem, path: string): void {
 }
 
 describe('appending', () => {
-  test('tells where each record lies, and there it lies', async () => {
+  test('returns the offset of each record', async () => {
     const node = await openNode(new FaultyFileSystem())
     const draft = draftOf(7, 80, 3)
     const appended = node.log.append({ index: 1, term: 1 }, draft)
@@ -78,7 +78,7 @@ describe('appending', () => {
     await closeNode(node)
   })
 
-  test('does not inherit the store time of a leader whose clock was ahead, after a restart too', async () => {
+  test('does not inherit the store time of a leader whose clock was ahead, even after a restart', async () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
     const future = node.clock.nowMs() + 1_000_000
@@ -91,7 +91,7 @@ describe('appending', () => {
     expect(frameTimestampMs(last ?? Buffer.alloc(0), 0)).toBe(again.clock.nowMs())
   })
 
-  test('gives followers the same bytes in the same segments, whatever their own segment size', async () => {
+  test('gives followers identical bytes and segments regardless of their segment size', async () => {
     const leader = await openNode(new FaultyFileSystem())
     const frames = await fill(leader, 40)
     const disk = new FaultyFileSystem()
@@ -103,7 +103,7 @@ describe('appending', () => {
     expect((await readAll(follower.log)).every((frame, i) => frame.equals(frames[i] ?? Buffer.alloc(0)))).toBe(true)
   })
 
-  test('takes frames that are spread over buffers in any way', async () => {
+  test('accepts frames split across buffers at any position', async () => {
     const leader = await openNode(new FaultyFileSystem())
     const frames = await fill(leader, 12)
     const all = Buffer.concat(frames)
@@ -121,7 +121,7 @@ describe('appending', () => {
     }
   })
 
-  test('refuses what a peer sends wrong, and takes none of it', async () => {
+  test('rejects invalid frames from a peer without appending any', async () => {
     const leader = await openNode(new FaultyFileSystem())
     const frames = await fill(leader, 4)
     const runs = [{ term: 1, first: 1, last: 4 }]
@@ -147,7 +147,7 @@ describe('appending', () => {
 })
 
 describe('reading', () => {
-  test('gives whole entries up to the bytes asked for, at least one, and nothing outside', async () => {
+  test('returns at least one whole entry within maxBytes, and nothing outside the log', async () => {
     const node = await openNode(new FaultyFileSystem(), { options: { tailCacheBytes: 1e6 } })
     const frames = await fill(node, 10)
     const length = frames[0]?.length ?? 0
@@ -161,7 +161,7 @@ describe('reading', () => {
     expect(node.log.byteLength(4, 3)).toBe(0)
   })
 
-  test('reads cold entries from the disk, newest from memory at once', async () => {
+  test('reads cold entries from disk and recent ones synchronously', async () => {
     const node = await openNode(new FaultyFileSystem())
     const frames = await fill(node, 60)
     expect(node.log.read(60, 60, 1)).not.toBeInstanceOf(Promise)
@@ -170,11 +170,11 @@ describe('reading', () => {
     const found = await cold
     expect(found?.first).toBe(1)
     expect(Buffer.concat(found?.bytes ?? []).equals(Buffer.concat(frames.slice(0, found?.last)))).toBe(true)
-    // What was verified once is in memory.
+    // The verified chunk is now cached.
     expect(node.log.read(1, 1, 1)).not.toBeInstanceOf(Promise)
   })
 
-  test('readers a little apart, as those of a topic’s queues are, read the disk once between them', async () => {
+  test('shares disk reads between nearby readers', async () => {
     const disk = new FaultyFileSystem()
     const options = { segmentBytes: 2e6, readChunkBytes: 262_144, readCacheBytes: 2e6 }
     const node = await openNode(disk, { options })
@@ -197,11 +197,11 @@ describe('reading', () => {
     expect(node.log.segments().length).toBeGreaterThan(10)
     const frames = await readAll(node.log)
     expect(frames).toHaveLength(200)
-    // Files of the folder, the segment that grows, and the readers'.
+    // The metadata files, the active segment and the read descriptors.
     expect(disk.openFiles).toBeLessThanOrEqual(4 + 3)
   })
 
-  test('a record that was dropped or cut off is not there', async () => {
+  test('returns undefined for deleted or truncated records', async () => {
     const node = await openNode(new FaultyFileSystem())
     const frames = await fill(node, 60)
     const places = [frames[0], frames[30], frames[59]].map((frame) => firstRecord(frame))
@@ -211,7 +211,7 @@ describe('reading', () => {
     expect(found.map((frame) => frame !== undefined)).toEqual([false, true, false])
   })
 
-  test('a reader that waits for the disk while the log is cut gets nothing of what was cut', async () => {
+  test('returns undefined for entries truncated during the disk read', async () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
     await fill(node, 60)
@@ -226,7 +226,7 @@ describe('reading', () => {
     expect(node.log.badRanges()).toEqual([])
   })
 
-  test('a reader that waits for the disk while the log is cut behind what it wants still gets it', async () => {
+  test('still returns entries when a later part of the log is truncated during the disk read', async () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
     const frames = await fill(node, 60)
@@ -243,7 +243,7 @@ describe('reading', () => {
     expect(await found).toEqual(frames[35])
   })
 
-  test('what was read before a cut is not what is read after it', async () => {
+  test('invalidates cached chunks on truncation', async () => {
     const node = await openNode(new FaultyFileSystem(), { options: { readCacheBytes: 1e6 } })
     await fill(node, 60)
     await readAll(node.log)
@@ -253,7 +253,7 @@ describe('reading', () => {
     expect(frames.map((frame) => frameTerm(frame, 0))).toEqual(frames.map((_, i) => (i < 20 ? 1 : 2)))
   })
 
-  test('a lack of descriptors is waited out and then told to the reader, never to the writer', async () => {
+  test('retries on EMFILE and then fails the reader, never the writer', async () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
     await fill(node, 60)
@@ -267,8 +267,8 @@ describe('reading', () => {
   })
 })
 
-describe('a cut', () => {
-  test('into a segment long out of memory finds its place on the disk', async () => {
+describe('truncation', () => {
+  test('finds the position on disk in an uncached segment', async () => {
     for (const index of [0, 1, 7, 20, 21, 22, 23, 24, 59, 60]) {
       const disk = new FaultyFileSystem()
       const node = await openNode(disk)
@@ -289,7 +289,7 @@ describe('a cut', () => {
   })
 })
 
-test('a cut below the mark is remembered by both of its copies', async () => {
+test('a truncation below the sync mark lowers both of its copies', async () => {
   for (const position of [30, 4096 + 30]) {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
@@ -305,7 +305,7 @@ test('a cut below the mark is remembered by both of its copies', async () => {
 })
 
 describe('opening', () => {
-  test('after a clean stop reads no frame; after a kill only those that no index covers', async () => {
+  test('scans nothing after a clean shutdown, and only unindexed frames after a kill', async () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
     const frames = await fill(node, 100)
@@ -322,7 +322,7 @@ describe('opening', () => {
     expect(killed.log.recovery.scannedBytes).toBeLessThan((frames[0]?.length ?? 0) * 20)
   })
 
-  test('believes an index only up to the mark', async () => {
+  test('trusts an index only up to the sync mark', async () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk, { options: { segmentBytes: 1e6, indexEveryBytes: 1e6 } })
     await fill(node, 10)
@@ -333,7 +333,7 @@ describe('opening', () => {
     const content = disk.content(path)
     await fill(node, 10)
     await closeNode(node)
-    // The medium lost everything behind the mark but the index.
+    // The disk lost everything after the sync mark except the index.
     disk.put('data/sync-mark', mark)
     disk.put(path, content)
     disk.remove('data/clean')
@@ -342,7 +342,7 @@ describe('opening', () => {
     expect(await readAll(again.log)).toHaveLength(10)
   })
 
-  test('makes the index files again when they are gone', async () => {
+  test('rebuilds missing index files', async () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
     const frames = await fill(node, 60)
@@ -357,64 +357,64 @@ describe('opening', () => {
 
   test.each([
     [
-      'the first segment is gone',
+      'the first segment is missing',
       (disk: FaultyFileSystem) => disk.remove(segmentsOf(disk)[0] ?? ''),
       'STORE_SEGMENT_MISSING',
     ],
     [
-      'an inner segment is gone',
+      'an inner segment is missing',
       (disk: FaultyFileSystem) => disk.remove(segmentsOf(disk)[2] ?? ''),
       'STORE_SEGMENT_MISSING',
     ],
     [
-      'the last segment is gone',
+      'the last segment is missing',
       (disk: FaultyFileSystem) => disk.remove(segmentsOf(disk).at(-1) ?? ''),
       'STORE_SEGMENT_MISSING',
     ],
     [
-      'all segments are gone',
+      'all segments are missing',
       (disk: FaultyFileSystem) => segmentsOf(disk).forEach((path) => disk.remove(path)),
       'STORE_SEGMENT_MISSING',
     ],
-    ['an inner segment is shorter', (disk: FaultyFileSystem) => resize(disk, 1, -10), 'STORE_SEGMENT_LENGTH'],
-    ['an inner segment is longer', (disk: FaultyFileSystem) => resize(disk, 1, 10), 'STORE_SEGMENT_LENGTH'],
+    ['an inner segment is too short', (disk: FaultyFileSystem) => resize(disk, 1, -10), 'STORE_SEGMENT_LENGTH'],
+    ['an inner segment is too long', (disk: FaultyFileSystem) => resize(disk, 1, 10), 'STORE_SEGMENT_LENGTH'],
     [
-      'the last segment is shorter than the mark',
+      'the last segment ends before the sync mark',
       (disk: FaultyFileSystem) => resize(disk, -1, -10),
       'STORE_SEGMENT_LENGTH',
     ],
-    ['the sync mark is gone', (disk: FaultyFileSystem) => disk.remove('data/sync-mark'), 'STORE_FILE_MISSING'],
-    ['the log start is gone', (disk: FaultyFileSystem) => disk.remove('data/log-start'), 'STORE_FILE_MISSING'],
+    ['the sync mark is missing', (disk: FaultyFileSystem) => disk.remove('data/sync-mark'), 'STORE_FILE_MISSING'],
+    ['the log start is missing', (disk: FaultyFileSystem) => disk.remove('data/log-start'), 'STORE_FILE_MISSING'],
     [
-      'both copies of the sync mark are damaged',
+      'both copies of the sync mark are corrupt',
       (disk: FaultyFileSystem) => ruin(disk, 'data/sync-mark'),
       'STORE_SLOTS_CORRUPT',
     ],
     [
-      'both copies of the log start are damaged',
+      'both copies of the log start are corrupt',
       (disk: FaultyFileSystem) => ruin(disk, 'data/log-start'),
       'STORE_SLOTS_CORRUPT',
     ],
     [
-      'both copies of the identity are damaged',
+      'both copies of the identity are corrupt',
       (disk: FaultyFileSystem) => ruin(disk, 'data/identity'),
       'STORE_SLOTS_CORRUPT',
     ],
-    ['the identity is gone', (disk: FaultyFileSystem) => disk.remove('data/identity'), 'STORE_IDENTITY_MISSING'],
-  ] as const)('refuses a folder where %s', async (_what, harm, code) => {
+    ['the identity is missing', (disk: FaultyFileSystem) => disk.remove('data/identity'), 'STORE_IDENTITY_MISSING'],
+  ] as const)('rejects a directory in which %s', async (_what, harm, code) => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
     await fill(node, 60)
     await closeNode(node)
     harm(disk)
-    // Nothing was wiped: an operator may still look. Small files that are gone may be there again, empty.
+    // Nothing is deleted, so an operator can inspect it. Missing metadata files may have been recreated empty.
     const kept = (): string[] => disk.paths().filter((path) => !/^data\/(clean|sync-mark|log-start)$/.test(path))
     const before = kept()
     expect(await codeOf(() => openNode(disk))).toBe(code)
     expect(kept()).toEqual(before)
   })
 
-  test('refuses the store of a broker of RocketMQ, also when asked again, and leaves it as it is', async () => {
+  test('repeatedly rejects a RocketMQ store and leaves it unchanged', async () => {
     const disk = new FaultyFileSystem()
     await disk.mkdir('data')
     await disk.mkdir('data/commitlog')
@@ -427,8 +427,8 @@ describe('opening', () => {
     expect(disk.paths()).toEqual(['data/commitlog/00000000001073741824'])
   })
 
-  test('a frame that follows a lost overwrite does not belong to the log', async () => {
-    // Entry 3 of term 2 was acknowledged to be overwritten and the disk lost it: entry 4 of term 2 stands behind the old one.
+  test('discards a frame that follows a lost overwrite', async () => {
+    // The disk lost the overwrite of entry 3 in term 2, so entry 4 of term 2 follows the old entry 3.
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
     const before = framesAfter(LOG_ORIGIN, 1, [draftOf(1), draftOf(2), draftOf(3)])
@@ -444,8 +444,8 @@ describe('opening', () => {
   })
 })
 
-describe('dropping from the front', () => {
-  test('removes whole segments below, keeps the membership that the rest stands on, and stays after a restart', async () => {
+describe('deleting old segments', () => {
+  test('removes whole segments durably and keeps the membership in effect', async () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
     node.log.appendMembership({ index: 1, term: 1 }, Buffer.from('one'))
@@ -464,7 +464,7 @@ describe('dropping from the front', () => {
     expect(again.log.read(1, 1, 1)).toBeUndefined()
   })
 
-  test('never takes the segment that grows, nor what is not durable', async () => {
+  test('never removes the active segment or unflushed data', async () => {
     const node = await openNode(new FaultyFileSystem())
     await node.log.dropBefore(1e12)
     expect(node.log.segments()).toHaveLength(1)

@@ -10,7 +10,7 @@ import { type OpenedNode, closeNode, draftOf, framesAfter, openNode, readAll } f
 
 const ENTRIES = 60
 
-/** A log of some segments and terms, every entry stable and below the mark. */
+/** A log with several segments and terms, fully durable and below the sync mark. */
 async function grown(stop: 'clean' | 'killed'): Promise<{ disk: FaultyFileSystem; frames: Buffer[] }> {
   const disk = new FaultyFileSystem()
   const node = await openNode(disk)
@@ -23,7 +23,7 @@ async function grown(stop: 'clean' | 'killed'): Promise<{ disk: FaultyFileSystem
   return { disk, frames: await stopped(node, disk, stop) }
 }
 
-/** What its log held when it stopped. */
+/** Stops the node and returns the frames of its log. */
 async function stopped(
   node: Awaited<ReturnType<typeof openNode>>,
   disk: FaultyFileSystem,
@@ -67,7 +67,7 @@ async function repairAll(log: CommitLog, frames: readonly Buffer[]): Promise<voi
   for (let tries = 0; log.badRanges().length > 0 && tries < 100; tries++) {
     const range = log.badRanges()[0]
     if (range === undefined) break
-    // A peer sends as much as it likes.
+    // A peer may repair only part of a range at a time.
     const last = Math.min(range.last, range.first + 2)
     await log.repairEntries({ first: range.first, last, bytes: frames.slice(range.first - 1, last) })
   }
@@ -103,7 +103,7 @@ describe.each(['clean', 'killed'] as const)('after a %s stop', (stop) => {
   }
 
   test.each(Array.from({ length: 150 }, (_, i) => i))(
-    'one flipped bit anywhere gives no wrong byte and loses no entry (seed %i)',
+    'one flipped bit anywhere never yields wrong data or loses an entry (seed %i)',
     async (seed) => {
       const { node, disk: damaged } = await openDamaged(flipSomewhere(seededRandom(seed), 1))
       expect(node.log.end.index).toBe(ENTRIES)
@@ -120,7 +120,7 @@ describe.each(['clean', 'killed'] as const)('after a %s stop', (stop) => {
       expect((await readAll(node.log)).map((frame, i) => frame.equals(frames[i] ?? Buffer.alloc(0)))).not.toContain(
         false,
       )
-      // The repair is on the disk, not in memory.
+      // The repair must survive a crash.
       damaged.crash(seededRandom(1), 0)
       const again = await openNode(damaged)
       expect(await checkReads(again.log, frames)).toBe(0)
@@ -128,7 +128,7 @@ describe.each(['clean', 'killed'] as const)('after a %s stop', (stop) => {
   )
 
   test.each(Array.from({ length: 80 }, (_, i) => i))(
-    'many flipped bits give no wrong byte; a log that is opened is whole (seed %i)',
+    'many flipped bits never yield wrong data, and a log that opens is complete (seed %i)',
     async (seed) => {
       const random = seededRandom(1000 + seed)
       const opened = await outcome(() => openDamaged(flipSomewhere(random, random.integer(2, 30))))
@@ -144,7 +144,7 @@ describe.each(['clean', 'killed'] as const)('after a %s stop', (stop) => {
     },
   )
 
-  test('zeroed, lost and swapped blocks are found as flipped bits are', async () => {
+  test('detects zeroed, lost and misplaced blocks', async () => {
     const name = disk.paths().filter((path) => /\d{20}$/.test(path))[1] ?? ''
     const { node } = await openDamaged((damaged) => {
       const content = damaged.content(name)
@@ -158,7 +158,7 @@ describe.each(['clean', 'killed'] as const)('after a %s stop', (stop) => {
     expect(await checkReads(node.log, frames)).toBe(0)
   })
 
-  test('a place that the medium does not give back is fetched from a peer as well', async () => {
+  test('repairs an unreadable sector from a peer', async () => {
     const { node, disk: damaged } = await openDamaged(() => undefined)
     damaged.spoil('data/commitlog/00000000000000000000', frameOffset(frames[2] ?? Buffer.alloc(0), 0))
     expect((await outcome(async () => node.log.read(3, 3, 1))).code).toBe('STORE_CORRUPT')
@@ -167,7 +167,7 @@ describe.each(['clean', 'killed'] as const)('after a %s stop', (stop) => {
     expect(await checkReads(node.log, frames)).toBe(0)
   })
 
-  test('what the medium did not give for a moment is damaged no more once it is read again, and all else stays so', async () => {
+  test('a recheck clears transient read errors and keeps real corruption', async () => {
     const { node, disk: damaged } = await openDamaged((disk) =>
       rot(disk, frameOffset(frames[50] ?? Buffer.alloc(0), 0)),
     )
@@ -181,11 +181,11 @@ describe.each(['clean', 'killed'] as const)('after a %s stop', (stop) => {
   })
 })
 
-describe('a sector that the medium does not give back', () => {
+describe('an unreadable sector', () => {
   const options = { segmentBytes: 100_000, readChunkBytes: 50_000 }
   const PAGE_BYTES = 4096
 
-  /** A log whose first segment has one, and the frames that reach into its page. */
+  /** A log with a bad sector in its first segment, and the entries that overlap its page. */
   async function spoiled(stop: 'clean' | 'killed'): Promise<{
     readonly disk: FaultyFileSystem
     readonly frames: readonly Buffer[]
@@ -205,21 +205,18 @@ describe('a sector that the medium does not give back', () => {
     return { disk, frames, lost: lost.map((frame) => frameIndex(frame, 0)) }
   }
 
-  test.each(['clean', 'killed'] as const)(
-    'takes no entries but those in its page, also from a log that is opened after a %s stop',
-    async (stop) => {
-      const { disk, frames, lost } = await spoiled(stop)
-      // Without its index file the log has to be read for it.
-      if (stop === 'killed') for (const path of disk.paths()) if (path.endsWith('.index')) disk.remove(path)
-      const { log } = await openNode(disk, { options })
-      expect(await checkReads(log, frames)).toBe(lost.length)
-      expect(log.badRanges()).toMatchObject([{ first: lost[0], last: lost.at(-1) }])
-      await repairAll(log, frames)
-      expect(await checkReads(log, frames)).toBe(0)
-    },
-  )
+  test.each(['clean', 'killed'] as const)('affects only the entries in its page after a %s stop', async (stop) => {
+    const { disk, frames, lost } = await spoiled(stop)
+    // Without the index files, recovery has to scan the segment.
+    if (stop === 'killed') for (const path of disk.paths()) if (path.endsWith('.index')) disk.remove(path)
+    const { log } = await openNode(disk, { options })
+    expect(await checkReads(log, frames)).toBe(lost.length)
+    expect(log.badRanges()).toMatchObject([{ first: lost[0], last: lost.at(-1) }])
+    await repairAll(log, frames)
+    expect(await checkReads(log, frames)).toBe(0)
+  })
 
-  test('of the index of a segment does not keep a node from starting: the log tells the same', async () => {
+  test('in a segment index does not prevent startup', async () => {
     const { disk, frames, lost } = await spoiled('clean')
     for (const path of disk.paths()) if (path.endsWith('.index')) disk.spoil(path, 0)
     const { log } = await openNode(disk, { options })
@@ -227,7 +224,7 @@ describe('a sector that the medium does not give back', () => {
   })
 })
 
-test('damage right before the frames in memory takes none of those that leave memory while it is looked at', async () => {
+test('a corrupt range next to the tail cache excludes frames evicted during the read', async () => {
   const disk = new FaultyFileSystem()
   const { log } = await openNode(disk, { options: { segmentBytes: 100_000, readCacheBytes: 100_000 } })
   const starts: number[] = []
@@ -272,7 +269,7 @@ async function damaged(): Promise<{ log: CommitLog; frames: Buffer[]; first: num
 }
 
 describe('a repair', () => {
-  test('takes the very entries that are damaged and no others', async () => {
+  test('accepts only the exact corrupt entries', async () => {
     const { log, frames, first, last } = await damaged()
     expect([first, last]).toEqual([4, 4])
     const refuse = async (at: number, bytes: Buffer): Promise<void> => {
@@ -285,7 +282,7 @@ describe('a repair', () => {
     const flipped = Buffer.from(frames[3] ?? [])
     flipped[70] = (flipped[70] ?? 0) ^ 1
     await refuse(4, flipped)
-    // Sound by itself, of the same entry, length and place, and yet not the bytes that the next frame stands on.
+    // A valid frame with the same index, length and offset, but not the one that the next frame chains to.
     const before = positionAfter(frames[2] ?? Buffer.alloc(0), 0)
     const [other] = framesAfter(before, 1, [draftOf(99, 100 + 4 * 40, 2)])
     expect(other?.length).toBe(frames[3]?.length)
@@ -296,7 +293,7 @@ describe('a repair', () => {
     expect(await checkReads(log, frames)).toBe(0)
   })
 
-  test('that is under way writes nothing over entries which come to lie there', async () => {
+  test('in progress does not overwrite entries appended after a truncation', async () => {
     const { disk, frames } = await grown('clean')
     const rotten = frames[3] ?? Buffer.alloc(0)
     rot(disk, frameOffset(rotten, 0) + 60)
@@ -310,7 +307,7 @@ describe('a repair', () => {
     }
     const repair = log.repairEntries({ first: 4, last: 4, bytes: [rotten] })
     await vi.waitUntil(() => disk.before === undefined, { interval: 1 })
-    // Another leader has other entries from the third on.
+    // A new leader overwrites the log from entry 3.
     log.truncateAfter(2)
     log.append({ index: 3, term: 9 }, draftOf(3, 1000))
     const stable = log.stable()
@@ -324,8 +321,8 @@ describe('a repair', () => {
   })
 })
 
-describe('a log is cut behind an entry', () => {
-  test('whatever bit of the way to it rotted: the frame behind it tells where it ends', async () => {
+describe('truncation in a corrupt segment', () => {
+  test('uses the next frame to find the position when any earlier bit is flipped', async () => {
     const { disk, frames } = await grown('clean')
     const random = seededRandom(11)
     for (let round = 0; round < 120; round++) {
@@ -349,7 +346,7 @@ describe('a log is cut behind an entry', () => {
     }
   })
 
-  test('where the frame behind it rotted as well, once the leader it is cut for has repaired the way', async () => {
+  test('succeeds after repair from the leader when the next frame is corrupt too', async () => {
     const { disk, frames } = await grown('clean')
     const random = seededRandom(12)
     for (let round = 0; round < 60; round++) {
@@ -361,7 +358,7 @@ describe('a log is cut behind an entry', () => {
       for (const frame of frames.slice(random.integer(0, index - 1), index + random.integer(1, 2))) {
         rot(rotten, frameOffset(frame, 0) + random.integer(0, frame.length - 1))
       }
-      // Where the cut begins a segment, or is in memory, nothing has to be repaired for it.
+      // No repair is needed if the position is a segment boundary or is cached.
       for (let tries = 0; !node.log.truncateAfter(index); tries++) {
         expect(node.log.end.index).toBe(ENTRIES)
         expect(tries, `entry ${index}`).toBeLessThan(20)
@@ -372,7 +369,7 @@ describe('a log is cut behind an entry', () => {
       }
       await node.log.stable()
       expect(node.log.end.index).toBe(index)
-      // What rotted beside the way is found by who reads it, and none of it is gone.
+      // Any remaining corruption is found on read and can be repaired.
       const shared = frames.slice(0, index)
       await checkReads(node.log, shared)
       await repairAll(node.log, shared)
@@ -381,7 +378,7 @@ describe('a log is cut behind an entry', () => {
   })
 })
 
-test('a log is cut behind an entry that was read before the way to it rotted', async () => {
+test('truncation uses a cached position when the frames on disk are corrupt', async () => {
   const { disk, frames } = await grown('clean')
   const node = await openNode(disk)
   await node.log.read(2, 2, 1)
@@ -390,7 +387,7 @@ test('a log is cut behind an entry that was read before the way to it rotted', a
   expect(node.log.end.offset).toBe(frameOffset(frames[2] ?? Buffer.alloc(0), 0))
 })
 
-/** The file of the CommitLog that holds byte `offset`, and the offset that it begins with. */
+/** The segment that contains byte `offset`, and its start offset. */
 function segmentOf(disk: FaultyFileSystem, offset: number): { readonly path: string; readonly base: number } {
   return disk
     .paths()

@@ -18,7 +18,7 @@ async function turns(count = 60): Promise<void> {
   for (let i = 0; i < count; i++) await Promise.resolve()
 }
 
-/** Whether a promise is done after some turns. */
+/** Whether a promise settles within a few microtask turns. */
 async function isDone(work: Promise<unknown> | undefined): Promise<boolean> {
   let done = false
   const settle = (): void => {
@@ -30,7 +30,7 @@ async function isDone(work: Promise<unknown> | undefined): Promise<boolean> {
 }
 
 describe('a full disk', () => {
-  test('is waited out: nothing is stable meanwhile, everything is when there is room, without a restart', async () => {
+  test('blocks stable() until space is freed, without a restart', async () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
     append(node, 5)
@@ -58,7 +58,7 @@ describe('a full disk', () => {
     expect(node.failures).toEqual([])
   })
 
-  test('keeps nothing from being synced that was written before: old segments wait for that, and make room', async () => {
+  test('does not block flushing earlier writes, which retention depends on', async () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk, { options: { mode: 'async', maxUnflushedMs: 1000 } })
     append(node, 5)
@@ -72,7 +72,7 @@ describe('a full disk', () => {
     expect(node.log.flushed.offset).toBe(offset)
   })
 
-  test('met while a segment begins is waited out as well', async () => {
+  test('is retried when it occurs during a segment roll', async () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
     disk.fail('open', 'ENOSPC', { path: /\d{20}$/, times: 1 })
@@ -86,7 +86,7 @@ describe('a full disk', () => {
     expect(await readAll(node.log)).toHaveLength(30)
   })
 
-  test('does not keep a node from closing', async () => {
+  test('does not prevent abandoning the log', async () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
     append(node, 2)
@@ -101,7 +101,7 @@ describe('a full disk', () => {
     expect((await openNode(disk)).log.end.index).toBe(2)
   })
 
-  test('is waited for no longer once the node stops, also where it is met only then', async () => {
+  test('is not retried once the node is stopping', async () => {
     for (const isMetFirst of [true, false]) {
       const disk = new FaultyFileSystem()
       const node = await openNode(disk)
@@ -120,7 +120,7 @@ describe('a full disk', () => {
     }
   })
 
-  test('does not keep a node from closing in order: what makes the next start fast is left out', async () => {
+  test('does not prevent a clean close, which skips the index and the shutdown marker', async () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
     append(node, 30)
@@ -132,12 +132,12 @@ describe('a full disk', () => {
   })
 })
 
-describe('a disk that fails', () => {
+describe('a disk failure', () => {
   test.each([
     ['fdatasync', 'EIO', 'STORE_WRITE_FAILED'],
     ['writev', 'EIO', 'STORE_WRITE_FAILED'],
     ['writev', 'EROFS', 'STORE_WRITE_FAILED'],
-  ] as const)('with %s %s ends the log for good', async (operation, code, told) => {
+  ] as const)('in %s with %s fails the log permanently', async (operation, code, told) => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
     append(node, 3)
@@ -156,7 +156,7 @@ describe('a disk that fails', () => {
     expect(disk.paths()).not.toContain('data/clean')
   })
 
-  test('that somebody empties under a running node ends it right behind the next flush: nothing is kept there', async () => {
+  test('is reported after the next flush if the data directory was deleted', async () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
     for (const path of disk.paths()) disk.remove(path)
@@ -170,7 +170,7 @@ describe('a disk that fails', () => {
     expect(node.failures.map(errorCode)).toEqual(['STORE_FILE_MISSING'])
   })
 
-  test('a sync that failed once is not believed after a restart: what it covered is written again', async () => {
+  test('in fsync makes recovery rewrite the affected bytes', async () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
     append(node, 3)
@@ -179,7 +179,7 @@ describe('a disk that fails', () => {
     append(node, 2)
     await codeOf(node.log.stable())
     disk.kill()
-    // The cache shows five entries, marked clean; the medium has three.
+    // The page cache holds five entries, marked clean; the disk has three.
     const again = await openNode(disk)
     expect(again.log.end.index).toBe(5)
     expect(again.log.recovery.rewrittenBytes).toBeGreaterThan(0)
@@ -187,25 +187,22 @@ describe('a disk that fails', () => {
     expect((await openNode(disk)).log.end.index).toBe(5)
   })
 
-  test.each(['EIO', 'ENOSPC'])(
-    'fails a background sync with %s without anybody waiting, and the node is told',
-    async (code) => {
-      const disk = new FaultyFileSystem()
-      const node = await openNode(disk, { options: { mode: 'async', maxUnflushedMs: 1000 } })
-      append(node, 1)
-      await node.log.stable()
-      disk.fail('fdatasync', code, { path: /\d{20}$/ })
-      node.clock.advance(600)
-      await turns()
-      expect(node.failures.map(errorCode)).toEqual(['STORE_SYNC_FAILED'])
-      expect(await codeOf(node.log.stable())).toBe('STORE_SYNC_FAILED')
-    },
-  )
+  test.each(['EIO', 'ENOSPC'])('in a background fsync (%s) is reported even if no caller is waiting', async (code) => {
+    const disk = new FaultyFileSystem()
+    const node = await openNode(disk, { options: { mode: 'async', maxUnflushedMs: 1000 } })
+    append(node, 1)
+    await node.log.stable()
+    disk.fail('fdatasync', code, { path: /\d{20}$/ })
+    node.clock.advance(600)
+    await turns()
+    expect(node.failures.map(errorCode)).toEqual(['STORE_SYNC_FAILED'])
+    expect(await codeOf(node.log.stable())).toBe('STORE_SYNC_FAILED')
+  })
 
   test.each([
-    ['the change to sync waits for', 0],
-    ['the bound of time waits for', 1200],
-  ] as const)('a sync that %s and that fails leaves nobody waiting', async (what, afterMs) => {
+    ['a change to sync mode', 0],
+    ['the unflushed time limit', 1200],
+  ] as const)('in an fsync required by %s rejects all waiters', async (what, afterMs) => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk, { options: { mode: 'async', maxUnflushedMs: 1000 } })
     append(node, 1)
@@ -225,7 +222,7 @@ describe('a disk that fails', () => {
 })
 
 describe('group commit', () => {
-  test('has one flush in flight, and everything that came meanwhile rides the next', async () => {
+  test('keeps one flush in flight and batches later appends into the next', async () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
     let syncs = 0
@@ -251,7 +248,7 @@ describe('group commit', () => {
     expect(node.log.flushed.index).toBe(11)
   })
 
-  test('finds entries that wait behind a cut, while what they replace is being written', async () => {
+  test('finds entries queued after a truncation while the old ones are being written', async () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk, { options: { tailCacheBytes: 0 } })
     append(node, 8)
@@ -263,19 +260,19 @@ describe('group commit', () => {
       return node.log.end.offset
     })
     await turns()
-    // The eight are written by now, and the disk still has the fourth of them where the new one will be.
+    // All eight old entries are written, so the file still holds the old entry 4.
     node.log.truncateAfter(4)
     expect(node.log.end.offset).toBe(ends[1])
   })
 
-  test('resolves at once when nothing is left to do', async () => {
+  test('resolves immediately when there is nothing to flush', async () => {
     const node = await openNode(new FaultyFileSystem())
     append(node)
     await node.log.stable()
     expect(await isDone(node.log.stable())).toBe(true)
   })
 
-  test('after a change to sync makes durable what async had only written', async () => {
+  test('makes async writes durable after a switch to sync mode', async () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk, { options: { mode: 'async' } })
     append(node, 2)
@@ -287,7 +284,7 @@ describe('group commit', () => {
     expect((await openNode(disk)).log.end.index).toBe(3)
   })
 
-  test('follows a change of mode', async () => {
+  test('flushes on a switch to sync mode without a new append', async () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk, { options: { mode: 'async' } })
     append(node)
@@ -315,7 +312,7 @@ describe('async flush', () => {
   test.each([
     ['bytes', { maxUnflushedBytes: 500, maxUnflushedMs: 1e9 }],
     ['time', { maxUnflushedBytes: 1e9, maxUnflushedMs: 1000 }],
-  ] as const)('waits for the sync when the bound of %s is reached', async (_what, bounds) => {
+  ] as const)('waits for the fsync when the unflushed %s limit is reached', async (_what, bounds) => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk, { options: { mode: 'async', segmentBytes: 1e6, ...bounds } })
     const held: (() => void)[] = []

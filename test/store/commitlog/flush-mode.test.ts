@@ -4,20 +4,20 @@ import { closeNode, draftOf, openNode, pumped } from './log-support.ts'
 
 const lazy = { mode: 'async', maxUnflushedBytes: 1 << 20, maxUnflushedMs: 10_000 } as const
 
-test('in async flush what is stable is not durable yet; going to sync flush begins to make it so', async () => {
+test('stable entries are not durable under async flush until the switch to sync flush', async () => {
   const disk = new FaultyFileSystem()
   const node = await openNode(disk, { options: lazy })
   node.log.append({ index: 1, term: 1 }, draftOf(1))
   await node.log.stable()
   expect(node.log.durableIndex).toBe(0)
   node.log.setFlushMode('sync')
-  // Nobody waits for it, nothing is appended: it becomes durable all the same.
+  // No further append is needed to trigger the fsync.
   await pumped(node.clock, Promise.resolve(node.log.stable()))
   expect(node.log.durableIndex).toBe(1)
   await closeNode(node)
 })
 
-test('what is stable after the change covers everything written before it', async () => {
+test('stable() after a switch to sync flush covers all earlier writes', async () => {
   const disk = new FaultyFileSystem()
   const node = await openNode(disk, { options: lazy })
   node.log.append({ index: 1, term: 1 }, draftOf(1))
@@ -30,7 +30,7 @@ test('what is stable after the change covers everything written before it', asyn
   await closeNode(node)
 })
 
-test('an index that is about to be cut off is not durable, whatever was flushed there', async () => {
+test('a pending truncation lowers the durable index', async () => {
   const disk = new FaultyFileSystem()
   const node = await openNode(disk)
   for (const index of [1, 2, 3]) node.log.append({ index, term: 1 }, draftOf(index))
@@ -44,7 +44,7 @@ test('an index that is about to be cut off is not durable, whatever was flushed 
   await closeNode(node)
 })
 
-test('entries that take the place of flushed ones are not flushed before the disk has them', async () => {
+test('entries that replace flushed ones count as flushed only after their own write', async () => {
   const disk = new FaultyFileSystem()
   const node = await openNode(disk)
   for (const index of [1, 2, 3]) node.log.append({ index, term: 1 }, draftOf(index, 500))
@@ -52,7 +52,7 @@ test('entries that take the place of flushed ones are not flushed before the dis
   const { offset } = node.log.flushed
   node.log.truncateAfter(1)
   node.log.append({ index: 2, term: 2 }, draftOf(4))
-  // What is derived of entry 2 may be written down once the log is flushed as far as it goes.
+  // A checkpoint relies on the flushed offset, so it must not cover the new entry 2 yet.
   expect(node.log.end.offset).toBeLessThan(offset)
   expect(node.log.flushed.index).toBe(1)
   await node.log.flush()

@@ -1,4 +1,4 @@
-/** The memory of the newest frames, and of those read from disk, is used again (decision 21): what somebody has read must not change under them. */
+/** Cached frames use pooled buffers (decision 21). A frame must not change while a reader holds a lease on it. */
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { present } from '../../../src/lib/assert.ts'
 import { Loan } from '../../../src/lib/buffer-pool.ts'
@@ -7,11 +7,11 @@ import type { CommitLog } from '../../../src/store/commitlog/commit-log.ts'
 import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
 import { closeNode, draftOf, framesAfter, openNode, readAll } from './log-support.ts'
 
-/** Many times what the tail cache and its spare blocks hold. */
+/** Far more entries than the tail cache and its spare blocks hold. */
 const MANY = 300
 
 async function newLog(disk = new FaultyFileSystem()): Promise<CommitLog> {
-  // Chunks begin at entry points, 64 KiB apart, and a quarter of their cache is spare.
+  // Chunks start at index points 64 KiB apart, and the pool keeps a quarter of the cache size as spare blocks.
   const node = await openNode(disk, { options: { segmentBytes: 1e6, readCacheBytes: 512 * 1024 } })
   onTestFinished(() => closeNode(node))
   return node.log
@@ -33,13 +33,13 @@ async function goOn(log: CommitLog): Promise<void> {
 type Read = (log: CommitLog, loan?: Loan) => Promise<Buffer | undefined> | Buffer | undefined
 
 const ways: readonly (readonly [string, Read])[] = [
-  ['by its index', async (log, loan) => (await log.read(1, 1, 1, loan))?.bytes[0]],
-  ['by its offset', (log, loan) => log.frameInMemory(0, loan) ?? log.frameAt(0, loan)],
-  ['from wherever it is', (log, loan) => log.frameAt(0, loan)],
+  ['by index', async (log, loan) => (await log.read(1, 1, 1, loan))?.bytes[0]],
+  ['by offset, from memory if possible', (log, loan) => log.frameInMemory(0, loan) ?? log.frameAt(0, loan)],
+  ['with frameAt', (log, loan) => log.frameAt(0, loan)],
 ]
 
-describe.for(ways)('a frame that was read %s', ([, read]) => {
-  test.for([undefined, new Loan()])('stays as it is while the log goes on, with the loan %o', async (loan) => {
+describe.for(ways)('a cached frame read %s', ([, read]) => {
+  test.for([undefined, new Loan()])('stays unchanged while the log grows, with lease %o', async (loan) => {
     const log = await newLog()
     append(log)
     const frame = present(await read(log, loan), 'a frame')
@@ -48,7 +48,7 @@ describe.for(ways)('a frame that was read %s', ([, read]) => {
     expect(frame).toEqual(copy)
   })
 
-  test('gives its memory to later ones once its loan has ended', async () => {
+  test('is recycled after its lease is released', async () => {
     const log = await newLog()
     append(log)
     const loan = new Loan()
@@ -60,7 +60,7 @@ describe.for(ways)('a frame that was read %s', ([, read]) => {
   })
 })
 
-/** Four times what the cache of chunks holds. */
+/** A log four times the size of the chunk cache. */
 async function longLog(): Promise<CommitLog> {
   const log = await newLog()
   for (let index = 1; index <= 100; index++) log.append({ index, term: 1 }, draftOf(index, 20_000))
@@ -68,7 +68,7 @@ async function longLog(): Promise<CommitLog> {
   return log
 }
 
-/** As a consumer that is far behind. */
+/** Reads the whole log like a lagging consumer. */
 async function readThrough(log: CommitLog): Promise<void> {
   for (let index = 2; index <= log.end.index; index++) {
     const loan = new Loan()
@@ -77,14 +77,14 @@ async function readThrough(log: CommitLog): Promise<void> {
   }
 }
 
-/** What happens before the first frame is read. Its result is waited for after that. */
+/** Another reader that starts before the frame is read and is awaited afterward. */
 const others: readonly (readonly [string, (log: CommitLog, loan: Loan) => Promise<{ read?: unknown }>])[] = [
-  ['as the first', () => Promise.resolve({})],
-  ['with another', (log, loan) => Promise.resolve({ read: log.frameAt(0, loan) })],
-  ['behind another', async (log, loan) => ({ read: await log.frameAt(0, loan) })],
+  ['alone', () => Promise.resolve({})],
+  ['concurrently with another reader', (log, loan) => Promise.resolve({ read: log.frameAt(0, loan) })],
+  ['after another reader', async (log, loan) => ({ read: await log.frameAt(0, loan) })],
 ]
 
-describe.for(ways)('a frame on disk that was read %s', ([, read]) => {
+describe.for(ways)('a cold frame read %s', ([, read]) => {
   describe.for(others)('%s', ([, other]) => {
     async function isKept(loan: Loan | undefined, meanwhile: () => void = () => undefined): Promise<boolean> {
       const log = await longLog()
@@ -99,18 +99,18 @@ describe.for(ways)('a frame on disk that was read %s', ([, read]) => {
       return frame.equals(copy)
     }
 
-    test('stays as it is while it is lent, and for good without a loan', async () => {
+    test('stays unchanged while leased, and indefinitely without a lease', async () => {
       expect([await isKept(new Loan()), await isKept(undefined)]).toEqual([true, true])
     })
 
-    test('gives its memory to others once its loan has ended', async () => {
+    test('is recycled after its lease is released', async () => {
       const loan = new Loan()
       expect(await isKept(loan, () => loan.end())).toBe(false)
     })
   })
 })
 
-test('readers of more chunks at once than the cache holds each get what is on disk', async () => {
+test('concurrent readers get correct data when their chunks exceed the cache', async () => {
   const log = await longLog()
   const frames = await readAll(log)
   const readers = Array.from({ length: 40 }, async (_, reader) => {
@@ -126,7 +126,7 @@ test('readers of more chunks at once than the cache holds each get what is on di
   await Promise.all(readers)
 })
 
-test('a follower keeps nothing of the bytes in which frames came', async () => {
+test('a follower does not retain the buffer in which frames arrived', async () => {
   const log = await newLog()
   const frames = framesAfter(log.end, 1, [draftOf(1), draftOf(2)])
   const came = Buffer.concat(frames)
@@ -136,7 +136,7 @@ test('a follower keeps nothing of the bytes in which frames came', async () => {
   expect(await readAll(log)).toEqual(frames)
 })
 
-test('frames that are cut off reach the disk as they were, though others have taken their place', async () => {
+test('truncated frames are not recycled while their write is queued', async () => {
   const disk = new FaultyFileSystem()
   const log = await newLog(disk)
   const lent = new Loan()

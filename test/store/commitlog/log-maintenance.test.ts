@@ -14,7 +14,7 @@ async function turns(count = 100): Promise<void> {
 }
 
 describe('the scrub', () => {
-  test('finds rot in cold segments by itself, at its pace, and leaves the growing one alone', async () => {
+  test('finds corruption in sealed segments at the configured rate and skips the active one', async () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk, { options: { scrubBytesPerSecond: 2000, scrubPauseMs: 1000 } })
     for (let index = 1; index <= 60; index++) node.log.append({ index, term: 1 }, draftOf(index, 150))
@@ -29,7 +29,7 @@ describe('the scrub', () => {
       node.clock.advance(100)
       await turns()
     }
-    // Half of the time is not enough for all of it.
+    // The first pass is only half done.
     expect(node.rot).toHaveLength(1)
     for (let i = 0; i < steps * 2; i++) {
       node.clock.advance(100)
@@ -50,33 +50,33 @@ describe('retention', () => {
   const all = { coveredOffset: 1e9, heldOffset: 1e9 }
   const input = { segments, nowMs: 12.5 * hourMs, agedOffset: 0, hour: 4, diskUsedRatio: 0.5, ...all }
 
-  test('takes expired segments at the hour for it', () => {
+  test('deletes expired segments only at the configured hour', () => {
     expect(retentionOffset(input, options)).toBe(200)
     expect(retentionOffset({ ...input, hour: 5 }, options)).toBeUndefined()
   })
 
-  test('takes expired segments at any hour when the disk is filled', () => {
+  test('deletes expired segments at any hour above maxUsedRatio', () => {
     expect(retentionOffset({ ...input, hour: 5, diskUsedRatio: 0.76 }, options)).toBe(200)
   })
 
-  test('takes segments that are not expired only when it must', () => {
+  test('deletes unexpired segments above forceUsedRatio', () => {
     expect(retentionOffset({ ...input, hour: 5, diskUsedRatio: 0.86 }, options)).toBe(300)
   })
 
-  test('takes what has expired, however full the disk is, also while a voter is away that has nothing of it', () => {
+  test('deletes only expired segments on a full disk while a voter lacks the rest', () => {
     const full = { ...input, hour: 5, diskUsedRatio: 0.86 }
     expect(retentionOffset({ ...full, heldOffset: 0 }, options)).toBe(200)
     expect(retentionOffset({ ...full, heldOffset: 299 }, options)).toBe(200)
   })
 
-  test('takes nothing beyond what is covered, and a bounded number at once', () => {
+  test('respects the checkpointed offset and the batch limit', () => {
     expect(retentionOffset({ ...input, coveredOffset: 199 }, options)).toBe(100)
     expect(retentionOffset({ ...input, coveredOffset: 99 }, options)).toBeUndefined()
     expect(retentionOffset(input, { ...options, maxSegments: 1 })).toBe(100)
   })
 
   property.prop([fc.nat(1000), fc.nat(23), fc.double({ min: 0, max: 1, noNaN: true }), fc.nat(500)])(
-    'never takes the segment that grows, nor part of one',
+    'never deletes the active segment or part of a segment',
     (hours, hour, diskUsedRatio, coveredOffset) => {
       const offset = retentionOffset({ ...input, nowMs: hours * hourMs, hour, diskUsedRatio, coveredOffset }, options)
       expect([undefined, 100, 200, 300]).toContain(offset)
@@ -84,7 +84,7 @@ describe('retention', () => {
     },
   )
 
-  test('sees no time in a clock that jumps forward, and follows one that jumps back', () => {
+  test('ignores a forward clock jump and follows a backward one', () => {
     const clock = new RetentionClock({ wallMs: 1000, monotonicMs: 0 })
     expect(clock.nowMs({ wallMs: 1100, monotonicMs: 100 })).toBe(1100)
     expect(clock.nowMs({ wallMs: 1_000_000, monotonicMs: 200 })).toBe(1200)
@@ -92,7 +92,7 @@ describe('retention', () => {
     expect(clock.nowMs({ wallMs: 2000, monotonicMs: 400 })).toBe(600)
   })
 
-  test('believes a clock that has been ahead for a day: the machine did not know the time when it started', () => {
+  test('accepts a clock that has been ahead for a day, as after booting with an unset clock', () => {
     const clock = new RetentionClock({ wallMs: 0, monotonicMs: 0 })
     const shown = Array.from({ length: 26 }, (_, hour) =>
       clock.nowMs({ wallMs: 1e12 + hour * hourMs, monotonicMs: hour * hourMs }),
@@ -102,7 +102,7 @@ describe('retention', () => {
   })
 })
 
-test('a segment that finds no room even to go, as on a full disk that copies what changes, goes with the next try', async () => {
+test('retries deleting a segment whose unlink failed with ENOSPC', async () => {
   const { disk } = await behind()
   const node = await openNode(disk)
   const { endOffset } = present(node.log.segments()[1], 'second segment')
@@ -124,7 +124,7 @@ async function behind(): Promise<{ disk: FaultyFileSystem }> {
   return { disk }
 }
 
-/** Where the second segment that is left begins, and what is kept then. */
+/** A snapshot target at the start of the third segment, and the number of entries after it. */
 function within(log: CommitLog): { readonly to: Pick<ResetTo, 'start' | 'membership'>; readonly kept: number } {
   const { startOffset } = present(log.segments()[2], 'third segment')
   const { lastIndex } = present(log.segments()[1], 'second segment')
@@ -132,11 +132,11 @@ function within(log: CommitLog): { readonly to: Pick<ResetTo, 'start' | 'members
   return { to: { start: position, membership: undefined }, kept: log.end.index - lastIndex }
 }
 
-describe('a reset', () => {
+describe('installing a snapshot', () => {
   const start = { offset: 70_000, index: 500, term: 9, crc: 77, timestampMs: 1_700_000_000_500 }
   const membership = { index: 450, bytes: Buffer.from('voters') }
 
-  test('replaces the log by an empty one that begins at the given place, and goes on from there', async () => {
+  test('replaces the log with an empty one at the snapshot position', async () => {
     const { disk } = await behind()
     const node = await openNode(disk)
     await readAll(node.log)
@@ -154,7 +154,7 @@ describe('a reset', () => {
     expect(Buffer.concat(await readAll(again.log)).equals(Buffer.concat(frames))).toBe(true)
   })
 
-  test('keeps what follows the given place where the log has it, and drops what rotted before', async () => {
+  test('keeps matching later entries and drops earlier corrupt ones', async () => {
     const { disk } = await behind()
     disk.flip('data/commitlog/00000000000000000000', 700, 2)
     const node = await openNode(disk)
@@ -174,7 +174,7 @@ describe('a reset', () => {
     expect(await readAll(reopened.log)).toHaveLength(kept)
   })
 
-  test('that keeps what follows leaves it, wherever it crashes, behind the old front or the new state', async () => {
+  test('keeps matching later entries across a crash at any step', async () => {
     const outcomes = new Set<string>()
     for (let at = 0; at < 30; at++) {
       const { disk } = await behind()
@@ -195,7 +195,7 @@ describe('a reset', () => {
     expect([...outcomes].sort()).toEqual(['false false', 'true false', 'true true'])
   })
 
-  test('leaves, wherever it crashes, the whole old log or the whole new one', async () => {
+  test('leaves either the complete old log or the new one after a crash at any step', async () => {
     const outcomes = new Set<string>()
     for (let at = 0; at < 60; at++) {
       const { disk } = await behind()

@@ -1,4 +1,4 @@
-/** What the tests of the log share: a node's data folder on the faulty disk, and entries to put in. */
+/** Fixtures for CommitLog tests: a data directory on the fault-injecting disk, and entry builders. */
 import { seededRandom } from '../../../src/lib/prng.ts'
 import {
   type EntryDraft,
@@ -25,7 +25,7 @@ import { ManualClock } from '../../support/manual-clock.ts'
 
 const FOLDER = 'data'
 
-/** Small enough that every limit is met within some entries. */
+/** Limits small enough to be reached within a few entries. */
 const SMALL: CommitLogOptions = {
   ...DEFAULT_COMMIT_LOG_OPTIONS,
   segmentBytes: 4000,
@@ -54,10 +54,10 @@ export interface OpenOptions {
   readonly nodeId?: string
 }
 
-/** Opens the log of the folder on `disk`, as a node does. */
+/** Opens the data directory and its log on `disk`, as a node does. */
 export async function openNode(disk: FaultyFileSystem, open: OpenOptions = {}): Promise<OpenedNode> {
   const clock = open.clock ?? new ManualClock()
-  // Each call stands for a new process.
+  // Each call simulates a new process.
   disk.locks.clear()
   const folder = await pumped(
     clock,
@@ -93,7 +93,7 @@ export async function openNode(disk: FaultyFileSystem, open: OpenOptions = {}): 
   }
 }
 
-/** Lets the clock run until `work` is done, or hangs on a `disk` that went down: for what waits a little now and then. */
+/** Advances the clock until `work` settles or `disk` goes down. For operations that sleep between retries. */
 export async function pumped<T>(clock: ManualClock, work: Promise<T>, disk?: FaultyFileSystem): Promise<T> {
   const state = { isDone: false }
   const settle = (): void => {
@@ -131,7 +131,7 @@ export function recordOf(body: Buffer, topic = 'orders'): RecordDraft {
   }
 }
 
-/** An entry of `count` records whose bodies tell where they come from. */
+/** An entry of `count` records with bodies derived from `seed`. */
 export function draftOf(seed: number, bodyBytes = 100, count = 1): EntryDraft {
   const random = seededRandom(seed)
   const records: RecordDraft[] = []
@@ -143,7 +143,7 @@ export function draftOf(seed: number, bodyBytes = 100, count = 1): EntryDraft {
   return { records, queueOffsets: records.map((_, i) => i), command: undefined }
 }
 
-/** Frames as a leader would send them, which follow `after`. */
+/** Encodes frames that follow `after`, as a leader would send them. */
 export function framesAfter(
   after: LogPosition,
   term: number,
@@ -171,7 +171,7 @@ export function framesAfter(
   return frames
 }
 
-/** Every frame of the log, one by one, read back. */
+/** Reads every frame of the log individually. */
 export async function readAll(log: CommitLog): Promise<Buffer[]> {
   const frames: Buffer[] = []
   for (let index = log.start.index + 1; index <= log.end.index; index++) {

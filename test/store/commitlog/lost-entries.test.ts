@@ -1,4 +1,4 @@
-/** Entries that have rotted and that nobody has: frames stand in their place, and the log is whole. */
+/** Placeholder frames for corrupt entries that no replica can repair. */
 import { beforeAll, expect, test } from 'vitest'
 import { present } from '../../../src/lib/assert.ts'
 import { seededRandom } from '../../../src/lib/prng.ts'
@@ -25,7 +25,7 @@ const EMPTY = [21, 22]
 let disk: FaultyFileSystem
 let frames: readonly Buffer[]
 
-/** A log of some segments and terms, with entries of each kind. */
+/** A log with several segments and terms, and entries of every kind. */
 beforeAll(async () => {
   disk = new FaultyFileSystem()
   const node = await openNode(disk)
@@ -35,14 +35,14 @@ beforeAll(async () => {
     const draft = draftOf(index, 100 + (index % 7) * 40, 1 + (index % 3))
     if (index === MEMBERSHIP) log.appendMembership(id, Buffer.from('three voters'))
     else if (EMPTY.includes(index)) log.appendEmpty(id)
-    else log.append(id, index === COMMAND ? { ...draft, command: Buffer.from('a topic goes') } : draft)
+    else log.append(id, index === COMMAND ? { ...draft, command: Buffer.from('delete a topic') } : draft)
   }
   await log.stable()
   frames = await readAll(log)
   await closeNode(node)
 })
 
-/** What queues say of the messages in `lost`. */
+/** The consume queue entries of the messages in `lost`. */
 function messagesOf(lost: readonly Buffer[]): LostMessage[] {
   const found: LostMessage[] = []
   for (const frame of lost) {
@@ -61,10 +61,10 @@ const isRead = (log: CommitLog, index: number): Promise<boolean> =>
     () => false,
   )
 
-/** A node on whose disk entries `first` to `last` have rotted; none of them can be read. */
+/** Opens a node on which entries `first` to `last` are corrupt. */
 async function rotten(first: number, last: number): Promise<OpenedNode & { readonly disk: FaultyFileSystem }> {
   const damaged = disk.copy()
-  // Its medium has all that was written: else a loss of power would bring it there later, over what rots now.
+  // Persist all pending writes first, or a later simulated power loss would overwrite the corruption.
   damaged.crash(seededRandom(1), 1)
   const segments = damaged.paths().filter((path) => /\/\d{20}$/.test(path))
   for (const frame of frames.slice(first - 1, last)) {
@@ -80,7 +80,7 @@ async function rotten(first: number, last: number): Promise<OpenedNode & { reado
   return { ...node, disk: damaged }
 }
 
-/** Gives up all that is damaged, each stretch of it by itself. */
+/** Marks each contiguous corrupt span as lost. */
 async function giveUp(log: CommitLog): Promise<boolean> {
   for (let damaged = log.badRanges(); damaged.length > 0; damaged = log.badRanges()) {
     const gap = damaged.findIndex((range, at) => at > 0 && range.offset !== damaged[at - 1]?.end)
@@ -91,7 +91,7 @@ async function giveUp(log: CommitLog): Promise<boolean> {
   return true
 }
 
-/** All is there, but that entries `first` to `last` are lost. */
+/** Checks that entries `first` to `last` are placeholders and all others are unchanged. */
 async function check(log: CommitLog, first: number, last: number): Promise<void> {
   const now = await readAll(log)
   for (const [at, frame] of now.entries()) {
@@ -100,10 +100,10 @@ async function check(log: CommitLog, first: number, last: number): Promise<void>
     expect([frameIndex(frame, 0), frameOffset(frame, 0), frame.length]).toEqual(place)
     if (isGone) expect([isLost(frame), lostMessages(frame)]).toEqual([true, messagesOf([before])])
     else expect(frame.equals(before), `entry ${at + 1}`).toBe(true)
-    // The log may start behind it one day, and knows its start by that.
+    // This checksum identifies the log start if the segment is deleted later.
     if (endsSegment(before)) expect(frameCrc(frame, 0)).toBe(frameCrc(before, 0))
   }
-  // A follower takes all of it: the chain is whole.
+  // The checksum chain is intact, so a follower would accept the log.
   expect(framesOf({ first: 1, last: ENTRIES, bytes: now }, log.state().runs, LOG_ORIGIN)).toHaveLength(ENTRIES)
   expect(log.badRanges()).toEqual([])
 }
@@ -112,14 +112,14 @@ const endsSegment = (frame: Buffer): boolean => (frame.readUInt8(12) & 0x80) !==
 const lastOfSegment = (): number => frames.findIndex(endsSegment) + 1
 
 test.each([
-  ['one', () => [10, 10]],
-  ['the first', () => [1, 1]],
-  ['the last', () => [ENTRIES, ENTRIES]],
-  ['the last of a segment', () => [lastOfSegment(), lastOfSegment()]],
-  ['some, with empty ones among them, and of two terms', () => [19, 24]],
-  ['an empty one alone', () => [21, 21]],
-  ['so many that they are of several segments', () => [34, 55]],
-])('what stands for %s has its place, and nothing else changes', async (_name, span) => {
+  ['one entry', () => [10, 10]],
+  ['the first entry', () => [1, 1]],
+  ['the last entry', () => [ENTRIES, ENTRIES]],
+  ['the last entry of a segment', () => [lastOfSegment(), lastOfSegment()]],
+  ['entries of two terms, including empty ones', () => [19, 24]],
+  ['an empty entry', () => [21, 21]],
+  ['entries spanning several segments', () => [34, 55]],
+])('replaces %s with placeholders and changes nothing else', async (_name, span) => {
   const [first = 0, last = 0] = span()
   const node = await rotten(first, last)
   const { end } = node.log
@@ -133,7 +133,7 @@ test.each([
   await closeNode(again)
 })
 
-test('a loss of power while they are written leaves damage, which is given up then', async () => {
+test('completes after a power loss while writing placeholders', async () => {
   let torn = 0
   for (let seed = 0; seed < 60; seed++) {
     const { log, disk: damaged } = await rotten(34, 55)
@@ -155,7 +155,7 @@ test('a loss of power while they are written leaves damage, which is given up th
 test.each([
   ['a membership', MEMBERSHIP],
   ['a command', COMMAND],
-])('nothing stands for %s: what it changed cannot be told', async (_name, index) => {
+])('does not replace %s, whose effect is unknown', async (_name, index) => {
   const node = await rotten(index, index)
   const before = node.log.badRanges()
   expect(await giveUp(node.log)).toBe(false)
@@ -163,7 +163,7 @@ test.each([
   await closeNode(node)
 })
 
-test('nor for entries of which a queue lacks a message by now, as its topic was deleted', async () => {
+test('does not replace an entry with a message from a deleted topic', async () => {
   const node = await rotten(11, 11)
   expect(await node.log.giveUp(node.log.badRanges(), messagesOf(frames.slice(10, 11)).slice(1))).toBe(false)
   await closeNode(node)

@@ -1,4 +1,4 @@
-/** In async flush, what is called stable and is not on the medium stays within `maxUnflushedBytes` and `maxUnflushedMs`. */
+/** Under async flush, stable but unflushed data stays within `maxUnflushedBytes` and `maxUnflushedMs`. */
 import { fc, test } from '@fast-check/vitest'
 import { expect } from 'vitest'
 import { type Deferred, deferred } from '../../../src/lib/deferred.ts'
@@ -9,7 +9,7 @@ import { ManualClock } from '../../support/manual-clock.ts'
 const MAX_BYTES = 1_000
 const MAX_MS = 100
 
-/** A disk that writes at once and syncs when it is told to. */
+/** A `GroupCommit` on a disk that writes immediately and completes fsyncs on demand. */
 class World {
   readonly clock = new ManualClock()
   readonly commit: GroupCommit
@@ -20,7 +20,7 @@ class World {
   #index = 0
   #end = 0
   #mode: 'sync' | 'async' = 'async'
-  /** Where each write ends, and when it was done. */
+  /** The end offset and time of each write. */
   #writes: { readonly end: number; readonly atMs: number }[] = []
 
   constructor() {
@@ -109,7 +109,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   { weight: 1, arbitrary: fc.tuple(fc.constant('lazy' as const), fc.constant(0)) },
 )
 
-/** A flush that begins while a sync that nobody asked for is under way, and another one is about to begin. */
+/** A flush starts while a background fsync is in flight and another is due. */
 const FLUSH_MEETS_A_SYNC: Step[] = [
   ['append', 1],
   ['wait', 50],
@@ -117,7 +117,7 @@ const FLUSH_MEETS_A_SYNC: Step[] = [
   ['append', 392],
 ]
 
-/** The timer of async mode goes off in sync mode, beside the sync that makes up for what was not flushed. */
+/** The async timer fires in sync mode, during the fsync started by the mode switch. */
 const SYNC_MODE_MEETS_THE_TIMER: Step[] = [
   ['append', 288],
   ['append', 33],
@@ -130,29 +130,26 @@ const SYNC_MODE_MEETS_THE_TIMER: Step[] = [
 test.prop([fc.array(step, { maxLength: 60 })], {
   numRuns: 300,
   examples: [[FLUSH_MEETS_A_SYNC], [SYNC_MODE_MEETS_THE_TIMER]],
-})(
-  'however slow the disk is, and however the mode changes, nothing stable stands beyond the bounds on unflushed bytes',
-  async (steps) => {
-    const world = new World()
-    for (const [kind, amount] of steps) {
-      if (kind === 'append') world.append(amount)
-      else if (kind === 'wait') world.clock.advance(amount)
-      else if (kind === 'sync') world.finishSync()
-      else world.setMode(kind === 'durable' ? 'sync' : 'async')
-      await world.settle()
-    }
-    expect(world.failures).toEqual([])
-    // A disk that works again lets everything become stable.
-    const last = world.commit.flush()
-    const state = { isDone: false }
-    void last.then(() => (state.isDone = true))
-    for (let round = 0; round < 200 && !state.isDone; round++) {
-      world.finishSync()
-      world.clock.advance(5)
-      await world.settle()
-    }
-    expect(state.isDone).toBe(true)
-    expect(world.isSyncing).toBe(false)
-    world.commit.close()
-  },
-)
+})('stable data never exceeds the unflushed limits, for any disk speed and mode changes', async (steps) => {
+  const world = new World()
+  for (const [kind, amount] of steps) {
+    if (kind === 'append') world.append(amount)
+    else if (kind === 'wait') world.clock.advance(amount)
+    else if (kind === 'sync') world.finishSync()
+    else world.setMode(kind === 'durable' ? 'sync' : 'async')
+    await world.settle()
+  }
+  expect(world.failures).toEqual([])
+  // Once the disk recovers, everything becomes stable.
+  const last = world.commit.flush()
+  const state = { isDone: false }
+  void last.then(() => (state.isDone = true))
+  for (let round = 0; round < 200 && !state.isDone; round++) {
+    world.finishSync()
+    world.clock.advance(5)
+    await world.settle()
+  }
+  expect(state.isDone).toBe(true)
+  expect(world.isSyncing).toBe(false)
+  world.commit.close()
+})

@@ -2,7 +2,7 @@ import { expect } from 'vitest'
 import { tagsCode } from '../../../src/message/tags-code.ts'
 import type { ModelMessage, ModelQueue, World } from './world.ts'
 
-/** Compares everything the store says with the model: bounds, all messages, by tag, by key, by time. */
+/** Compares the store with the model: queue bounds, all messages, and lookups by tag and time. */
 export async function expectEqualToModel(world: World): Promise<void> {
   for (const [topic, queues] of world.model) {
     for (const [queueId, queue] of queues) await expectQueue(world, topic, queueId, queue)
@@ -20,7 +20,7 @@ async function expectQueue(world: World, topic: string, queueId: number, queue: 
   if (queue.next === 0) return expect(bounds ?? { min: 0, max: 0 }, where).toEqual({ min: 0, max: 0 })
   expect(bounds, where).toEqual({ min: queue.min, max: queue.next })
   expect(store.nextQueueOffset(topic, queueId)).toBe(queue.next)
-  // Comparing bytes here and not in `expect` makes this test seconds instead of minutes.
+  // Comparing bytes outside `expect` takes seconds instead of minutes.
   const all = await readAll(world, topic, queueId, queue.min, undefined)
   expect(all.equals(bytesOf(queue.messages)), where).toBe(true)
   const tagged = queue.messages.filter((message) => message.tag === 'red')
@@ -40,7 +40,7 @@ async function expectTimes(world: World, topic: string, queueId: number, queue: 
   expect(await world.store.earliestTime(topic, queueId)).toBe(messages[0]?.timestampMs)
 }
 
-/** Pulls from `from` to the end as a consumer does. */
+/** Pulls from `from` to the end of the queue, like a consumer. */
 export async function readAll(
   world: World,
   topic: string,
@@ -68,12 +68,12 @@ export async function readAll(
   return Buffer.concat(parts)
 }
 
-/** What a query by key must find. */
+/** Checks a query by key against the model. */
 export async function expectKey(world: World, topic: string, key: string): Promise<void> {
   const all = [...(world.model.get(topic)?.values() ?? [])].flatMap((queue) => queue.messages)
   const matching = all.filter((message) => message.keys.includes(key)).sort((a, b) => a.offset - b.offset)
   const found = await world.store.byKey({ topic, key, maxCount: 64, beginMs: 0, endMs: Number.MAX_SAFE_INTEGER })
-  // A record of a deleted topic is still in the log, and found as long as it is (as in RocketMQ).
+  // As in RocketMQ, records of a deleted topic are found while they remain in the log.
   const living = found.records.filter((record) => all.some((message) => message.record.equals(record)))
   expect(living).toEqual(matching.slice(-64).map((message) => message.record))
 }

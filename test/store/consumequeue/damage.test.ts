@@ -16,7 +16,7 @@ function fill(world: World, count: number): void {
   }
 }
 
-/** A world of written pages of which none is in memory. */
+/** A store whose pages are all on disk and uncached. */
 async function coldWorld(count: number): Promise<World> {
   const world = await World.create(1, { ...SMALL, tailBytes: 0 })
   fill(world, count)
@@ -24,8 +24,8 @@ async function coldWorld(count: number): Promise<World> {
   return world
 }
 
-describe('a page that rotted', () => {
-  test('is made again from the log when a byte of any unit changed, and never serves a wrong message', async () => {
+describe('a corrupt page', () => {
+  test('is rebuilt from the log after any unit byte changes, and never yields a wrong message', async () => {
     for (const at of [32, 33, 36, 40, 44, 47, 2000, 4095]) {
       const world = await coldWorld(1200)
       const file = world.disk.bytesOf('/derived/pages/00000000.pages')
@@ -38,13 +38,13 @@ describe('a page that rotted', () => {
     }
   })
 
-  test('is made again when the whole file is gone', async () => {
+  test('is rebuilt when the whole file is zeroed', async () => {
     const world = await coldWorld(1200)
     world.disk.bytesOf('/derived/pages/00000000.pages')?.fill(0)
     await expectEqualToModel(world)
   })
 
-  test('or that the medium does not give back is made again, also where it is only read to let go of the log’s front', async () => {
+  test('is rebuilt after a read error, including during retention', async () => {
     const world = await coldWorld(1200)
     world.disk.fault = (operation, path) => (operation === 'read' && path.endsWith('.pages') ? broken() : undefined)
     await world.moveStart(0.5)
@@ -52,7 +52,7 @@ describe('a page that rotted', () => {
     expect((await world.store.stats()).repairedPages).toBeGreaterThan(0)
   })
 
-  test('stays whole afterwards', async () => {
+  test('stays repaired after a restart', async () => {
     const world = await coldWorld(1200)
     world.disk.bytesOf('/derived/pages/00000000.pages')?.fill(0xff)
     await expectEqualToModel(world)
@@ -61,7 +61,7 @@ describe('a page that rotted', () => {
     expect((await world.store.stats()).repairedPages).toBe(0)
   })
 
-  test('of a topic that was deleted and made again gets the messages of the new one', async () => {
+  test("of a recreated topic is rebuilt from the new topic's messages", async () => {
     const world = await World.create(1, { ...SMALL, tailBytes: 0 })
     fill(world, 700)
     world.deleteTopic('a')
@@ -71,7 +71,7 @@ describe('a page that rotted', () => {
     await expectEqualToModel(world)
   })
 
-  test('does not confuse times: a damaged header is passed over', async () => {
+  test('header does not affect searches by time', async () => {
     const world = await coldWorld(1200)
     for (let page = 0; page < 4; page++)
       world.disk.bytesOf('/derived/pages/00000000.pages')?.fill(0, page * 4096, page * 4096 + 32)
@@ -79,7 +79,7 @@ describe('a page that rotted', () => {
   })
 })
 
-test('what is derived anew takes the place of all that was there: files of keys had stayed until as many were made', async () => {
+test('a rebuild deletes all old page and key files', async () => {
   const world = await World.create()
   fill(world, 500)
   const disk = world.disk.process()
@@ -93,8 +93,8 @@ test('what is derived anew takes the place of all that was there: files of keys 
   await expectEqualToModel(world)
 })
 
-describe('a disk in trouble', () => {
-  test('without room keeps everything in memory, and writes it when there is room', async () => {
+describe('disk errors', () => {
+  test('keeps state in memory on a full disk and writes it once space is freed', async () => {
     const world = await World.create()
     fill(world, 500)
     for (const failing of ['pages', 'checkpoint']) {
@@ -111,7 +111,7 @@ describe('a disk in trouble', () => {
     expect((await world.store.stats()).repairedPages).toBe(0)
   })
 
-  test('without room says so once a minute, and not with each of its tries', async () => {
+  test('rate-limits the warning about a full disk', async () => {
     const world = await World.create()
     fill(world, 100)
     world.disk.fault = (operation) => (operation === 'write' ? noRoom() : undefined)
@@ -119,7 +119,7 @@ describe('a disk in trouble', () => {
     expect(world.logger.texts).toEqual(['cannot write a checkpoint: out of disk space or file descriptors'])
   })
 
-  test('without room is tried again after a while, and not with each entry that comes', async () => {
+  test('retries a checkpoint on a full disk by timer, not on every entry', async () => {
     const world = await World.create(1, { ...SMALL, dirtyBytes: 100 })
     let tries = 0
     world.disk.fault = (operation) => (operation === 'write' && ++tries > 0 ? noRoom() : undefined)
@@ -138,7 +138,7 @@ describe('a disk in trouble', () => {
     await expectEqualToModel(world)
   })
 
-  test('without room for where queues begin keeps the log’s front until that is written, too', async () => {
+  test('keeps old segments until the queue-starts file is written', async () => {
     const world = await World.create()
     fill(world, 100)
     for (let i = 0; i < 20; i++) world.send({ topic: 'b', queueId: 0 })
@@ -152,7 +152,7 @@ describe('a disk in trouble', () => {
     expect(world.fatals).toEqual([])
   })
 
-  test('without room is waited for where more is in memory than should be', async () => {
+  test('applies backpressure on a full disk when too much state is unwritten', async () => {
     const world = await World.create(1, { ...SMALL, dirtyBytes: 100 })
     expect(world.store.ease()).toBeUndefined()
     world.disk.fault = (operation) => (operation === 'write' ? noRoom() : undefined)
@@ -173,7 +173,7 @@ describe('a disk in trouble', () => {
     expect(isEased).toBe(true)
   })
 
-  test('that fails a sync ends the node', async () => {
+  test('stops the node after a failed fsync', async () => {
     const world = await World.create()
     fill(world, 10)
     world.disk.fault = (operation) => (operation === 'sync' ? broken() : undefined)
@@ -181,7 +181,7 @@ describe('a disk in trouble', () => {
     expect(world.fatals.map(errorCode)).toEqual(['STORE_SYNC_FAILED'])
   })
 
-  test('a checkpoint waits for the log to be on disk as far as it speaks of it', async () => {
+  test('makes the log durable up to a checkpoint before writing it', async () => {
     const world = await World.create()
     fill(world, 10)
     expect(world.log.flushed).toBe(0)
@@ -189,24 +189,21 @@ describe('a disk in trouble', () => {
     expect(world.log.flushed).toBe(world.log.endOffset)
   })
 
-  test.each([0, 1, 5, 9, 17, 40])(
-    'a checkpoint file that is damaged at byte %i gives the same queues',
-    async (place) => {
-      const world = await World.create()
-      fill(world, 700)
-      await world.store.checkpoint()
-      fill(world, 100)
-      await world.moveStart(0.4)
-      await world.restart()
-      const file = world.disk.bytesOf('/derived/checkpoint')
-      if (file !== undefined) file[place] = (file[place] ?? 0) ^ 1
-      await world.crash(0)
-      await expectEqualToModel(world)
-      await expectKey(world, 'a', 'k7')
-    },
-  )
+  test.each([0, 1, 5, 9, 17, 40])('recovers the same queues from a checkpoint corrupted at byte %i', async (place) => {
+    const world = await World.create()
+    fill(world, 700)
+    await world.store.checkpoint()
+    fill(world, 100)
+    await world.moveStart(0.4)
+    await world.restart()
+    const file = world.disk.bytesOf('/derived/checkpoint')
+    if (file !== undefined) file[place] = (file[place] ?? 0) ^ 1
+    await world.crash(0)
+    await expectEqualToModel(world)
+    await expectKey(world, 'a', 'k7')
+  })
 
-  test('a log that lost its beginning, with neither checkpoint nor starts, is refused rather than guessed', async () => {
+  test('rejects a compacted log that has neither a checkpoint nor a queue-starts file', async () => {
     const world = await World.create()
     fill(world, 700)
     await world.moveStart(0.5)
@@ -217,7 +214,7 @@ describe('a disk in trouble', () => {
     expect(opened).toBe('STORE_FILE_MISSING')
   })
 
-  test('a queue whose messages are all gone goes on where it was, even when the checkpoint is lost', async () => {
+  test('an emptied queue keeps its next queueOffset when the checkpoint is lost', async () => {
     const world = await World.create()
     fill(world, 100)
     for (let i = 0; i < 20; i++) world.send({ topic: 'b', queueId: 0 })
@@ -231,7 +228,7 @@ describe('a disk in trouble', () => {
 })
 
 describe('pulling', () => {
-  test('says what RocketMQ says at the ends of a queue', async () => {
+  test("returns RocketMQ's statuses at the bounds of a queue", async () => {
     const world = await World.create()
     const status = async (queueOffset: number, queueId = 0) => {
       const { status, nextQueueOffset } = await world.store.pull({
@@ -265,14 +262,14 @@ describe('pulling', () => {
     ).not.toBeInstanceOf(Promise)
   })
 
-  test('gives at least one message, however few bytes are asked for', async () => {
+  test('returns at least one message regardless of maxBytes', async () => {
     const world = await World.create()
     fill(world, 4)
     const result = await world.store.pull({ topic: 'a', queueId: 0, queueOffset: 0, maxCount: 32, maxBytes: 1 })
     expect(result.count).toBe(1)
   })
 
-  test('looks at no more than 800 units for tags that nobody sends, and says where to go on', async () => {
+  test('scans at most 800 units for an unmatched tag and returns the next queueOffset', async () => {
     const world = await World.create()
     for (let i = 0; i < 1000; i++) world.send({ topic: 'a', queueId: 0, tag: 'blue' })
     const tagsCodes = new Set([tagsCode('red')])
@@ -287,7 +284,7 @@ describe('pulling', () => {
     expect([result.status, result.count, result.nextQueueOffset]).toEqual(['noMatched', 0, 800])
   })
 
-  test('gives messages of one entry that follow each other as one slice', async () => {
+  test('returns adjacent messages of one entry as a single slice', async () => {
     const world = await World.create()
     const one = { topic: 'a', queueId: 0 }
     world.send(one, one, one, { topic: 'b', queueId: 0 }, one)
@@ -296,7 +293,7 @@ describe('pulling', () => {
     expect([result.count, result.slices.length]).toEqual([5, 3])
   })
 
-  test('asks `accept` with each record, and leaves out what it refuses', async () => {
+  test('filters records with `accept`', async () => {
     const world = await World.create()
     fill(world, 20)
     let asked = 0
@@ -312,7 +309,7 @@ describe('pulling', () => {
     expect([asked, result.count, result.nextQueueOffset]).toEqual([10, 5, 10])
   })
 
-  test('tells of a record that left the log, and goes on behind it', async () => {
+  test('skips records that were deleted from the log', async () => {
     const world = await World.create()
     fill(world, 20)
     world.log.dropBefore(world.log.endOffset / 2)
@@ -324,14 +321,14 @@ describe('pulling', () => {
     expect([gone.status, gone.nextQueueOffset]).toEqual(['removing', 10])
   })
 
-  test('does not serve a topic that is deleted while the disk is read', async () => {
+  test('does not serve a topic deleted during the disk read', async () => {
     const world = await coldWorld(600)
     const result = world.store.pull({ topic: 'a', queueId: 0, queueOffset: 0, maxCount: 4, maxBytes: 1e6 })
     world.deleteTopic('a')
     expect((await result).status).toBe('noSuchQueue')
   })
 
-  test('reads right while the pages it reads are being written', async () => {
+  test('returns correct data while its pages are being written', async () => {
     const world = await World.create(3, { ...SMALL, tailBytes: 0, cacheBytes: 4096 })
     for (let round = 0; round < 20; round++) {
       fill(world, 100)
@@ -351,7 +348,7 @@ describe('pulling', () => {
 })
 
 describe('records by offset', () => {
-  test('only a whole, committed record of that very offset is given', async () => {
+  test('returns only a complete, committed record that starts at the offset', async () => {
     const world = await World.create()
     fill(world, 10)
     const message = world.modelQueue('a', 0).messages[2]
@@ -363,10 +360,10 @@ describe('records by offset', () => {
     expect(await world.store.recordAt(uncommitted)).toBeUndefined()
   })
 
-  test('none is given that lies in the body of a message, though it is whole and says that very offset', async () => {
+  test('does not return a forged record embedded in a message body', async () => {
     const world = await World.create()
     fill(world, 10)
-    // Who sends it knows where its body will begin: behind the head of an entry and that of a record.
+    // A sender can predict where its body will start: after the frame header and the record header.
     const before = FRAME_HEADER_BYTES + 88
     const offset = world.log.endOffset + before
     const forged = Buffer.alloc(recordLength(draft({ topic: 'own' })))
@@ -379,7 +376,7 @@ describe('records by offset', () => {
   })
 })
 
-/** Ten messages of one queue, a key and ten milliseconds apart, with damaged entries. */
+/** Ten keyed messages in one queue, 10 ms apart, with the entries at `indexes` corrupt. */
 async function damagedWorld(...indexes: readonly number[]): Promise<World> {
   const world = await World.create()
   for (let i = 0; i < 10; i++) {
@@ -392,15 +389,14 @@ async function damagedWorld(...indexes: readonly number[]): Promise<World> {
   const read = log.frameAt.bind(log)
   log.frameAt = async (offset) => {
     const frame = await read(offset)
-    if (frame !== undefined && rotten.includes(frame))
-      throw storeErrors.create('STORE_CORRUPT', 'it is damaged on disk')
+    if (frame !== undefined && rotten.includes(frame)) throw storeErrors.create('STORE_CORRUPT', 'corrupt on disk')
     return frame
   }
   return world
 }
 
-describe('a damaged entry', () => {
-  test('is refused, and takes nothing from the messages before it', async () => {
+describe('a corrupt entry', () => {
+  test('fails its own pull without affecting the messages around it', async () => {
     const { store } = await damagedWorld(6)
     const pull = async (queueOffset: number) =>
       store.pull({ topic: 'a', queueId: 0, queueOffset, maxCount: 32, maxBytes: 1e6 })
@@ -409,7 +405,7 @@ describe('a damaged entry', () => {
     expect(await pull(6)).toMatchObject({ status: 'found', count: 4, nextQueueOffset: 10 })
   })
 
-  test('hides no place from who looks for a time, and no other message from who looks for its key', async () => {
+  test('does not hide other messages from searches by time or key', async () => {
     const { store, model } = await damagedWorld(1, 5, 6, 10)
     for (const { queueOffset, timestampMs } of model.get('a')?.get(0)?.messages ?? []) {
       const found = await store.queueOffsetByTime('a', 0, timestampMs, 'lower')

@@ -1,4 +1,4 @@
-/** A node that never had some entries, as they are lost, has the queues that all others have. */
+/** A node that receives placeholders for lost entries builds the same queues as the other nodes. */
 import { beforeAll, expect, test } from 'vitest'
 import { present } from '../../../src/lib/assert.ts'
 import { frameCrc, frameIndex, frameOffset, framePreviousCrc } from '../../../src/message/entry-frame.ts'
@@ -9,7 +9,7 @@ import { CrashDisk } from './crash-disk.ts'
 import { MemoryLog } from './memory-log.ts'
 import { SMALL, World } from './world.ts'
 
-/** Every message of one, and the last one of another queue, is in them. */
+/** Includes every message of one queue and the last message of another. */
 const LOST = [1, 2, 700, 701, 1199, 1200]
 const QUEUES = [
   ['a', 0],
@@ -44,14 +44,14 @@ beforeAll(async () => {
       segmentCrc: () => undefined,
       termAt: () => 1,
     }
-    const [lost] = present(lostFrames(range, await before.store.messagesIn(range), around), 'all is known')
-    log.frames[index - 1] = present(lost, 'a frame for it')
+    const [lost] = present(lostFrames(range, await before.store.messagesIn(range), around), 'placeholder frames')
+    log.frames[index - 1] = present(lost, 'a placeholder frame')
   }
 })
 
 const filled = (): Promise<World> => World.over(before, new CrashDisk(), log)
 
-test('each message of a lost entry has its place, tags and size, in queues made from the log and in pages made again', async () => {
+test('lost messages keep their units in both rebuilt queues and repaired pages', async () => {
   const world = await filled()
   expect(log.frames.map((frame) => frameIndex(frame, 0))).toEqual(
     before.log.frames.map((frame) => frameIndex(frame, 0)),
@@ -63,7 +63,7 @@ test('each message of a lost entry has its place, tags and size, in queues made 
   expect((await world.store.stats()).repairedPages).toBeGreaterThan(0)
 })
 
-test('who comes to one of them is told that it is lost, whether it was read lately or not, and gets all others', async () => {
+test('reading a lost message fails with STORE_LOST, cached or not, and other messages stay readable', async () => {
   const world = await filled()
   for (const coldBelow of [0, log.endOffset]) {
     log.coldBelow = coldBelow
@@ -83,7 +83,7 @@ test('who comes to one of them is told that it is lost, whether it was read late
   }
 })
 
-test('a queue goes on behind them', async () => {
+test('a queue continues after its lost messages', async () => {
   const world = await filled()
   expect(world.store.nextQueueOffset('b', 0)).toBe(2)
   expect(await world.store.timeOfQueueOffset('b', 0, 0)).toBeGreaterThan(0)

@@ -5,7 +5,7 @@ import { expectEqualToModel } from './compare.ts'
 import { World } from './world.ts'
 
 describe('40,000 queues', () => {
-  test('cost few megabytes and few open files, survive a crash, and are served', async () => {
+  test('use little memory and few descriptors, survive a crash, and can be pulled', async () => {
     const world = await World.create(1, {
       checkpointBytes: 1e9,
       dirtyBytes: 1e9,
@@ -45,7 +45,7 @@ describe('40,000 queues', () => {
 })
 
 describe('a checkpoint', () => {
-  test('writes pages that are full, and what is left of thousands of queues into its own file', async () => {
+  test('writes only full pages and stores the tails of thousands of queues inline', async () => {
     const world = await World.create(1, { checkpointBytes: 1e9, dirtyBytes: 1e9 })
     const queues = 2_000
     for (let round = 0; round < 3; round++) {
@@ -60,7 +60,7 @@ describe('a checkpoint', () => {
     await expectEqualToModel(world)
   })
 
-  test('leaves the memory of the pages that it wrote to those that fill meanwhile, and afterwards', async () => {
+  test('recycles the buffers of written pages without corrupting queues', async () => {
     const world = await World.create(1, { checkpointBytes: 1e9, dirtyBytes: 1e9, cacheBytes: 2 * PAGE_BYTES })
     const fillPage = (queueId: number): void =>
       world.send(...Array.from({ length: UNITS_PER_PAGE + 3 }, () => ({ topic: 'a', queueId, bodyBytes: 0 })))
@@ -74,19 +74,19 @@ describe('a checkpoint', () => {
       await written
     }
     await expectEqualToModel(world)
-    // What is damaged would be made again from the log, and nobody would notice.
+    // A repair would silently hide corruption.
     expect((await world.store.stats()).repairedPages).toBe(0)
     await world.restart()
     await expectEqualToModel(world)
     expect((await world.store.stats()).repairedPages).toBe(0)
   }, 60_000)
 
-  test('is synced on its way, so that the log need not wait for all of it', async () => {
+  test('is fsynced in batches, so that the log never waits for all of it', async () => {
     const world = await World.create(1, { checkpointBytes: 1e9, dirtyBytes: 1e9, tailBytes: 0 })
     for (let n = 0; n < 5_000; n++) world.send({ topic: 'T', queueId: n, bodyBytes: 0 })
     const before = world.disk.syncs
     await world.store.checkpoint()
-    // 5,000 pages in three pieces; then keys and the checkpoint itself.
+    // 5,000 pages in three batches, then the keys and the checkpoint record.
     expect(world.disk.syncs - before).toBeGreaterThanOrEqual(4)
   })
 })

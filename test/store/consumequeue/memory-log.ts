@@ -1,4 +1,4 @@
-/** A CommitLog in memory: what the derived store is made from. Everything appended is committed. */
+/** An in-memory `LogSource`. Every appended entry is committed. */
 import {
   FrameKind,
   entryLength,
@@ -17,7 +17,7 @@ export class MemoryLog implements LogSource {
   startOffset = 0
   startIndex = 0
   timestampMs = 1_000_000
-  /** Frames below this offset are only on disk: they come with a promise. */
+  /** Frames below this offset are treated as uncached and read asynchronously. */
   coldBelow = 0
   flushed = 0
 
@@ -57,7 +57,7 @@ export class MemoryLog implements LogSource {
     this.flushed = Math.max(this.flushed, offset)
   }
 
-  /** Drops what lies before the frame that holds `offset`. */
+  /** Drops the frames before the one that contains `offset`. */
   dropBefore(offset: number): void {
     let dropped = 0
     for (const frame of this.frames) {

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { MessageAgeTracker } from '../../../src/store/consumequeue/message-age-tracker.ts'
 
-test('messages of a queue that grows all the time are known to be as old as they are, but for a little, up to the longest time', () => {
+test('tracks message ages in a growing queue within one sampling step, up to the longest age', () => {
   const seen = new MessageAgeTracker(3_200)
   for (let nowMs = 0; nowMs <= 10_000; nowMs += 10) seen.look(nowMs / 10 + 1, nowMs)
   for (let queueOffset = 0; queueOffset <= 1_000; queueOffset++) {

@@ -9,9 +9,9 @@ test.each([
   [0, UNITS_PER_PAGE],
   [0, 3],
   [3, 7],
-])('units %i to %i of a chunk make the same page whether it lies in one or not', (from, end) => {
+])('units %i to %i encode to the same page with or without a page buffer', (from, end) => {
   const page = new BufferPool(0).take(PAGE_BYTES)
-  const bytes = page.bytes.fill('of any content').subarray(PAGE_HEADER_BYTES)
+  const bytes = page.bytes.fill('arbitrary content').subarray(PAGE_HEADER_BYTES)
   const chunk = { first: 5 * UNITS_PER_PAGE, firstTimestampMs: 77, count: end, bytes }
   const span = { from: chunk.first + from, end: chunk.first + end }
   expect(pageOf(9, { ...chunk, page }, span, room)).toEqual(pageOf(9, { ...chunk, page: undefined }, span, room))

@@ -1,4 +1,4 @@
-/** A message store over a memory log and a disk that crashes, beside a naive model of what it must say. */
+/** A `MessageStore` on an in-memory log and a crashable disk, with a naive model of its expected contents. */
 import { seededRandom, type Random } from '../../../src/lib/prng.ts'
 import { frameIndex, frameOffset, frameRecordsStart } from '../../../src/message/entry-frame.ts'
 import { encodeProperties } from '../../../src/message/properties.ts'
@@ -54,7 +54,7 @@ export class World {
   readonly model: Map<string, Map<number, ModelQueue>>
   readonly fatals: Error[] = []
   readonly logger = new RecordedLog()
-  /** Writes what goes alongside a checkpoint. */
+  /** Writes the companion snapshot after a checkpoint. */
   writeAlongside: () => Promise<void> = () => Promise.resolve()
   readonly #commands: Map<number, Command>
   readonly #options: Partial<DerivedOptions>
@@ -76,7 +76,7 @@ export class World {
     this.#commands = shared === undefined ? new Map() : shared.#commands
   }
 
-  /** Another node over the same model and log (or one of its own), with a disk of its own. */
+  /** Creates another node with its own disk, sharing the model and by default the log. */
   static async over(other: World, disk: CrashDisk, log = other.log): Promise<World> {
     const world = new World(2, other.#options, other, disk, log)
     world.logStart = other.logStart
@@ -91,7 +91,7 @@ export class World {
   }
 
   get store(): MessageStore {
-    if (this.#store === undefined) throw new Error('no store')
+    if (this.#store === undefined) throw new Error('the store is not open')
     return this.#store
   }
 
@@ -111,12 +111,12 @@ export class World {
     })
     this.#retire = () => (isCurrent = false)
     this.#store = store
-    // The tables may stand earlier than the queues: what is derived already is applied again and must change nothing.
+    // The tables may lag the queues, so replay some applied entries; that must change nothing.
     const again = Math.max(this.log.startIndex, store.appliedIndex - this.random.integer(0, 30))
     for (let index = again + 1; index <= this.log.lastIndex; index++) await this.#apply(index)
   }
 
-  /** Applies what the store has not applied yet. */
+  /** Applies the entries that the store has not applied yet. */
   replay(): void {
     for (let index = this.store.appliedIndex + 1; index <= this.log.lastIndex; index++) {
       const command = this.#commands.get(index)
@@ -156,7 +156,7 @@ export class World {
     this.store.takeTouched()
   }
 
-  /** An entry that deletes the topic. */
+  /** Appends and applies an entry that deletes the topic. */
   deleteTopic(topic: string): void {
     const index = frameIndex(this.log.append([], [], Buffer.from('delete')), 0)
     this.#commands.set(index, { kind: 'delete', topic })
@@ -165,7 +165,7 @@ export class World {
     this.#applyFrame(index)
   }
 
-  /** An entry that moves the log's start to a frame, and what follows from it. */
+  /** Moves the log start to the frame at the given fraction of the log, as retention does. */
   async moveStart(part: number): Promise<void> {
     const { frames } = this.log
     const frame = frames[Math.floor(part * frames.length)]
@@ -176,7 +176,7 @@ export class World {
     this.#applyFrame(index)
     this.#modelStart(offset)
     await this.store.moveLogStart(offset)
-    // Files of the log end elsewhere: it may begin before its start.
+    // Segment boundaries differ from the retention start, so the log may begin before it.
     this.log.dropBefore(offset - this.random.integer(0, 1_000))
   }
 
@@ -188,7 +188,7 @@ export class World {
     return queue
   }
 
-  /** Kills the process: at most `ticks` more steps of what it was doing happen. Then starts it again. */
+  /** Crashes the process after `ticks` microtask turns and restarts it. */
   async crash(ticks: number): Promise<void> {
     for (let i = 0; i < ticks; i++) await Promise.resolve()
     this.#retire()
@@ -197,7 +197,7 @@ export class World {
     await this.open()
   }
 
-  /** Stops, loses the checkpoint, and starts: everything is derived again from the log. */
+  /** Restarts without the checkpoint, which rebuilds all state from the log. */
   async rebuild(): Promise<void> {
     await this.store.close()
     this.#retire()

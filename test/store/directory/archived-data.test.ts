@@ -5,7 +5,7 @@ import { leaveForNew, moveFormer } from '../../../src/store/directory/archived-d
 import { nodeFileSystem } from '../../../src/store/fs/node-file-system.ts'
 import { temporaryFolder } from '../../support/temporary-folder.ts'
 
-/** A data folder, and one of segments elsewhere. */
+/** A data directory and a separate segment directory. */
 function folders(): readonly [own: string, log: string] {
   const root = temporaryFolder()
   const [own, log] = [join(root, 'store'), join(root, 'log')]
@@ -16,7 +16,7 @@ function folders(): readonly [own: string, log: string] {
   return [own, log]
 }
 
-test('a folder that is left for a new beginning keeps what was there, and what is to be sent again in its place', async () => {
+test('archives a marked directory but keeps lost messages in place', async () => {
   const both = folders()
   const [own, log] = both
   await moveFormer(nodeFileSystem, both)
@@ -28,7 +28,7 @@ test('a folder that is left for a new beginning keeps what was there, and what i
   expect(readdirSync(join(log, 'former'))).toEqual(['0'.repeat(20)])
 })
 
-test('a move that a crash interrupted is gone on from, before anything begins', async () => {
+test('resumes archiving after a crash', async () => {
   const both = folders()
   const [own] = both
   await leaveForNew(nodeFileSystem, both)
@@ -43,7 +43,7 @@ test('a move that a crash interrupted is gone on from, before anything begins', 
   expect(readdirSync(join(own, 'former')).sort()).toEqual(['identity', 'tables'])
 })
 
-test('a log whose folder is the root of another disk is kept there, and the node begins anew all the same', async () => {
+test('archives a log on its own mount point inside that mount', async () => {
   const [own] = folders()
   const log = join(own, 'commitlog')
   for (const folder of [log, join(log, 'lost+found')]) mkdirSync(folder)
@@ -69,8 +69,8 @@ function linked(): { readonly own: string; readonly log: string; readonly disk: 
   return { own, log, disk }
 }
 
-describe('a log whose folder is a link to another disk', () => {
-  test('is kept on that disk, where the node begins anew as well', async () => {
+describe('a segment directory that is a symlink to another disk', () => {
+  test('is archived on that disk and stays linked', async () => {
     const { own, log, disk } = linked()
     await leaveForNew(nodeFileSystem, [own, log])
     await moveFormer(nodeFileSystem, [own, log])
@@ -80,7 +80,7 @@ describe('a log whose folder is a link to another disk', () => {
     expect(readdirSync(join(disk, 'former'))).toEqual(['0'.repeat(20)])
   })
 
-  test('keeps its node from beginning anew while that disk is not there', async () => {
+  test('blocks archiving while that disk is missing', async () => {
     const { own, log, disk } = linked()
     await leaveForNew(nodeFileSystem, [own, log])
     rmSync(disk, { recursive: true })

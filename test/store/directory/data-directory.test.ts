@@ -20,8 +20,8 @@ function open(
   return DataFolder.open({ fileSystem: disk, path, segmentFolder, owner: { nodeId, group } })
 }
 
-describe('the lock of a data folder', () => {
-  test('is taken before anything is touched, and held until the folder is closed', async () => {
+describe('the data directory lock', () => {
+  test('is acquired before any change and held until close', async () => {
     const disk = new FaultyFileSystem()
     const folder = await open(disk)
     await folder.begun()
@@ -33,7 +33,7 @@ describe('the lock of a data folder', () => {
     await (await open(disk)).close()
   })
 
-  test('covers a log that lies elsewhere: the file of another node may name the same', async () => {
+  test('covers a separate segment directory, which another node could be configured with', async () => {
     const disk = new FaultyFileSystem()
     const first = await open(disk, { segmentFolder: 'log' })
     expect(await codeOf(open(disk, { path: 'other', segmentFolder: 'log' }))).toBe('STORE_LOCKED')
@@ -42,7 +42,7 @@ describe('the lock of a data folder', () => {
     expect([...disk.locks]).toEqual([])
   })
 
-  test('is let go when the folder is refused', async () => {
+  test('is released when opening fails', async () => {
     const disk = new FaultyFileSystem()
     const folder = await open(disk)
     await folder.begun()
@@ -52,8 +52,8 @@ describe('the lock of a data folder', () => {
   })
 })
 
-describe('the identity of a data folder', () => {
-  test('is of one node, group and cluster, for good', async () => {
+describe('the data directory identity', () => {
+  test('is bound permanently to one node, group and cluster', async () => {
     const disk = new FaultyFileSystem()
     const folder = await open(disk)
     expect(folder.isNew).toBe(true)
@@ -70,7 +70,7 @@ describe('the identity of a data folder', () => {
     expect(again.clusterId).toBe('c1')
   })
 
-  test('that was begun under the id of another node is told from that of a member: it may be deleted', async () => {
+  test('suggests deleting a directory with the wrong node id only if it never joined a cluster', async () => {
     const disk = new FaultyFileSystem()
     const folder = await open(disk)
     await folder.begun()
@@ -82,7 +82,7 @@ describe('the identity of a data folder', () => {
     await expect(open(disk, { nodeId: 'n1' })).rejects.toThrow(/to n1 \(dLegerSelfId\)$/)
   })
 
-  test('joins once however often it is asked while the first save is under way', async () => {
+  test('handles concurrent joins', async () => {
     const folder = await open(new FaultyFileSystem())
     await folder.begun()
     await Promise.all([folder.join('c1'), folder.join('c1'), folder.join('c1')])
@@ -90,7 +90,7 @@ describe('the identity of a data folder', () => {
     await folder.close()
   })
 
-  test('whose disk failed once is not written again: who closes after that hears of the disk', async () => {
+  test('is not written again after a disk failure', async () => {
     const disk = new FaultyFileSystem()
     await disk.mkdir('data')
     const slots = await SlotFile.open(disk, 'data/identity')
@@ -101,7 +101,7 @@ describe('the identity of a data folder', () => {
     expect(slots.value?.toString()).toBe('one')
   })
 
-  test('of a newer format is refused', async () => {
+  test('is rejected if it has a newer format', async () => {
     const disk = new FaultyFileSystem()
     await disk.mkdir('data')
     const slots = await SlotFile.open(disk, 'data/identity')
@@ -110,7 +110,7 @@ describe('the identity of a data folder', () => {
     expect(await codeOf(open(disk))).toBe('STORE_NEWER_FORMAT')
   })
 
-  test('can be asked for without taking the folder, from one copy as well, and not from none', async () => {
+  test('can be read without the lock while at least one copy is intact', async () => {
     const disk = new FaultyFileSystem()
     expect(await DataFolder.ownerOf(disk, 'data')).toBeUndefined()
     const folder = await open(disk, { nodeId: 'n7' })
@@ -128,14 +128,14 @@ describe('the identity of a data folder', () => {
     }
   })
 
-  test('stays new until it is begun: nothing was promised before', async () => {
+  test('stays new until initialization completes', async () => {
     const disk = new FaultyFileSystem()
     await (await open(disk)).close()
     expect((await open(disk)).isNew).toBe(true)
   })
 })
 
-describe('the marker of a clean stop', () => {
+describe('the clean-shutdown marker', () => {
   const end = { offset: 5, index: 4, term: 3, crc: 2, timestampMs: 1 }
 
   test('is read once', async () => {
@@ -149,7 +149,7 @@ describe('the marker of a clean stop', () => {
     expect(await (await open(disk)).takeCleanMarker()).toBeUndefined()
   })
 
-  test('that is torn is none', async () => {
+  test('is ignored if torn', async () => {
     const disk = new FaultyFileSystem()
     const folder = await open(disk)
     await folder.leaveCleanMarker(end)
@@ -166,7 +166,7 @@ async function voted(disk: FaultyFileSystem): Promise<HardStateFile> {
 }
 
 describe('term and vote', () => {
-  test('are there after a crash once they were saved', async () => {
+  test('survive a crash once saved', async () => {
     const disk = new FaultyFileSystem()
     const file = await voted(disk)
     for (let term = 1; term < 6; term++) await file.save({ term, vote: 'n1' })
@@ -174,7 +174,7 @@ describe('term and vote', () => {
     expect((await voted(disk)).value).toEqual({ term: 5, vote: 'n1' })
   })
 
-  test('survive a crash at any change of a save: the old ones or the new ones', async () => {
+  test('are saved atomically across a crash at any step', async () => {
     for (let at = 0; at < 6; at++) {
       for (let seed = 0; seed < 20; seed++) {
         const disk = new FaultyFileSystem()
@@ -191,7 +191,7 @@ describe('term and vote', () => {
     }
   })
 
-  test('survive damage of either copy, and are refused when both are damaged', async () => {
+  test('survive corruption of either copy, but not of both', async () => {
     const disk = new FaultyFileSystem()
     const file = await voted(disk)
     await file.save({ term: 7, vote: 'n2' })
@@ -207,7 +207,7 @@ describe('term and vote', () => {
     expect(await codeOf(voted(disk))).toBe('STORE_SLOTS_CORRUPT')
   })
 
-  test('survive a sector of either copy that the medium does not give back, and are refused without both', async () => {
+  test('survive an unreadable sector in either copy, but not in both', async () => {
     const disk = new FaultyFileSystem()
     const file = await voted(disk)
     await file.save({ term: 7, vote: 'n2' })
@@ -222,7 +222,7 @@ describe('term and vote', () => {
     expect(await codeOf(voted(disk))).toBe('STORE_SLOTS_CORRUPT')
   })
 
-  test('a killed process had written and not synced are made durable before they are believed', async () => {
+  test('left unsynced by a killed process are made durable on open', async () => {
     const disk = new FaultyFileSystem()
     const file = await voted(disk)
     await file.save({ term: 1, vote: 'n1' })
@@ -235,7 +235,7 @@ describe('term and vote', () => {
     expect((await voted(disk)).value).toEqual(value)
   })
 
-  test('that are gone from a folder that was begun are refused', async () => {
+  test('must exist in an initialized directory', async () => {
     const disk = new FaultyFileSystem()
     await voted(disk)
     disk.kill()
@@ -243,7 +243,7 @@ describe('term and vote', () => {
     expect(await codeOf(voted(disk))).toBe('STORE_FILE_MISSING')
   })
 
-  test('reject once and for ever when the disk fails', async () => {
+  test('fail permanently after a disk error', async () => {
     const disk = new FaultyFileSystem()
     const file = await voted(disk)
     disk.fail('fdatasync', 'EIO')
@@ -252,7 +252,7 @@ describe('term and vote', () => {
     expect(file.value).toEqual({ term: 0, vote: null })
   })
 
-  test('are saved in the order of the calls', async () => {
+  test('are saved in call order', async () => {
     const file = await voted(new FaultyFileSystem())
     const saves = [1, 2, 3].map((term) => file.save({ term, vote: null }))
     await Promise.all(saves)

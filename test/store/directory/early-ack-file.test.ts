@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { EarlyAckFile } from '../../../src/store/directory/early-ack-file.ts'
 import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
 
-test('what had rotted is known again after a restart, as the span of all of it, until it is accounted for', async () => {
+test('persists the span covering all corrupt ranges until it is cleared', async () => {
   const disk = new FaultyFileSystem()
   await disk.mkdir('d')
   const early = await EarlyAckFile.open(disk, 'd/early')

@@ -17,14 +17,14 @@ async function left(files: FaultyFileSystem, bootId: string | null, unsynced: bo
   await trust.close()
 }
 
-describe('a log is in doubt', () => {
+describe('an untrusted log', () => {
   test.each([
-    // found boot, boot now, unsynced, last stop, in doubt
+    // previous boot, current boot, unsynced, last stop, untrusted
     ['a', 'b', true, 'unclean', true],
     ['a', 'b', true, 'clean', false],
     ['a', 'b', false, 'unclean', false],
     ['a', 'a', true, 'unclean', false],
-    // Without a boot id only a clean stop counts.
+    // Without a boot id, only a clean shutdown is trusted.
     [null, null, true, 'unclean', true],
     [null, null, true, 'clean', false],
     [null, 'b', true, 'unclean', true],
@@ -37,13 +37,13 @@ describe('a log is in doubt', () => {
     await trust.close()
   })
 
-  test('never in a new folder', async () => {
+  test('is never reported for a new directory', async () => {
     const trust = await TrustFile.open(await disk(), PATH, 'a')
     expect(trust.isInDoubt('unclean')).toBe(false)
     await trust.close()
   })
 
-  test('by the boot in which the last unsynced answer was given', async () => {
+  test('is determined by the boot of the last unsynced acknowledgement', async () => {
     const files = await disk()
     await left(files, 'a', true)
     await left(files, 'b', true)
@@ -53,7 +53,7 @@ describe('a log is in doubt', () => {
   })
 })
 
-test('the boot in which a node ran last is known, also when it was in sync flush all the time', async () => {
+test('records the last boot id even under sync flush', async () => {
   const files = await disk()
   const ran = async (bootId: string | null): Promise<boolean> => {
     const trust = await TrustFile.open(files, PATH, bootId)

@@ -34,7 +34,7 @@ test('excludes another process whatever PID is recorded, until the holder is kil
   await (await nodeFileSystem.lock(folder)).release()
 })
 
-test('refuses a second attempt of the same process under any path, and stays held', { timeout: 60_000 }, async () => {
+test('rejects a second attempt by the same process under any path, and stays held', { timeout: 60_000 }, async () => {
   const [folder, link] = [temporaryFolder(), join(temporaryFolder(), 'link')]
   symlinkSync(folder, link)
   const lock = await nodeFileSystem.lock(folder)
@@ -51,7 +51,7 @@ test('replaces the PID file of an earlier version', async () => {
   await (await nodeFileSystem.lock(folder)).release()
 })
 
-test.each(['', 'MANIFEST-000009\n'])('is taken although its own files are torn: CURRENT is %j', async (current) => {
+test.each(['', 'MANIFEST-000009\n'])('is acquired although its own files are torn: CURRENT is %j', async (current) => {
   const folder = temporaryFolder()
   mkdirSync(join(folder, 'lock'))
   writeFileSync(join(folder, 'lock', 'CURRENT'), current)

@@ -3,7 +3,7 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { usedRatio } from '../../../src/store/fs/file-system.ts'
 import { nodeFileSystem } from '../../../src/store/fs/node-file-system.ts'
 
-test('a disk of which much is kept for others is as full as df says: no message has to go for what nobody uses', async () => {
+test('excludes reserved blocks from disk usage, as df does', async () => {
   const figures = { type: 0, bsize: 4_096, blocks: 1_000, bfree: 900, bavail: 300, files: 0, ffree: 0 }
   const asked = vi.spyOn(fs.promises, 'statfs').mockResolvedValue(figures)
   onTestFinished(() => asked.mockRestore())

@@ -9,19 +9,19 @@ import { fileSystemSuite } from '../../suites/file-system.ts'
 import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
 import { temporaryFolder } from '../../support/temporary-folder.ts'
 
-fileSystemSuite('the disk of this machine', async () => {
+fileSystemSuite('the real file system', async () => {
   const folder = temporaryFolder()
   return { fileSystem: nodeFileSystem, folder }
 })
 
-fileSystemSuite('the faulty disk, while nothing goes wrong', async () => {
+fileSystemSuite('the fault-injecting file system without faults', async () => {
   const fileSystem = new FaultyFileSystem()
   await fileSystem.mkdir('data')
   return { fileSystem, folder: 'data' }
 })
 
 test.runIf(process.platform === 'linux')(
-  'a durable write is on its way to the medium before anything else that its turn has to do',
+  'a durable write starts synchronously once its descriptor is open',
   async () => {
     const folder = temporaryFolder()
     const file = await nodeFileSystem.open(join(folder, 'a'), 'create')
@@ -39,12 +39,12 @@ test.runIf(process.platform === 'linux')(
   },
 )
 
-test('a durable write that could not open its file once can the next time: a lack of descriptors passes', async () => {
+test('a durable write retries opening its descriptor after a failure', async () => {
   const folder = temporaryFolder()
   const [path, away] = [join(folder, 'a'), join(folder, 'b')]
   const file = await nodeFileSystem.open(path, 'create')
   await nodeFileSystem.rename(path, away)
-  // Where the system has no flag for it the file is not opened again.
+  // On systems without O_DSYNC the file is not reopened, so this succeeds.
   await file.writevDurable([Buffer.from('a')], 0).catch(() => undefined)
   await nodeFileSystem.rename(away, path)
   await file.writevDurable([Buffer.from('b')], 0)
@@ -52,7 +52,7 @@ test('a durable write that could not open its file once can the next time: a lac
   await file.close()
 })
 
-test('what the system says counts by its code, also in Jest, to whose modules the errors of Node are none', async () => {
+test('recognizes system errors by code, even from another realm such as a Jest sandbox', async () => {
   const gone: unknown = runInNewContext("Object.assign(new Error('gone'), { code: 'ENOENT' })")
   expect(gone).not.toBeInstanceOf(Error)
   const unlink = vi.spyOn(fs.promises, 'unlink').mockRejectedValueOnce(gone)
@@ -66,8 +66,8 @@ async function disk(): Promise<FaultyFileSystem> {
   return fileSystem
 }
 
-describe('the faulty disk', () => {
-  test('loses at a crash what was not synced and keeps what was', async () => {
+describe('the fault-injecting file system', () => {
+  test('loses unsynced writes in a crash and keeps synced ones', async () => {
     const fileSystem = await disk()
     const file = await fileSystem.open('d/a', 'create')
     await file.writev([Buffer.from('kept')], 0)
@@ -78,7 +78,7 @@ describe('the faulty disk', () => {
     expect(fileSystem.content('d/a').toString()).toBe('kept')
   })
 
-  test('keeps of durable and plain writes the durable ones', async () => {
+  test('keeps a durable write but not an earlier plain one', async () => {
     const fileSystem = await disk()
     const file = await fileSystem.open('d/a', 'create')
     await fileSystem.fsyncFolder('d')
@@ -88,7 +88,7 @@ describe('the faulty disk', () => {
     expect(fileSystem.content('d/a')).toEqual(Buffer.from([0, 0, 0, 0, 98, 98]))
   })
 
-  test('loses a file whose name was not synced', async () => {
+  test('loses a file whose directory entry was not synced', async () => {
     const fileSystem = await disk()
     const file = await fileSystem.open('d/a', 'create')
     await file.fdatasync()
@@ -96,7 +96,7 @@ describe('the faulty disk', () => {
     expect(fileSystem.paths()).toEqual([])
   })
 
-  test('keeps what was written when only the process dies', async () => {
+  test('keeps unsynced writes when only the process is killed', async () => {
     const fileSystem = await disk()
     const file = await fileSystem.open('d/a', 'create')
     await file.writev([Buffer.from('abc')], 0)
@@ -122,7 +122,7 @@ describe('the faulty disk', () => {
     expect(seen).toContain('122')
   })
 
-  test('shows after a failed sync what the medium will never get', async () => {
+  test('still serves data from the cache that a failed fsync never persisted', async () => {
     const fileSystem = await disk()
     const file = await fileSystem.open('d/a', 'create')
     await fileSystem.fsyncFolder('d')
@@ -134,7 +134,7 @@ describe('the faulty disk', () => {
     expect(fileSystem.content('d/a').length).toBe(0)
   })
 
-  test('is full at its capacity, after a part of the write', async () => {
+  test('fails with ENOSPC at its capacity, after a partial write', async () => {
     const fileSystem = await disk()
     fileSystem.capacityBytes = 5
     const file = await fileSystem.open('d/a', 'create')
@@ -142,7 +142,7 @@ describe('the faulty disk', () => {
     expect(await file.size()).toBe(5)
   })
 
-  test('hangs for ever after the change that was ordered to be the last', async () => {
+  test('hangs forever after the change set by crashAfter', async () => {
     const fileSystem = await disk()
     const file = await fileSystem.open('d/a', 'create')
     fileSystem.crashAfter(1)
@@ -156,7 +156,7 @@ describe('the faulty disk', () => {
   })
 })
 
-test('a name is a link also where that leads nowhere', async () => {
+test('isLink is true for a dangling symlink', async () => {
   const folder = temporaryFolder()
   fs.symlinkSync(join(folder, 'elsewhere'), join(folder, 'a'))
   fs.mkdirSync(join(folder, 'b'))

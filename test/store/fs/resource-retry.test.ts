@@ -17,9 +17,9 @@ async function filled(): Promise<FaultyFileSystem> {
 
 const operations: readonly Operation[] = ['open', 'writev', 'truncate', 'rename', 'unlink', 'fsyncFolder']
 
-// On a file system that copies what it changes, any change may find no room.
+// On a copy-on-write file system, any change can fail with ENOSPC.
 test.each(operations)(
-  'a cut over several segments waits where %s lacks room, and sets aside all that goes',
+  'a multi-segment truncation retries when %s runs out of resources, and archives all truncated messages',
   async (operation) => {
     for (let nth = 0; nth < 25; nth++) {
       const disk = await filled()
@@ -44,7 +44,7 @@ test.each(operations)(
   },
 )
 
-test('what goes is told before each cut, also of two to one place', async () => {
+test('calls the hook before every truncation, even for the same position twice', async () => {
   const told: number[] = []
   const node = await openNode(await filled(), { beforeCut: async ({ index }) => void told.push(index) })
   const { lastIndex } = node.log.segments()[0] ?? { lastIndex: 0 }
@@ -56,7 +56,7 @@ test('what goes is told before each cut, also of two to one place', async () => 
   expect(told).toEqual([lastIndex, lastIndex])
 })
 
-test('the sync mark stays where it is while there is no room for it, and follows a later flush', async () => {
+test('skips the sync mark on a full disk and writes it after a later flush', async () => {
   const disk = new FaultyFileSystem()
   const node = await openNode(disk)
   const append = async (index: number): Promise<void> => {
@@ -79,7 +79,7 @@ test('the sync mark stays where it is while there is no room for it, and follows
   expect((await openNode(disk)).log.recovery.scannedBytes).toBe(0)
 })
 
-test('segments go once there is room to say where the log starts', async () => {
+test('deletes segments once the log start can be written', async () => {
   const disk = await filled()
   const node = await openNode(disk)
   const { endOffset } = node.log.segments()[1] ?? { endOffset: 0 }

@@ -4,13 +4,13 @@ import { SmallWrites } from '../../../src/store/fs/small-writes.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 
 describe('small writes', () => {
-  test('are done at once, larger ones are not', () => {
+  test('run synchronously up to the size limit', () => {
     const small = new SmallWrites(new ManualClock())
     expect(small.isAtOnce(16_384)).toBe(true)
     expect(small.isAtOnce(16_385)).toBe(false)
   })
 
-  test('are not done at once while the file is synced, however the sync ends', async () => {
+  test('use the thread pool during an fsync, whether it succeeds or fails', async () => {
     const small = new SmallWrites(new ManualClock())
     const sync = deferred<void>()
     const synced = small.during(() => sync.promise)
@@ -23,11 +23,11 @@ describe('small writes', () => {
     expect(small.isAtOnce(1)).toBe(true)
   })
 
-  test('rest after one that took long', async () => {
+  test('back off after a slow write', async () => {
     const clock = new ManualClock()
     const small = new SmallWrites(clock)
     const begun = clock.monotonicMs()
-    // The manual clock moves while the write is under way: the system let it wait.
+    // Advancing the clock during the write simulates the kernel blocking it.
     expect(small.measured(() => clock.advance(5))).toBeUndefined()
     expect(clock.monotonicMs() - begun).toBe(5)
     expect(small.isAtOnce(1)).toBe(false)
@@ -37,7 +37,7 @@ describe('small writes', () => {
     expect(small.isAtOnce(1)).toBe(true)
   })
 
-  test('that fail late rest, too', () => {
+  test('back off after a slow write that fails', () => {
     const clock = new ManualClock()
     const small = new SmallWrites(clock)
     expect(() =>

@@ -22,7 +22,7 @@ async function grown(steps: number): Promise<number | undefined> {
   return sizeOf()
 }
 
-test('room is kept back in steps, and taken up by the next process', async () => {
+test('grows in steps and continues after a restart', async () => {
   const whole = { fileSystem: disk, folder: 'log', bytes: 20 * MIB }
   reserve = new SpaceReserve(whole)
   expect(await grown(1)).toBe(16 * MIB)
@@ -30,13 +30,13 @@ test('room is kept back in steps, and taken up by the next process', async () =>
   expect(await grown(2)).toBe(20 * MIB)
 })
 
-test('it takes its room also where the file system compresses', async () => {
+test('is incompressible', async () => {
   await grown(1)
   const kept = await readFile(disk, 'log/reserve')
   expect(deflateSync(kept ?? Buffer.alloc(0), { level: 1 }).length).toBeGreaterThanOrEqual(3 * MIB)
 })
 
-test('while segments are let go of the log takes no entries, also where that fails', async () => {
+test('is marked as reclaiming during the work, and cleared even if that fails', async () => {
   const seen: boolean[] = []
   await reserve.lend(() => Promise.resolve(void seen.push(reserve.isLent)))
   await reserve.lend(() => Promise.reject(new Error('no'))).catch(() => undefined)
@@ -48,21 +48,21 @@ test('it takes at most an eighth of a small disk', async () => {
   expect(await grown(3)).toBe(MIB / 2)
 })
 
-test('none is taken from a disk that has little else', async () => {
+test('is not created on a nearly full disk', async () => {
   disk.capacityBytes = 4 * MIB
   disk.put('other', Buffer.alloc(3.5 * MIB))
   expect(await grown(3)).toBeUndefined()
   expect([await reserve.give(), reserve.isGiven]).toEqual([false, false])
 })
 
-test('what is given away is not kept back again before there is other room, and counts as given till then', async () => {
+test('stays released until other space is free', async () => {
   await grown(3)
   disk.put('other', Buffer.alloc(21 * MIB))
   disk.capacityBytes = 24 * MIB
   expect(await reserve.give()).toBe(true)
   expect(await grown(3)).toBe(0)
   expect([reserve.isGiven, await reserve.give()]).toEqual([true, false])
-  // So does the next process, which would take sends else.
+  // The state survives a restart; otherwise the next process would accept sends.
   reserve = new SpaceReserve({ fileSystem: disk, folder: 'log', bytes: 3 * MIB })
   await reserve.open()
   expect(reserve.isGiven).toBe(true)
@@ -71,14 +71,14 @@ test('what is given away is not kept back again before there is other room, and 
   expect(reserve.isGiven).toBe(false)
 })
 
-test('a disk that fills up meanwhile is no fault of it; any other error is its owner’s', async () => {
+test('ignores ENOSPC while growing and propagates other errors', async () => {
   disk.fail('writev', 'ENOSPC')
   expect(await grown(1)).toBe(0)
   disk.fail('writev', 'EIO')
   await expect(reserve.grow()).rejects.toMatchObject({ code: 'EIO' })
 })
 
-test('a start finds room in it where the disk has none, and takes it up where there is some', async () => {
+test('is released at startup only if the disk is full', async () => {
   await grown(3)
   for (const [freeBytes, size] of [
     [MIB, 3 * MIB],

@@ -8,7 +8,9 @@ import { World } from '../consumequeue/world.ts'
 const HOUR_MS = 3_600_000
 const YEAR_MS = 365 * 24 * HOUR_MS
 
-/** Sends `count` messages a minute after the last ones, by a clock that is off by `errorMs`. Returns a time just before. */
+/**
+ * Sends `count` messages a minute after the previous ones, with a clock error of `errorMs`. Returns a time just before.
+ */
 function send(world: World, errorMs: number, count = 1): number {
   world.clock.stall(60_000)
   world.log.timestampMs = world.clock.nowMs() + errorMs - 3
@@ -42,7 +44,8 @@ describe.each(lives)('queries by time (%s)', (life) => {
       ]
       await settle(world)
       const found = await Promise.all([...times, world.clock.nowMs() + 1].map((time) => search(world, time)))
-      // Messages stamped in the future may have been stored up to the correction; those in the past count as old.
+      // Messages stamped in the future may have been stored up to the correction; those stamped in the past count as
+      // old.
       const around = errorMs > 0 ? 301 : 901
       expect(found).toEqual([0, 300, around, around, 902, 1_202])
       expect(await world.store.queueOffsetByTime('a', 0, (times[4] ?? 0) - 1, 'upper')).toBe(901)
@@ -60,7 +63,7 @@ describe.each(lives)('queries by time (%s)', (life) => {
     expect(await countByKey(world, lastMs)).toBe(1)
   })
 
-  test('tell now from 30 s ago when the outlier is the last entry', async () => {
+  test('distinguish now from 30 s ago when the outlier is the last entry', async () => {
     const world = await World.create()
     send(world, 0)
     send(world, YEAR_MS)
@@ -72,7 +75,7 @@ describe.each(lives)('queries by time (%s)', (life) => {
   })
 })
 
-test('timestamps are taken literally while the local clock is behind the time asked for', async () => {
+test('timestamps are taken literally while the local clock is behind the queried time', async () => {
   const world = await World.create()
   send(world, 0)
   const secondMs = send(world, 0)
@@ -134,7 +137,7 @@ describe('retention', () => {
     expect(dates([nowMs - YEAR_MS, nowMs - YEAR_MS], step)).toEqual([0, 0])
   })
 
-  test('distrusts a clock at start-up by which the whole log has expired', () => {
+  test('distrusts a clock at startup by which the whole log has expired', () => {
     const now = { wallMs: nowMs, monotonicMs: 0 }
     expect(RetentionClock.atStart(now, nowMs - YEAR_MS, 72 * HOUR_MS).nowMs(now)).toBe(nowMs - YEAR_MS)
     expect(RetentionClock.atStart(now, nowMs - 48 * HOUR_MS, 72 * HOUR_MS).nowMs(now)).toBe(nowMs)

@@ -38,7 +38,7 @@ async function offsets(index: KeyIndex, key: string, beginMs = 0): Promise<numbe
 }
 
 describe('the key index', () => {
-  test('finds keys in the block being filled, in full blocks, and on disk, the newest first', async () => {
+  test('finds keys in open, full and written blocks, newest first', async () => {
     const disk = new CrashDisk()
     const parts: Buffer[] = []
     let index = await open(disk)
@@ -62,7 +62,7 @@ describe('the key index', () => {
     expect(late.length).toBeLessThan(wanted.length)
   })
 
-  test('a query goes on over the blocks it began with, while checkpoints write them and new ones fill', async () => {
+  test('a query keeps its blocks while checkpoints write and recycle them', async () => {
     const index = await open(new CrashDisk())
     let offset = 0
     const fill = (blocks: number, key: string): void => {
@@ -80,7 +80,7 @@ describe('the key index', () => {
     expect(await offsets(index, 'wanted')).toEqual(found)
   }, 60_000)
 
-  test('drops blocks below the log start, and their files with the last of them', async () => {
+  test('drops blocks below the log start and deletes files that become empty', async () => {
     const disk = new CrashDisk()
     const index = await open(disk)
     let offset = 0
@@ -96,7 +96,7 @@ describe('the key index', () => {
     expect(index.blockCount).toBeLessThan(5)
   }, 60_000)
 
-  test('a query finds as many messages as clients read in one frame', async () => {
+  test("limits a result to the clients' frame size", async () => {
     const index = await open(new CrashDisk())
     const properties = Buffer.from('KEYS\u0001k\u0002')
     const sent = draft({ topic: 'a', queueId: 0, body: Buffer.alloc(6 * 2 ** 20), properties })
@@ -108,14 +108,14 @@ describe('the key index', () => {
     expect((await findByKey(query, index, timeline, () => Promise.resolve(record))).records).toHaveLength(2)
   })
 
-  test.prop([fc.integer(), fc.integer()])('hashes are spread one to one', (a, b) => {
+  test.prop([fc.integer(), fc.integer()])('the hash mixer is injective', (a, b) => {
     fc.pre((a | 0) !== (b | 0))
     expect(spreadHash(a | 0)).not.toBe(spreadHash(b | 0))
   })
 
-  test('a record is found by each of its keys, once, in times both included, and not by a key that only collides', async () => {
+  test('finds a record once by each key within an inclusive time range, ignoring hash collisions', async () => {
     const world = await World.create()
-    // Java's hash code of both is 2112.
+    // 'Aa' and 'BB' both have the Java hash code 2112.
     world.send({ topic: 'a', queueId: 0, keys: ['Aa', 'x'] })
     world.log.timestampMs += 1000
     world.send({ topic: 'a', queueId: 0, keys: ['BB', 'BB'] })
@@ -131,7 +131,7 @@ describe('the key index', () => {
     expect(await find('Ax', 0, Infinity)).toEqual([])
   })
 
-  test('a record is found by its tag, whose name no key can take', async () => {
+  test('keeps tags and keys separate', async () => {
     const world = await World.create()
     world.send({ topic: 'a', queueId: 0, tag: 'Aa', keys: ['T#Aa'] })
     world.send({ topic: 'a', queueId: 1, tag: 'BB', keys: ['Aa'] })
@@ -146,7 +146,7 @@ describe('the key index', () => {
     expect(await find('Aa', false)).toEqual([second?.record])
   })
 
-  test('of more records than asked for, the newest come, in the order of the log', async () => {
+  test('returns the newest maxCount records in log order', async () => {
     const world = await World.create()
     for (let i = 0; i < 50; i++) world.send({ topic: 'a', queueId: i % 3, keys: ['k'] })
     const all = [0, 1, 2]

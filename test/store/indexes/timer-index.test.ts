@@ -19,7 +19,7 @@ const step = fc.oneof(
   { weight: 6, arbitrary: fc.record({ do: fc.constant('add'), at: fc.nat(50) }) },
   { weight: 4, arbitrary: fc.record({ do: fc.constant('remove'), at: fc.nat(1000) }) },
   { weight: 2, arbitrary: fc.record({ do: fc.constant('write'), at: fc.nat(1) }) },
-  { weight: 1, arbitrary: fc.record({ do: fc.constant('cutOnly'), at: fc.nat(1) }) },
+  { weight: 1, arbitrary: fc.record({ do: fc.constant('captureOnly'), at: fc.nat(1) }) },
 )
 
 const byDue = (a: PendingTimer, b: PendingTimer): number => a.dueMs - b.dueMs || a.offset - b.offset
@@ -32,9 +32,9 @@ function damagedRows(): never {
   throw Object.assign(new Error('corrupted compressed block contents'), { code: 'LEVEL_CORRUPTION' })
 }
 
-describe('the index of timers', () => {
+describe('the timer index', () => {
   test.prop([fc.array(step, { maxLength: 60 })], { numRuns: 40 })(
-    'lists what waits, in order, whatever is in memory, being written, or on disk',
+    'lists pending timers in order across memory, captured changes and disk',
     async (steps) => {
       const index = await TimerIndex.open(temporaryFolder(), openLevelDatabase)
       const model = new Map<number, PendingTimer>()
@@ -69,7 +69,7 @@ describe('the index of timers', () => {
     },
   )
 
-  test('tells what is in memory alone, also what was cut and found no room on the disk', async () => {
+  test('counts captured but unwritten changes in waitingBytes', async () => {
     const index = await TimerIndex.open(temporaryFolder(), openLevelDatabase)
     for (let at = 0; at < 10; at++) index.add(oneOfMany(at))
     const { waitingBytes } = index
@@ -80,7 +80,7 @@ describe('the index of timers', () => {
     await index.close()
   })
 
-  test('finds one of 70,000 that are due in one millisecond without looking at the others', async () => {
+  test('finds one of 70,000 timers due in the same millisecond without scanning the others', async () => {
     const folder = temporaryFolder()
     let rows = 0
     const counted: OpenDatabase = async (path) => {
@@ -114,7 +114,7 @@ describe('the index of timers', () => {
     await index.close()
   })
 
-  test('says how it is made anew where the disk damaged it: all that waits would wait for ever', async () => {
+  test('explains how to rebuild it when it is corrupt', async () => {
     const folder = '/data/timers'
     const index = await TimerIndex.open(folder, () =>
       Promise.resolve({ get: done, rows: damagedRows, write: done, clear: done, close: done }),
@@ -125,7 +125,7 @@ describe('the index of timers', () => {
     expect(errorMessage(error)).toContain('restart this node')
   })
 
-  test('knows what is due next also where the disk did not answer when it was asked', async () => {
+  test('keeps a valid earliestMs after a failed read', async () => {
     let isOpen = true
     const failing: OpenDatabase = async (path) => {
       const level = await openLevelDatabase(path)
@@ -152,7 +152,7 @@ describe('the index of timers', () => {
     await index.close()
   })
 
-  test('tells who reads, waits and then acts what was removed meanwhile', async () => {
+  test('reports removals to an open watch', async () => {
     const index = await TimerIndex.open(temporaryFolder(), openLevelDatabase)
     const timer = { dueMs: 1, offset: 100, keyHash: 3 }
     index.add(timer)
@@ -184,7 +184,7 @@ function replay(log: MemoryLog, store: MessageStore): void {
 }
 
 describe('the message store', () => {
-  test('finds what waits again after a crash, after a stop, and when the index is gone', async () => {
+  test('recovers pending timers after a crash, a clean stop and the loss of the index', async () => {
     const log = new MemoryLog()
     const disk = new CrashDisk()
     const folder = temporaryFolder()

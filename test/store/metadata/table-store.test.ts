@@ -31,9 +31,9 @@ const change = fc.record({
   isSaved: fc.boolean(),
 })
 
-describe('the snapshot of tables', () => {
+describe('the table snapshot', () => {
   test.prop([fc.array(change, { maxLength: 30 })], { numRuns: 25 })(
-    'is what the tables were at the last save, whatever was taken and not saved before',
+    'matches the tables at the last save, including earlier unwritten captures',
     async (changes) => {
       const folder = await temporary()
       const tables = [new PlainTable('topics'), new PlainTable('topics2')]
@@ -43,7 +43,7 @@ describe('the snapshot of tables', () => {
         index++
         if (value === undefined) tables[table]?.delete(key)
         else tables[table]?.set(key, value)
-        // A cut whose checkpoint failed is never written by itself.
+        // A capture whose checkpoint failed is never written on its own.
         const write = store.cut(index, tables)
         if (isSaved) await write()
       }
@@ -58,7 +58,7 @@ describe('the snapshot of tables', () => {
     },
   )
 
-  test('holds values as they were when they were taken', async () => {
+  test('holds the values from capture time', async () => {
     const store = await TableStore.open(await temporary(), openLevelDatabase)
     const table = new PlainTable('t')
     const row = { count: 1 }
@@ -72,7 +72,7 @@ describe('the snapshot of tables', () => {
     await store.close()
   })
 
-  test('is read as of one entry, and others write and have their turn meanwhile', async () => {
+  test('is read consistently without blocking writers or the event loop', async () => {
     const store = await TableStore.open(await temporary(), openLevelDatabase)
     const table = new PlainTable('t')
     for (let i = 0; i < 20_000; i++) table.set(`k${i}`, 1)
@@ -94,7 +94,7 @@ describe('the snapshot of tables', () => {
     await store.close()
   })
 
-  test('is replaced as a whole by a reset', async () => {
+  test('is fully replaced by an installed snapshot', async () => {
     const store = await TableStore.open(await temporary(), openLevelDatabase)
     const table = new PlainTable('t')
     table.set('old', 1)
@@ -111,7 +111,7 @@ describe('the snapshot of tables', () => {
   })
 })
 
-test('all of a reset is synced, batch by batch: LevelDB syncs but the last file of its own log, and many rows fill several', async () => {
+test('replace syncs every batch, because LevelDB syncs only its current log file', async () => {
   const folder = await temporary()
   const store = await TableStore.open(join(folder, 'tables'), openLevelDatabase)
   const table = new PlainTable('t')
@@ -129,8 +129,8 @@ test('all of a reset is synced, batch by batch: LevelDB syncs but the last file 
   await store.close()
 })
 
-describe('a snapshot that could not be written', () => {
-  test('tells of a lack that passes by its code, and is written with the next one', async () => {
+describe('a failed snapshot write', () => {
+  test('reports resource exhaustion by errno code and is included in the next write', async () => {
     const folder = await temporary()
     let store = await TableStore.open(folder, openLevelDatabase)
     const table = new PlainTable('t')
@@ -163,7 +163,7 @@ describe('a snapshot that could not be written', () => {
   })
 })
 
-/** Of so many rows that they lie in files of their own; in the middle of one a sector has rotted. */
+/** A database large enough to have table files, with a corrupt sector in each. */
 async function damaged(): Promise<{
   readonly folder: string
   readonly open: OpenDatabase
@@ -174,7 +174,7 @@ async function damaged(): Promise<{
   const table = new PlainTable('t')
   for (let i = 0; i < 20_000; i++) table.set(`k${i}`, { name: `row ${i}` })
   await store.cut(5, [table])()
-  // LevelDB makes such a file of its log at the next start.
+  // LevelDB converts its log to a table file at the next start.
   for (let starts = 0; starts < 2; starts++) {
     await store.close()
     store = await TableStore.open(folder, openLevelDatabase)
@@ -203,7 +203,7 @@ test('a corrupt snapshot is set aside and starts empty', async () => {
   expect((await readdir(`${folder}.damaged`)).length).toBeGreaterThan(0)
 })
 
-test('changes of which the database says nothing, as they are damaged in its own log, are warned of', async () => {
+test('warns when LevelDB drops corrupt records from its log', async () => {
   const folder = join(await temporary(), 'tables')
   let store = await TableStore.open(folder, openLevelDatabase)
   const table = new PlainTable('t')
@@ -234,7 +234,7 @@ async function* rows(count = 1) {
 
 type Batch = ReturnType<Level['batch']>
 
-/** Of the class that the package does not export. */
+/** The prototype of the batch class, which the package does not export. */
 async function prototypeOfBatches(folder: string): Promise<Batch> {
   const level = new Level(folder)
   await level.open()
@@ -242,7 +242,7 @@ async function prototypeOfBatches(folder: string): Promise<Batch> {
   await batch.close()
   await level.close()
   const prototype: unknown = Object.getPrototypeOf(batch)
-  if (!isBatch(prototype)) throw new Error('a batch that cannot be written')
+  if (!isBatch(prototype)) throw new Error('the batch has no write method')
   return prototype
 }
 

@@ -1,6 +1,6 @@
 import type { SnapshotTable } from '../../../src/store/metadata/table-store.ts'
 
-/** A table of plain rows. */
+/** A minimal `SnapshotTable` for tests. */
 export class PlainTable implements SnapshotTable {
   readonly name: string
   #rows = new Map<string, unknown>()

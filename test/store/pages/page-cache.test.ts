@@ -7,8 +7,8 @@ const page = (fill: number): { bytes: Buffer; through: number } => ({
   through: fill,
 })
 
-describe('the cache of pages', () => {
-  it('puts out the page used longest ago, and gives the others as they were put', () => {
+describe('the page cache', () => {
+  it('evicts the least recently used page and keeps the others intact', () => {
     const cache = new PageCache(100)
     for (let number = 0; number < 100; number++) cache.put(number, page(number))
     cache.get(0)
@@ -18,7 +18,7 @@ describe('the cache of pages', () => {
     for (const number of [0, 2, 50, 99, 100]) expect(cache.get(number)).toEqual(page(number))
   })
 
-  it('keeps what was put last under a number, and nothing that was dropped', () => {
+  it('overwrites and drops pages', () => {
     const cache = new PageCache(2)
     cache.put(7, page(1))
     cache.put(7, page(2))
@@ -28,7 +28,7 @@ describe('the cache of pages', () => {
     expect([cache.get(7), cache.get(8), cache.get(9)]).toEqual([page(2), undefined, page(4)])
   })
 
-  it('takes no more memory than its pages, however many come and go', () => {
+  it('recycles buffers and never allocates more than its capacity', () => {
     const cache = new PageCache(64)
     const blocks = new Set<ArrayBufferLike>()
     for (let number = 0; number < 10_000; number++) {

@@ -9,7 +9,7 @@ import { draftOf, openNode, readAll } from '../commitlog/log-support.ts'
 const SECTOR_BYTES = 512
 const SEGMENT = 'data/commitlog/00000000000000000000'
 
-/** A process that died before the mark followed its last flushes. */
+/** A log whose process was killed before the sync mark caught up with its last flushes. */
 async function killedBefore(paddingBytes: number): Promise<{ disk: FaultyFileSystem; frames: Buffer[] }> {
   const disk = new FaultyFileSystem()
   const node = await openNode(disk, { options: { indexEveryBytes: 100_000 } })
@@ -23,12 +23,12 @@ async function killedBefore(paddingBytes: number): Promise<{ disk: FaultyFileSys
 
 interface Told {
   readonly damage: TailDamage | undefined
-  /** How long the file was then. */
+  /** The file length when the hook was called. */
   readonly length: number | undefined
   readonly lastIndex: number
 }
 
-/** What the log told of its end. */
+/** Opens the log and returns what recovery reported about its tail. */
 async function toldAt(disk: FaultyFileSystem): Promise<Told> {
   let told: { readonly damage: TailDamage | undefined; readonly length: number | undefined } = nothing
   const node = await openNode(disk, {
@@ -43,26 +43,26 @@ async function toldAt(disk: FaultyFileSystem): Promise<Told> {
 const nothing = { damage: undefined, length: undefined } as const
 
 describe.each([
-  { where: 'where the file ends with the log', paddingBytes: 0, blank: 0 },
-  { where: 'where padding follows the log', paddingBytes: 3_000, blank: PADDING_BYTE },
-  { where: 'where padding was written with the last frames', paddingBytes: 3_000, blank: 0 },
-])('behind the mark, $where', ({ paddingBytes, blank }) => {
+  { where: 'without padding', paddingBytes: 0, blank: 0 },
+  { where: 'with earlier padding', paddingBytes: 3_000, blank: PADDING_BYTE },
+  { where: 'with padding written together with the last frames', paddingBytes: 3_000, blank: 0 },
+])('beyond the sync mark, $where', ({ paddingBytes, blank }) => {
   const killed = () => killedBefore(paddingBytes)
 
   test.each([
     ['the last frame', 4, 60],
-    ['the head of the last frame', 4, 1],
+    ['the header of the last frame', 4, 1],
     ['the length of the last frame', 4, 10],
-    ['a frame with a sound one behind it', 2, 60],
-    ['the length of a frame with a sound one behind it', 3, 8],
-  ] as const)('damage in %s is told before the end is cut off', async (_what, index, byte) => {
+    ['a frame followed by a valid one', 2, 60],
+    ['the length of a frame followed by a valid one', 3, 8],
+  ] as const)('reports corruption in %s before truncating', async (_what, index, byte) => {
     const { disk, frames } = await killed()
     const { length } = disk.content(SEGMENT)
     disk.flip(SEGMENT, frameOffset(frames[index - 1] ?? Buffer.alloc(0), 0) + byte, 0)
     expect(await toldAt(disk)).toEqual({ damage: 'corrupt', length, lastIndex: index - 1 })
   })
 
-  test('whatever sectors of a write a loss of power kept, it is not taken for rot', async () => {
+  test('never classifies a torn write as corruption', async () => {
     const seen = new Set<string>()
     for (let seed = 1; seed <= 300; seed++) {
       const random = seededRandom(seed)
@@ -79,8 +79,8 @@ describe.each([
   })
 })
 
-describe('behind the mark', () => {
-  test('a write that was cut short anywhere is not taken for damage', async () => {
+describe('beyond the sync mark', () => {
+  test('a partial write of any length is not reported', async () => {
     const { disk, frames } = await killedBefore(0)
     const whole = disk.content(SEGMENT)
     const last = frameOffset(frames[3] ?? Buffer.alloc(0), 0)
@@ -91,7 +91,7 @@ describe('behind the mark', () => {
     }
   })
 
-  test('padding is no damage, nor is a write over it that ended with any sector', async () => {
+  test('padding, and a write over it that ends at any sector, are not reported', async () => {
     const { disk, frames } = await killedBefore(3_000)
     const whole = disk.content(SEGMENT)
     expect(await toldAt(disk)).toEqual({ ...nothing, lastIndex: 4 })
@@ -103,14 +103,14 @@ describe('behind the mark', () => {
     }
   })
 
-  test('a last frame that rotted to zeros is not taken for padding', async () => {
+  test('a zeroed last frame is not mistaken for padding', async () => {
     const { disk, frames } = await killedBefore(3_000)
     const whole = disk.content(SEGMENT)
     disk.put(SEGMENT, whole.fill(0, frameOffset(frames[3] ?? Buffer.alloc(0), 0), whole.length - 3_000))
     expect(await toldAt(disk)).toMatchObject({ damage: 'unwritten', lastIndex: 3 })
   })
 
-  test('a rotted frame whose last sector holds only a byte like padding is not taken for one that was cut short', async () => {
+  test('a corrupt frame whose last sector holds only a padding byte is not mistaken for a partial write', async () => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
     node.log.appendMembership({ index: 1, term: 1 }, Buffer.alloc(457, 1).fill(PADDING_BYTE, 456))
@@ -124,7 +124,7 @@ describe('behind the mark', () => {
   test.each([
     ['its body', 57],
     ['its length', 9],
-  ])('a frame whose own last bytes look like padding has rotted where %s is damaged', async (_what, byte) => {
+  ])('a frame ending in padding bytes is reported as corrupt if %s is flipped', async (_what, byte) => {
     const disk = new FaultyFileSystem()
     const node = await openNode(disk)
     node.log.appendMembership({ index: 1, term: 1 }, Buffer.from([1, 2, 3, PADDING_BYTE, PADDING_BYTE]))
@@ -136,7 +136,7 @@ describe('behind the mark', () => {
   })
 })
 
-/** Of a write at `from` some sectors are missing: as `blank` bytes, or from the end of the file. */
+/** Tears a write at `from`: lost sectors are filled with `blank` or missing from the end of the file. */
 function withoutSectors(whole: Buffer, from: number, isLost: () => boolean, blank: number): Buffer {
   const torn = Buffer.from(whole)
   let length = from

@@ -1,6 +1,6 @@
 /**
- * A scripted run on the faulty disk, crashed at every change it makes, and what recovery finds compared with a model:
- * all that was reported stable is there, nothing that was cut off comes back, and what recovery found stays.
+ * Crashes a random workload at every disk operation and compares recovery with a model: stable entries survive,
+ * truncated entries never reappear, and recovered entries are durable.
  */
 import { describe, expect, test } from 'vitest'
 import { type Random, seededRandom } from '../../../src/lib/prng.ts'
@@ -11,13 +11,13 @@ import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { type OpenedNode, closeNode, draftOf, framesAfter, openNode, readAll } from '../commitlog/log-support.ts'
 
-/** What the log held after each change, oldest first; entries by index from 1, dropped ones included. */
+/** The log's contents after each change, oldest first. Entries are indexed from 1 and include deleted ones. */
 class Model {
   states: Buffer[][] = [[]]
   starts = [0]
-  /** States before this one are gone for good. */
+  /** The oldest state that recovery may return. */
   stable = 0
-  /** The log start is at least this. */
+  /** A lower bound on the recovered log start. */
   stableStart = 0
 
   get current(): Buffer[] {
@@ -33,8 +33,8 @@ class Model {
   }
 
   /**
-   * What a recovered log may be: a prefix of any state since the last stable one (a cut that was torn may have left some
-   * of what it cut), no shorter than the shortest of them.
+   * Whether `frames` is a prefix of a state since the last stable one, and at least as long as the shortest of them. An
+   * interrupted truncation may leave some of its entries.
    */
   allows(frames: readonly Buffer[]): boolean {
     const states = this.states.slice(this.stable)
@@ -49,7 +49,7 @@ interface Script {
   readonly steps: readonly Step[]
 }
 
-/** A run of some length: what each step does is drawn once, so that the same seed runs the same steps again. */
+/** Generates a deterministic workload from `seed`. */
 function scriptOf(seed: number, length: number, disk: () => FaultyFileSystem, mode: FlushMode): Script {
   const random = seededRandom(seed)
   let term = 1
@@ -83,7 +83,7 @@ function scriptOf(seed: number, length: number, disk: () => FaultyFileSystem, mo
 
 function lastFrame(log: CommitLog): Buffer {
   const found = log.read(log.end.index, log.end.index, 1)
-  if (found === undefined || found instanceof Promise) throw new Error('the newest frame is in memory')
+  if (found === undefined || found instanceof Promise) throw new Error('the newest frame must be in memory')
   return Buffer.concat(found.bytes)
 }
 
@@ -128,7 +128,7 @@ const stableStep: Step = async (node, model) => {
   return node
 }
 
-/** Starts a flush and does not wait for it. */
+/** Starts a flush without waiting for it. */
 const unsettledStep: Step = (node, model) => {
   const state = model.states.length - 1
   void Promise.resolve(node.log.stable()).then(() => (model.stable = Math.max(model.stable, state)))
@@ -138,7 +138,7 @@ const unsettledStep: Step = (node, model) => {
 function truncateStep(share: number, term: number): Step {
   return (node, model) => {
     const { log } = node
-    // Cuts of a few entries are the usual ones; now and then one goes far back.
+    // Most truncations remove a few entries; some go far back.
     const reach = share < 0.7 ? Math.ceil(share * 6) : Math.ceil(share * (log.end.index - log.start.index))
     const index = Math.max(log.start.index, log.end.index - reach)
     log.truncateAfter(index)
@@ -161,7 +161,7 @@ function dropStep(share: number): Step {
   }
 }
 
-/** Enough for the mark to be written. */
+/** Advances the clock far enough for the sync mark to be written. */
 const clockStep: Step = (node) => {
   node.clock.advance(150)
   return node
@@ -175,7 +175,7 @@ function reopenStep(disk: () => FaultyFileSystem, mode: FlushMode): Step {
   }
 }
 
-/** Runs the script until its end or until the disk goes down. */
+/** Runs the script until it ends or the disk goes down. */
 async function run(disk: FaultyFileSystem, script: Script, model: Model, mode: FlushMode): Promise<void> {
   const work = (async () => {
     let node = await openNode(disk, { options: { mode } })
@@ -184,7 +184,7 @@ async function run(disk: FaultyFileSystem, script: Script, model: Model, mode: F
     model.stable = model.states.length - 1
   })()
   await Promise.race([work, disk.whenDown])
-  // All that this process has begun comes to its next operation, and hangs there: it does nothing on the disk of the next one.
+  // Let the crashed process's pending work hang on its next operation, so that it cannot touch the recovered disk.
   await new Promise((resolve) => setImmediate(resolve))
 }
 
@@ -194,7 +194,7 @@ async function checkRecovered(node: OpenedNode, model: Model): Promise<Buffer[]>
   const { start, runs, memberships } = log.state()
   expect(model.starts).toContain(start.index)
   expect(start.index).toBeGreaterThanOrEqual(model.stableStart)
-  // What was dropped is taken from the model: it is not the question here.
+  // Take the deleted prefix from the model; it is not under test here.
   const dropped = model.states.find(
     (state) =>
       state.length > start.index + kept.length - 1 &&
@@ -214,12 +214,12 @@ async function checkRecovered(node: OpenedNode, model: Model): Promise<Buffer[]>
   return kept
 }
 
-/** Frames in words. */
+/** Describes frames for readable assertion diffs. */
 function told(frames: readonly Buffer[]): string[] {
   return frames.map((frame) => `${frameIndex(frame, 0)} of term ${frameTerm(frame, 0)}, ${frameCrc(frame, 0)}`)
 }
 
-/** What was found goes on: two more entries, and a crash that loses everything unsynced. */
+/** Checks that the recovered log accepts two more entries and survives another power loss. */
 async function checkGoesOn(
   disk: FaultyFileSystem,
   node: OpenedNode,
@@ -237,7 +237,7 @@ async function checkGoesOn(
   expect(told(await readAll(again.log))).toEqual(told(frames))
 }
 
-/** So many small flushes that the log is padded from then on. */
+/** Enough small flushes to enable padding. */
 const PADDED: readonly Step[] = Array.from({ length: 16 }, (_, n) => [appendStep(1, 0, 1, n), stableStep]).flat()
 
 describe.each([
@@ -246,7 +246,7 @@ describe.each([
   { what: 'async flush', mode: 'async', scripts: 6, first: [] },
 ] as const)('a log with $what', ({ mode, scripts, first }) => {
   test.each(Array.from({ length: scripts }, (_, i) => i + 1))(
-    'loses no stable entry wherever it crashes (script %i)',
+    'loses no stable entry in a crash at any point (script %i)',
     async (seed) => {
       let disk = new FaultyFileSystem()
       const script = { steps: [...first, ...scriptOf(seed, 60, () => disk, mode).steps] }
@@ -259,7 +259,8 @@ describe.each([
         disk.crashAfter(at)
         await run(disk, script, model, mode)
         const random = seededRandom(seed * 10_000 + at)
-        // In async mode only the cache has what is stable: a power failure may take it.
+        // Under async flush, stable entries are only in the page cache, so simulate a process kill instead of a power
+        // loss.
         if (mode === 'sync') disk.crash(random)
         else disk.kill()
         const node = await openNode(disk, {

@@ -13,7 +13,7 @@ function draft(body: string, properties = ''): ReturnType<typeof draftOf> {
 const bodies = async (lost: LostMessages): Promise<string[]> =>
   (await lost.list()).flatMap(({ messages }) => messages.map(({ body }) => body.toString()))
 
-test('what is set aside is durable before the log is cut, and counts once it was', async () => {
+test('archives durably before the truncation and lists messages only after it', async () => {
   const disk = new FaultyFileSystem()
   const lost = new LostMessages(disk, 'data/lost')
   await lost.setAside(0, framesAfter(LOG_ORIGIN, 3, [draft('one'), draft('two')]), { term: 3, all: true })
@@ -25,7 +25,7 @@ test('what is set aside is durable before the log is cut, and counts once it was
   expect(file).toMatchObject({ term: 3, resent: new Set() })
 })
 
-test('which messages were sent again is known one by one, also where a crash tore the last mark', async () => {
+test('tracks resent messages individually, even after a torn write', async () => {
   const disk = new FaultyFileSystem()
   const lost = new LostMessages(disk, 'data/lost')
   await lost.setAside(0, framesAfter(LOG_ORIGIN, 3, [draft('one'), draft('two'), draft('three')]), {
@@ -48,15 +48,15 @@ test('which messages were sent again is known one by one, also where a crash tor
   expect(two).toBeGreaterThan(one)
 })
 
-test('records beside a command are not kept: they were acknowledged with its commit, and the next leader makes them', async () => {
+test('does not archive records of an entry with a command, which the next leader recreates', async () => {
   const lost = new LostMessages(new FaultyFileSystem(), 'data/lost')
-  const delivered = { ...draft('delivered'), command: Buffer.from('how far') }
+  const delivered = { ...draft('delivered'), command: Buffer.from('progress') }
   await lost.setAside(0, framesAfter(LOG_ORIGIN, 3, [delivered, draft('sent')]), { term: 3, all: true })
   await lost.settle(() => true)
   expect(await bodies(lost)).toEqual(['sent'])
 })
 
-test('what was not cut after all is not lost', async () => {
+test('discards the archive if the truncation did not happen', async () => {
   const disk = new FaultyFileSystem()
   const lost = new LostMessages(disk, 'data/lost')
   await lost.setAside(0, framesAfter(LOG_ORIGIN, 3, [draft('one')]), { term: 3, all: true })
@@ -69,7 +69,7 @@ test('what was not cut after all is not lost', async () => {
   expect(await bodies(lost)).toEqual([])
 })
 
-test('what came back from a peer in part, and is cut again, takes nothing from what was set aside of it before', async () => {
+test('keeps the full archive when a restored prefix is truncated again', async () => {
   const disk = new FaultyFileSystem()
   const lost = new LostMessages(disk, 'data/lost')
   const frames = framesAfter(LOG_ORIGIN, 3, [draft('one'), draft('two')])
@@ -80,7 +80,7 @@ test('what came back from a peer in part, and is cut again, takes nothing from w
   expect(await bodies(lost)).toEqual(['one', 'two'])
 })
 
-test('only what this node may have acknowledged is kept: of its term, and of messages that do not wait those alone', async () => {
+test('archives only messages of the early-acknowledged term, and only WAIT=false ones if so configured', async () => {
   const disk = new FaultyFileSystem()
   const lost = new LostMessages(disk, 'data/lost')
   const drafts = [draft('waits'), draft('does not', 'WAIT\u0001false\u0002'), draft('does', 'WAIT\u0001true\u0002')]
@@ -90,7 +90,7 @@ test('only what this node may have acknowledged is kept: of its term, and of mes
   expect(await bodies(lost)).toEqual(['does not'])
 })
 
-test('of many files the oldest go', async () => {
+test('deletes the oldest files above the limit', async () => {
   const disk = new FaultyFileSystem()
   const lost = new LostMessages(disk, 'data/lost')
   for (let at = 0; at < LOST_FILES_MAX + 3; at++) {
@@ -100,7 +100,7 @@ test('of many files the oldest go', async () => {
   expect((await bodies(lost))[0]).toBe('3')
 })
 
-test('what one term lost is counted without a look at what others did, however much that is', async () => {
+test('counts one term without reading the files of other terms', async () => {
   const disk = new FaultyFileSystem()
   const lost = new LostMessages(disk, 'data/lost')
   for (const [offset, term] of [3, 4, 4].entries()) {

@@ -11,7 +11,7 @@ import {
   matches,
 } from '../../../src/store/recovery/recovery-table.ts'
 
-/** Every combination of values. */
+/** All combinations of fact values. */
 function combinations(facts: Readonly<Record<string, readonly string[]>>): Record<string, string>[] {
   let all: Record<string, string>[] = [{}]
   for (const [fact, values] of Object.entries(facts)) {
@@ -21,13 +21,13 @@ function combinations(facts: Readonly<Record<string, readonly string[]>>): Recor
 }
 
 const TABLES: [string, readonly Case<string>[], Readonly<Record<string, readonly string[]>>][] = [
-  ['folder', FOLDER_CASES, FOLDER_FACTS],
+  ['directory', FOLDER_CASES, FOLDER_FACTS],
   ['segment', SEGMENT_CASES, SEGMENT_FACTS],
   ['frame', FRAME_CASES, FRAME_FACTS],
 ]
 
-describe.each(TABLES)('the recovery table of a %s', (_name, table, facts) => {
-  test('has exactly one row for everything that can be found', () => {
+describe.each(TABLES)('the %s recovery table', (_name, table, facts) => {
+  test('matches every combination of facts with exactly one row', () => {
     for (const found of combinations(facts)) {
       expect(
         table.filter((one) => matches(one, found)),
@@ -36,7 +36,7 @@ describe.each(TABLES)('the recovery table of a %s', (_name, table, facts) => {
     }
   })
 
-  test('names only facts and values that there are', () => {
+  test('uses only declared facts and values', () => {
     for (const one of table) {
       for (const [fact, values] of Object.entries(one.when)) {
         for (const value of values) expect(facts[fact]).toContain(value)
@@ -45,6 +45,6 @@ describe.each(TABLES)('the recovery table of a %s', (_name, table, facts) => {
   })
 })
 
-test('a found state outside the tables is a bug, not a guess', () => {
+test('throws for facts that match no row', () => {
   expect(() => decide(FRAME_CASES, { zone: 'nowhere', frame: 'invalid' })).toThrow('recovery case')
 })

@@ -7,7 +7,7 @@ import { LostMessages } from '../../../src/store/recovery/lost-messages.ts'
 import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
 import { closeNode, draftOf, openNode, type OpenedNode, readAll } from '../commitlog/log-support.ts'
 
-/** What its leader acknowledged before the commit, over three segments and more. */
+/** Entries acknowledged before commit, spanning more than three segments. */
 const ENTRIES = 60
 const KEPT = 5
 const EARLY = { term: 3, all: true }
@@ -15,7 +15,7 @@ const EARLY = { term: 3, all: true }
 const offsetsOf = (frames: readonly Buffer[]): number[] =>
   frames.flatMap((frame) => decodeRecords(frame.subarray(frameRecordsStart(frame, 0))).map(({ offset }) => offset))
 
-test('wherever a cut over several segments crashes, each message is in the log or set aside, and is so once it is cut again', async () => {
+test('after a crash at any point of a multi-segment truncation, every message is in the log or archived', async () => {
   const ends = new Set<number>()
   for (let at = 0; at < 45; at++) {
     const disk = new FaultyFileSystem()

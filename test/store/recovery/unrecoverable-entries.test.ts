@@ -3,7 +3,7 @@ import { UnrecoverableEntries } from '../../../src/store/recovery/unrecoverable-
 import { seededRandom } from '../../../src/lib/prng.ts'
 import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
 
-test('what is given up is known after a loss of power, also where it was the first', async () => {
+test('the first unrecoverable range survives a power loss', async () => {
   const disk = new FaultyFileSystem()
   await disk.mkdir('data')
   const range = { offset: 100, end: 300, first: 4, last: 5 }

@@ -16,7 +16,7 @@ import {
 const SEGMENT = 'data/commitlog/00000000000000000000'
 const KIB = 1024
 
-/** A node whose segments are large, and what its first one is longer than its log. */
+/** A node with large segments, and a function that returns the padding size of the first one. */
 async function opened(open: OpenOptions = {}) {
   const disk = new FaultyFileSystem()
   const options = { segmentBytes: 64 * KIB * KIB, indexEveryBytes: 64 * KIB * KIB, ...open.options }
@@ -32,8 +32,8 @@ async function flush({ log }: OpenedNode, times: number, bodyBytes = 100): Promi
   }
 }
 
-describe('a log is padded', () => {
-  test('where durable writes are small: few of them make the file grow', async () => {
+describe('padding', () => {
+  test('keeps small durable writes from growing the file each time', async () => {
     const { disk, node } = await opened()
     await flush(node, 16)
     const lengths = new Set<number>()
@@ -44,7 +44,7 @@ describe('a log is padded', () => {
     expect(lengths.size).toBe(4)
   })
 
-  test('not where they are large, or large now and then: those bytes would be written twice for little', async () => {
+  test('is not used if writes are large, even occasionally', async () => {
     const { node, paddingBytes } = await opened()
     await flush(node, 20, 40 * KIB)
     await flush(node, 15)
@@ -53,20 +53,20 @@ describe('a log is padded', () => {
     expect(paddingBytes()).toBe(0)
   })
 
-  test('not in async flush', async () => {
+  test('is not used under async flush', async () => {
     const { node, paddingBytes } = await opened({ options: { mode: 'async' } })
     await flush(node, 40)
     expect(paddingBytes()).toBe(0)
   })
 
-  test('by little of a segment, whose room may be all that a full disk has to let go of old ones', async () => {
+  test('is limited to a small share of a segment', async () => {
     const { node, paddingBytes } = await opened({ options: { segmentBytes: 64 * KIB } })
     await flush(node, 16)
     expect(paddingBytes()).toBeGreaterThan(0)
     expect(paddingBytes()).toBeLessThanOrEqual(8 * KIB)
   })
 
-  test('not for a while where the disk is slow to take it, and again after that', async () => {
+  test('is suspended temporarily on a slow disk', async () => {
     const { disk, node, paddingBytes } = await opened()
     disk.before = (operation, path) => void (operation === 'fdatasync' && path === SEGMENT && node.clock.advance(20))
     await flush(node, 16)
@@ -78,7 +78,7 @@ describe('a log is padded', () => {
     expect(paddingBytes()).toBeGreaterThan(0)
   })
 
-  test('not at the cost of entries: a disk that has room for them alone is not full', async () => {
+  test('is skipped if the disk has space only for the entries', async () => {
     const { disk, node } = await opened()
     await flush(node, 15)
     disk.capacityBytes = disk.paths().reduce((sum, path) => sum + disk.content(path).length, 2 * KIB)
@@ -89,7 +89,7 @@ describe('a log is padded', () => {
     expect((await openNode(disk)).log.end.index).toBe(16)
   })
 
-  test('and a padded write that fails ends the log, as any other does', async () => {
+  test('fails the log on a write error, like any other write', async () => {
     const { disk, node } = await opened()
     await flush(node, 15)
     disk.fail('fdatasync', 'EIO', { path: /commitlog/ })
@@ -98,15 +98,15 @@ describe('a log is padded', () => {
   })
 })
 
-describe('padding goes', () => {
-  test('when the log is closed', async () => {
+describe('padding is removed', () => {
+  test('on close', async () => {
     const { node, paddingBytes } = await opened()
     await flush(node, 20)
     await closeNode(node)
     expect(paddingBytes()).toBe(0)
   })
 
-  test('with the next start where a full disk kept it, and the log is closed all the same', async () => {
+  test('at the next start if a full disk prevented it on close', async () => {
     const { disk, node, paddingBytes } = await opened()
     await flush(node, 20)
     disk.fail('truncate', 'ENOSPC', { path: /\d{20}$/ })
@@ -116,7 +116,7 @@ describe('padding goes', () => {
     expect(paddingBytes()).toBe(0)
   })
 
-  test('with the next start after a kill, and all entries are there', async () => {
+  test('at the next start after a kill, keeping all entries', async () => {
     const { disk, node, paddingBytes } = await opened()
     await flush(node, 20)
     const frames = await readAll(node.log)
@@ -126,7 +126,7 @@ describe('padding goes', () => {
     expect(paddingBytes()).toBe(0)
   })
 
-  test('from a segment that is full', async () => {
+  test('from a full segment', async () => {
     const { disk, node, paddingBytes } = await opened()
     await flush(node, 20)
     const bytes = framesAfter(node.log.end, 1, [draftOf(1)], () => true)
@@ -139,7 +139,7 @@ describe('padding goes', () => {
     )
   })
 
-  test('for good before a start begins the next segment, where a process was killed as it cut it off', async () => {
+  test('durably before recovery rolls a segment whose sealing was interrupted', async () => {
     const { disk, node } = await opened({ options: { segmentBytes: 64 * KIB } })
     await flush(node, 15)
     const cutOff = deferred<void>()
@@ -154,7 +154,7 @@ describe('padding goes', () => {
     node.log.appendFrames({ first: 16, last: 16, bytes }, [{ term: 1, first: 16, last: 16 }])
     void node.log.stable()
     await cutOff.promise
-    // The mark reaches the end of the segment: the next start has nothing to write again.
+    // The sync mark reaches the segment end, so recovery has nothing to rewrite.
     node.clock.advance(150)
     await new Promise((resolve) => setImmediate(resolve))
     disk.kill()
@@ -163,7 +163,7 @@ describe('padding goes', () => {
     expect((await openNode(disk)).log.end.index).toBe(16)
   })
 
-  test('with what is cut off, and is not told as damage in that', async () => {
+  test('by a truncation, without being reported as corruption', async () => {
     const found: TailFrames[] = []
     const { node, paddingBytes } = await opened({ beforeCut: (_to, cut) => Promise.resolve(void found.push(cut)) })
     await flush(node, 20)

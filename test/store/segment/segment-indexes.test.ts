@@ -10,7 +10,7 @@ import { draftOf, framesAfter } from '../commitlog/log-support.ts'
 const ENTRIES = 30
 const pathOf = (offset: number): string => `log/${segmentName(offset)}`
 
-test('a segment whose index is damaged is known to its end, also behind what has rotted in it', async () => {
+test('rebuilds a missing index past corruption in the segment', async () => {
   const disk = new FaultyFileSystem()
   await disk.mkdir('log')
   const drafts = Array.from({ length: ENTRIES }, (_, seed) => draftOf(seed, 20_000))
@@ -23,6 +23,6 @@ test('a segment whose index is damaged is known to its end, also behind what has
   const descriptors = new DescriptorPool({ fileSystem: disk, clock: new ManualClock(), pathOf, maxOpen: 1 })
   const indexes = new SegmentIndexes({ fileSystem: disk, folder: 'log', descriptors, maxLoaded: 1 })
   const points = await indexes.loadPoints(segment)
-  // Every 64 KiB or so.
+  // Points are about 64 KiB apart.
   expect(points.atIndex(ENTRIES)?.index).toBeGreaterThan(ENTRIES - 5)
 })

@@ -5,7 +5,7 @@ import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
 import { closeNode, draftOf, openNode, readAll } from '../commitlog/log-support.ts'
 
 const ENTRIES = 40
-/** The first entry that is cut. */
+/** The first truncated entry. */
 const FIRST = 4
 
 let disk: FaultyFileSystem
@@ -24,13 +24,13 @@ beforeEach(async () => {
 
 const offsetOf = (index: number): number => frameOffset(frames[index - 1] ?? Buffer.alloc(0), 0)
 
-/** The segment that holds entry `index`: offset of its first byte, and its file. */
+/** The start offset and path of the segment that contains entry `index`. */
 function segmentOf(index: number): { readonly start: number; readonly path: string } {
   const path = segments.filter((one) => Number(one.slice(-20)) <= offsetOf(index)).at(-1) ?? ''
   return { start: Number(path.slice(-20)), path }
 }
 
-/** What is told before the log is cut behind an entry; `harm` comes once it is open. */
+/** Opens the log, runs `inject`, truncates after `index`, and returns what the hook received. */
 async function cut(behind: number, harm: () => void): Promise<TailFrames> {
   const found: TailFrames[] = []
   const node = await openNode(disk, {
@@ -49,14 +49,14 @@ async function cut(behind: number, harm: () => void): Promise<TailFrames> {
 const indexesOf = (found: TailFrames): number[] => found.frames.map((frame) => frameIndex(frame, 0))
 const range = (first: number, last: number): number[] => Array.from({ length: last - first + 1 }, (_, n) => first + n)
 
-test('what is cut is told whole, over all segments', async () => {
+test('passes all truncated frames to the hook, across segments', async () => {
   const found = await cut(FIRST - 1, () => {})
   expect(segmentOf(FIRST).start).toBeLessThan(segmentOf(ENTRIES).start)
   expect(indexesOf(found)).toEqual(range(FIRST, ENTRIES))
   expect(found.damaged).toEqual([])
 })
 
-test('rot in what is cut hides nothing behind it, and its bytes are told', async () => {
+test('reports corrupt ranges and the valid frames after them', async () => {
   const lastOfSegment = range(FIRST, ENTRIES).findLast((index) => segmentOf(index).path === segmentOf(FIRST).path) ?? 0
   const rotten = [6, 7, lastOfSegment, ENTRIES]
   const found = await cut(FIRST - 1, () => {
@@ -73,12 +73,12 @@ test('rot in what is cut hides nothing behind it, and its bytes are told', async
   ])
 })
 
-test('a segment that the medium does not give back keeps nothing of the others from being told', async () => {
+test('reports the other segments when one is unreadable', async () => {
   const { path } = segmentOf(FIRST)
   let reads = 0
   const found = await cut(FIRST - 1, () => {
     disk.before = (operation, at) => {
-      // The first tells the length.
+      // The first read locates the truncation point.
       if (operation === 'pread' && at === path && ++reads > 1) disk.fail('pread', 'EIO')
       return undefined
     }

@@ -24,7 +24,7 @@ afterEach(async () => {
   await tables.close()
 })
 
-/** A leader that lost its log's beginning to retention. */
+/** A leader whose log was compacted by retention. */
 async function leader(): Promise<{ world: World; topics: PlainTable }> {
   const world = await World.create()
   for (let i = 0; i < 2000; i++)
@@ -47,11 +47,11 @@ async function* chunksOf(file: ResetFile, chunkBytes: number): AsyncGenerator<Ui
   for (let position = 0; position < file.byteLength; position += chunkBytes) yield file.read(position, chunkBytes)
 }
 
-describe('a follower behind the log start', () => {
-  test('is reset to queues that go on where they were, and the tables of the leader', async () => {
+describe('a snapshot for a follower behind the log start', () => {
+  test("restores the queue bounds and the leader's tables", async () => {
     const { world, topics } = await leader()
     const file = await open(world, topics)
-    // What happens on the leader afterwards is not part of it.
+    // Later writes on the leader are not part of the snapshot.
     world.send({ topic: 'a', queueId: 0 })
     const disk = new CrashDisk()
     const start = await stageResetState(disk, '/node/reset', chunksOf(file, 1000))
@@ -65,7 +65,7 @@ describe('a follower behind the log start', () => {
     for (let again = 0; again < 2; again++) {
       await installReset({ fileSystem: disk, path: '/node/reset', folder: '/derived', tables })
     }
-    // The log's own reset, and what the leader then sends.
+    // Simulate the log's own snapshot installation and the appends that follow.
     Object.assign(follower.log, world.log)
     await follower.store.reopen()
     expect(follower.store.appliedIndex).toBe(world.log.startIndex)
@@ -79,7 +79,7 @@ describe('a follower behind the log start', () => {
     await expectEqualToModel(follower)
   })
 
-  test('whose log goes on behind that start derives all of it anew: what a checkpoint names is gone', async () => {
+  test('discards the checkpoint and rebuilds from the retained log', async () => {
     const { world, topics } = await leader()
     const file = await open(world, topics)
     const disk = new CrashDisk()
@@ -96,7 +96,7 @@ describe('a follower behind the log start', () => {
     await expectEqualToModel(follower)
   })
 
-  test('lets go of its queues only once they begin where the group has said: what tells that is written over then', async () => {
+  test('suspends the store only after a log start move in progress has completed', async () => {
     const { world } = await leader()
     const done: string[] = []
     const moving = world.store.moveLogStart(world.log.endOffset).then(() => done.push('moved'))
@@ -105,7 +105,7 @@ describe('a follower behind the log start', () => {
     expect(done).toEqual(['moved', 'suspended'])
   })
 
-  test('is sent queues that all begin at one start, also while that moves', async () => {
+  test('has consistent queue minimums while the log start is moving', async () => {
     const { world, topics } = await leader()
     const moving = world.store.moveLogStart(world.log.endOffset)
     const file = await open(world, topics)
@@ -113,7 +113,7 @@ describe('a follower behind the log start', () => {
     expect(file.start.logStart).toBe(world.log.endOffset)
   })
 
-  test('leaves nothing on the disk of a leader that dies while it sends it the state', async () => {
+  test('leaves no temporary files after the leader crashes', async () => {
     const { world, topics } = await leader()
     const states = (): string[] => world.disk.paths().filter((path) => path.includes('reset'))
     for (let at = 0; at < 3; at++) await open(world, topics)
@@ -123,7 +123,7 @@ describe('a follower behind the log start', () => {
     expect(states()).toEqual([])
   })
 
-  test('derives topics that were deleted, and made again, behind the start', async () => {
+  test('replays topic deletion and recreation after the log start', async () => {
     const { world, topics } = await leader()
     for (let i = 0; i < 40; i++) world.send({ topic: 'a', queueId: 0 })
     world.deleteTopic('a')
@@ -138,12 +138,12 @@ describe('a follower behind the log start', () => {
     expect(follower.store.queueBounds('b', 0)).toBeUndefined()
   })
 
-  test('goes on with a topic that was made anew before the start and has no message left, where it was', async () => {
+  test('keeps the next queueOffset of an emptied topic that was recreated before the log start', async () => {
     const world = await World.create()
     world.send({ topic: 'a', queueId: 0 })
     world.deleteTopic('a')
     for (let i = 0; i < 10; i++) world.send({ topic: 'a', queueId: 0 })
-    // Files of the log end elsewhere on each node: here none goes.
+    // Segment boundaries differ between nodes; here no segment is deleted.
     await world.store.moveLogStart(world.log.endOffset)
     await world.rebuild()
     expect(world.store.queueBounds('a', 0)).toEqual({ min: 10, max: 10 })
@@ -151,7 +151,7 @@ describe('a follower behind the log start', () => {
     expect(world.store.queueBounds('a', 0)).toEqual({ min: 10, max: 11 })
   })
 
-  test('takes nothing of a state that is cut off or damaged anywhere', async () => {
+  test('is rejected if it is truncated or corrupt at any position', async () => {
     const { world, topics } = await leader()
     const file = await open(world, topics)
     const whole = Buffer.from(await file.read(0, file.byteLength))
@@ -169,7 +169,7 @@ describe('a follower behind the log start', () => {
     }
   })
 
-  test('reads back the parts that were written, each bounded', async () => {
+  test('round-trips in bounded parts', async () => {
     const { world, topics } = await leader()
     const file = await open(world, topics)
     const disk = new CrashDisk()
