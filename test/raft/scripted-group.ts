@@ -278,7 +278,7 @@ export class ScriptedGroup {
     })
     const replica = new this.#Replica<number>({
       id,
-      // A script says itself who gets an entry when.
+      // Limit each append to one term, so that scripts control which entries a follower receives.
       config: raftConfig({
         electionTimeoutMinMs: MIN_MS,
         electionTimeoutMaxMs: MAX_MS,

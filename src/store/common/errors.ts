@@ -31,7 +31,7 @@ export const storeErrors = defineErrors({
     retriable: false,
   },
   STORE_TABLES_LOST: {
-    doc: 'Topics, groups and offsets are corrupt or missing, and the log no longer reaches back far enough to rebuild them. Start the node while its group has a leader: it is then refilled from that. Restore a single broker from a backup.',
+    doc: 'Topics, groups and offsets are corrupt or missing, and the log has been compacted too far to rebuild them. Start the node while its group has a leader, and it will resync from that leader. Restore a single broker from a backup.',
     retriable: false,
   },
   STORE_SEGMENT_MISSING: {

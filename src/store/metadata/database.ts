@@ -25,7 +25,7 @@ export interface Database {
   close(): Promise<void>
 }
 
-/** Opens the database in `folder`, creating it if necessary. Rejects with `LEVEL_CORRUPTION` if it is corrupt. */
+/** Opens the database in a directory, creating it if necessary. Rejects with `LEVEL_CORRUPTION` if it is corrupt. */
 export type OpenDatabase = (folder: string) => Promise<Database>
 
 /** A checksum mismatch, under the code that LevelDB uses for the corruption it detects itself. */

@@ -17,7 +17,7 @@ import { PRIVATE_FILE, restrictFilesIn } from '../../lib/private-files.ts'
 const KEYS_PER_BATCH = 4096
 /** Sorts before the keys of tables and timers, which start with a letter. */
 const CHECKSUM_KEY = '!checksum'
-/** An empty file that tells a lost checksum row from a database that never had one. */
+/** An empty file that distinguishes a lost checksum row from a database that never had one. */
 const MARKER = 'CHECKSUMMED'
 
 const rowChecksum = (key: string, value: Buffer | undefined): number =>

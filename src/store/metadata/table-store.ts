@@ -67,7 +67,7 @@ export class TableStore {
     return this.#appliedIndex
   }
 
-  /** Fills the tables with the snapshot. Rejects with `STORE_UNREADABLE`. */
+  /** Loads the snapshot into the tables. Rejects with `STORE_UNREADABLE`. */
   async load(tables: Iterable<SnapshotTable>): Promise<void> {
     const rows = await this.#rowsOf([...tables]).catch((cause: unknown) => {
       throw unreadable(this.#folder, cause)

@@ -152,7 +152,7 @@ function putTogether(deps: OpenLogDeps, found: LogFolder, recovered: RecoveredLo
   const { outline, segments, bad, file } = recovered
   const tail = new TailCache(options.tailCacheBytes)
   const chunks = new VerifiedChunks(options.readCacheBytes)
-  // Chunks come back one for each that is read, or some at a time when answers have left.
+  // Each read returns one block to the pool; sent responses return several at a time.
   const blocks = new BufferPool(options.readCacheBytes / 4)
   const reader = new LogReader({
     outline,

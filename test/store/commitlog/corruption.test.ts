@@ -38,7 +38,7 @@ async function stopped(
   return frames
 }
 
-/** What every reader gets: the frame that was written, or `STORE_CORRUPT`. */
+/** Checks that every read returns the written frame or `STORE_CORRUPT`. Returns the number of corrupt entries. */
 async function checkReads(log: CommitLog, frames: readonly Buffer[]): Promise<number> {
   let damaged = 0
   for (const frame of frames) {
