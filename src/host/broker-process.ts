@@ -14,6 +14,7 @@ import { collectAsANodeDeps } from './garbage-collection.ts'
 import { openFilesMax } from './open-files.ts'
 import { pinoLog } from './pino-log.ts'
 import { changePropertiesFile } from './properties-file.ts'
+import { brokerSecurityWarnings } from './security-warnings.ts'
 import { stopSignal } from './stop-signal.ts'
 import { describeError } from './user-errors.ts'
 
@@ -58,11 +59,13 @@ async function run(
   if (options.namesrvAddr.length === 0) log.warn({}, 'namesrvAddr is not set, so clients cannot discover this broker')
   let broker: RunningBroker
   try {
+    const clusterSecret = loadClusterSecret(options)
+    for (const warning of brokerSecurityWarnings(options, clusterSecret !== undefined)) log.warn({}, warning)
     broker = await startBroker(configuration, {
       log,
       clock: systemClock,
       random: systemRandom,
-      clusterSecret: loadClusterSecret(options),
+      clusterSecret,
       pid: process.pid,
       version,
       openFilesMax: openFilesMax(),

@@ -7,12 +7,15 @@ import { nodeTextFiles } from '../namesrv/text-files.ts'
 import { nodeSockets, type Sockets } from '../net/sockets.ts'
 import { loadClusterSecret } from './cluster-secret-file.ts'
 import { openFilesMax } from './open-files.ts'
+import { namesrvSecurityWarnings } from './security-warnings.ts'
 
 /** @throws `OPTIONS_INVALID`, `REMOTING_LISTEN_FAILED`, `REMOTING_TLS_FILE`, `NAMESRV_KV_UNREADABLE`. */
 export async function startNamesrv(options: NamesrvOptions, log: Log): Promise<Namesrv> {
   const sockets = options['tls.server.mode'] === 'disabled' ? nodeSockets : await speakingTls(options, log)
   const parts = { files: nodeTextFiles, clock: systemClock, log, sockets, openFilesMax: openFilesMax() }
-  const namesrv = new Namesrv({ options, clusterSecret: loadClusterSecret(options), ...parts })
+  const clusterSecret = loadClusterSecret(options)
+  const namesrv = new Namesrv({ options, clusterSecret, ...parts })
+  for (const warning of namesrvSecurityWarnings(options, clusterSecret !== undefined)) log.warn({}, warning)
   await namesrv.start()
   return namesrv
 }

@@ -246,6 +246,20 @@ test('broker and namesrv shut down gracefully on SIGTERM, and -p only prints the
   expect(printed.output()).toContain('migrateAuthFromV1Enabled=true')
 }, 60_000)
 
+test.each([
+  [['broker', '-p'], ''],
+  [['broker', '-p', 'autoCreateTopicEnable=true'], 'using autoCreateTopicEnable=true'],
+  [['namesrv', '-p', '-n', '127.0.0.1:9876'], '-n is ignored'],
+])(
+  'the RocketMQ command line %j is accepted',
+  async (args, warning) => {
+    const run = raftmq(...args)
+    expect(await run.exit).toBe(0)
+    expect(run.errors()).toContain(warning)
+  },
+  60_000,
+)
+
 /** Every write to this device fails with ENOSPC. */
 const FULL = '/dev/full'
 

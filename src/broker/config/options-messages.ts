@@ -104,7 +104,7 @@ export const messageOptions = {
     default: 6,
     allowed: '2 (write), 4 (read) or 6 (both)',
     // Bit 0 is PERM_INHERIT, which means nothing for a broker.
-    parse: (text) => (/^[2-7]$/.test(text) ? Number(text) & 6 : undefined),
+    parse: (text) => (/^\+?0*[2-7]$/.test(text) ? Number(text) & 6 : undefined),
     format: String,
     scope: 'group',
     isLive: true,
