@@ -2,6 +2,7 @@
 import { errorMessage } from '../lib/errors.ts'
 import { clientErrors } from './core/errors.ts'
 
+/** Converts between payload values and message bodies. See {@link json} and {@link text}. */
 export interface Codec<Value> {
   /** MIME type, sent as the message property `content-type`. */
   readonly contentType: string

@@ -18,6 +18,7 @@ const CONTENT_TYPE = 'content-type'
  * ```
  */
 export class TypedTopic<Value> {
+  /** The topic name. */
   readonly name: string
   readonly #codec: Codec<Value>
 

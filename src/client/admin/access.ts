@@ -5,9 +5,13 @@ import { clientErrors } from '../core/errors.ts'
 import { checkString } from '../core/validation.ts'
 import type { AdminConnection, BrokerSelector } from './connection.ts'
 
+/** The attributes of a user. */
 export interface UserSettings {
+  /** The user's secret key. */
   readonly password?: string | undefined
+  /** `Super` users bypass ACL checks. */
   readonly userType?: 'Super' | 'Normal' | undefined
+  /** Disabled users cannot authenticate. */
   readonly userStatus?: 'enable' | 'disable' | undefined
 }
 
@@ -15,9 +19,11 @@ export interface UserSettings {
 export interface AclRule {
   /** Resource pattern: `Topic:orders`, `Topic:app-*`, `Group:*`, `Cluster:DefaultCluster` or `*`. */
   readonly resource: string
+  /** Action names, such as `Pub`, `Sub` or `All`. */
   readonly actions: readonly string[]
   /** Client IP addresses or CIDR ranges that the rule applies to. An empty array matches every address. */
   readonly sourceIps: readonly string[]
+  /** Whether matching requests are allowed or denied. */
   readonly decision: 'Allow' | 'Deny'
 }
 
@@ -28,6 +34,7 @@ export interface AclRule {
 export class Access {
   readonly #connection: AdminConnection
 
+  /** Uses the given connection, which the caller remains responsible for closing. */
   constructor(connection: AdminConnection) {
     this.#connection = connection
   }
@@ -45,6 +52,10 @@ export class Access {
     return body.length === 0 ? undefined : UserInfo.decode(body)
   }
 
+  /**
+   * Creates a user.
+   * @throws `CLIENT_REJECTED` if the user already exists or the settings are invalid.
+   */
   async createUser(username: string, settings: UserSettings, selector: BrokerSelector = {}): Promise<void> {
     await this.#writeUser(RequestCode.AUTH_CREATE_USER, username, settings, selector)
   }

@@ -64,6 +64,7 @@ export class Admin {
     this.#connection.close()
   }
 
+  /** Calls {@link close}, for `using` declarations. */
   [Symbol.dispose](): void {
     this.close()
   }
@@ -202,6 +203,7 @@ export class Admin {
     return [...groups.values()].sort((a, b) => compareText(a.group, b.group))
   }
 
+  /** Creates a consumer group with default settings on every broker group. Resets the settings of an existing one. */
   async createGroup(group: string): Promise<void> {
     checkGroupName(group)
     const body = Buffer.from(JSON.stringify({ groupName: group }))
@@ -210,6 +212,7 @@ export class Admin {
     }
   }
 
+  /** Deletes a consumer group and its offsets from every broker group. */
   async deleteGroup(group: string): Promise<void> {
     checkGroupName(group)
     const header = { groupName: group, cleanOffset: true }
@@ -302,7 +305,9 @@ function queueOf(key: unknown): MessageQueue | undefined {
     : { topic, brokerName, queueId }
 }
 
+/** Options of {@link Admin.createTopic}. */
 export interface CreateTopicOptions {
+  /** The topic name. */
   readonly topic: string
   /** Number of read and write queues per broker group. Default 4. */
   readonly queues?: number | undefined
@@ -311,9 +316,11 @@ export interface CreateTopicOptions {
    * the remaining queues are drained.
    */
   readonly readQueues?: number | undefined
+  /** Number of writable queues. Default: `queues`. */
   readonly writeQueues?: number | undefined
   /** Restricts the operation to one broker group. Default: every group in `cluster`. */
   readonly broker?: string | undefined
+  /** Restricts the operation to one cluster. Default: all clusters. */
   readonly cluster?: string | undefined
   /** Topic permission: read, write or both. Default `rw`. */
   readonly permission?: 'r' | 'w' | 'rw' | undefined
@@ -337,7 +344,9 @@ const createTopicSchema = z.strictObject({
   messageType: z.optional(string),
 } satisfies Fields<CreateTopicOptions>)
 
+/** Arguments of {@link Admin.transferLeader}. */
 export interface LeaderTransfer {
+  /** The name of the broker group. */
   readonly broker: string
   /** ID of the node that becomes the leader. */
   readonly to: string
@@ -348,35 +357,53 @@ const transferSchema = z.strictObject({
   to: string,
 } satisfies Fields<LeaderTransfer>)
 
+/** The offset range of a queue. */
 export interface QueueStats {
+  /** The topic, broker name and queue ID. */
   readonly queue: MessageQueue
+  /** The queue offset of the oldest retained message. */
   readonly minOffset: number
+  /** The queue offset at which the next message will be stored. */
   readonly maxOffset: number
   /** Store time of the last message, in Unix milliseconds; 0 if the queue has never been written. */
   readonly lastUpdateMs: number
 }
 
+/** A consumer group's progress in one queue. */
 export interface GroupQueueStats {
+  /** The topic, broker name and queue ID. */
   readonly queue: MessageQueue
+  /** The queue offset at which the next message will be stored. */
   readonly brokerOffset: number
+  /** The group's committed queue offset. */
   readonly consumerOffset: number
+  /** Number of unconsumed messages: `brokerOffset - consumerOffset`. */
   readonly lag: number
 }
 
+/** Summary of a consumer group's configuration. */
 export interface GroupConfig {
+  /** The consumer group name. */
   readonly group: string
+  /** Maximum redeliveries before a message is dead-lettered. */
   readonly retryMaxTimes: number
+  /** Whether the group is allowed to consume. */
   readonly consumeEnable: boolean
 }
 
+/** A broker node registered with the name servers. */
 export interface BrokerNode {
+  /** The name of the broker group. */
   readonly brokerName: string
+  /** The name of the cluster. */
   readonly cluster: string
   /** 0 for the leader. */
   readonly brokerId: number
+  /** The node's client address, as `host:port`. */
   readonly address: string
   /** Runtime information, or undefined if the request failed. */
   readonly runtime: ReadonlyMap<string, string> | undefined
+  /** The error message if the runtime information could not be read. */
   readonly error: string | undefined
   /** Response code if the node rejected the request, for example NO_PERMISSION (16). */
   readonly responseCode?: number | undefined

@@ -4,11 +4,17 @@ import { RequestCode } from '../../remoting/codes.ts'
 import { compareQueues, compareText, type MessageQueue } from '../core/message-queue.ts'
 import type { AdminConnection } from './connection.ts'
 
+/** A consumer group's lag in one queue. */
 export interface QueueLag {
+  /** The consumer group name. */
   readonly group: string
+  /** The topic, broker name and queue ID. */
   readonly queue: MessageQueue
+  /** The queue offset at which the next message will be stored. */
   readonly brokerOffset: number
+  /** The group's committed queue offset. */
   readonly consumerOffset: number
+  /** Number of unconsumed messages: `brokerOffset - consumerOffset`. */
   readonly lag: number
   /** Store time of the last consumed message, in Unix milliseconds; 0 if nothing was consumed. */
   readonly lastConsumedMs: number

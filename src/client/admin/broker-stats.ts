@@ -7,25 +7,35 @@ import { compareText } from '../core/message-queue.ts'
 import { readConfig } from './config-text.ts'
 import { leaderAddress, type AdminConnection } from './connection.ts'
 
+/** A producer connected to a broker group. */
 export interface ConnectedProducer {
+  /** The producer group name. */
   readonly group: string
+  /** The ID that identifies the client to brokers. */
   readonly clientId: string
+  /** The remote address, as `host:port`. */
   readonly address: string
+  /** The client's language, as reported in its requests, for example `JAVA`. */
   readonly language: string
+  /** The name of the broker group. */
   readonly brokerName: string
 }
 
 /** Message throughput. */
 export interface Throughput {
+  /** Messages per second over the last minute. */
   readonly perSecond: number
+  /** Number of messages in the last 24 hours. */
   readonly last24h: number
 }
 
 const noTraffic: Throughput = { perSecond: 0, last24h: 0 }
 
+/** Reads broker configuration and statistics. Methods throw the errors of {@link AdminConnection}. */
 export class BrokerStats {
   readonly #connection: AdminConnection
 
+  /** Uses the given connection, which the caller remains responsible for closing. */
   constructor(connection: AdminConnection) {
     this.#connection = connection
   }

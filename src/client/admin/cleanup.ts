@@ -12,6 +12,7 @@ const codes = {
   topics: RequestCode.CLEAN_UNUSED_TOPIC,
 } as const
 
+/** The data to clean up: expired CommitLog segments, expired ConsumeQueue entries or the queues of deleted topics. */
 export type CleanupTarget = keyof typeof codes
 
 export const cleanupTargets = ['log', 'queues', 'topics'] as const satisfies readonly CleanupTarget[]

@@ -21,7 +21,9 @@ import { checkString, parseOptions, string, type Fields } from '../core/validati
 
 /** Selects broker groups by name or by cluster. An empty selector matches all groups. */
 export interface BrokerSelector {
+  /** Matches only this broker group. */
   readonly broker?: string | undefined
+  /** Matches only the broker groups of this cluster. */
   readonly cluster?: string | undefined
 }
 
@@ -54,6 +56,7 @@ export class AdminConnection {
     this.#core = new ClientCore({ options: resolveAdminOptions(options) })
   }
 
+  /** The client options, with defaults applied. */
   get options(): ResolvedClientOptions {
     return this.#core.options
   }
@@ -63,10 +66,12 @@ export class AdminConnection {
     return this.#core.invoke
   }
 
+  /** Closes all connections. Pending requests fail. */
   close(): void {
     this.#core.close()
   }
 
+  /** Calls {@link close}, for `using` declarations. */
   [Symbol.dispose](): void {
     this.close()
   }
@@ -120,6 +125,10 @@ export class AdminConnection {
     throw clientErrors.create('CLIENT_OPTION', `no ${description} is registered`)
   }
 
+  /**
+   * Returns the broker group with the given name.
+   * @throws `CLIENT_OPTION` if it is not registered.
+   */
   async brokerOf(broker: string): Promise<BrokerGroup> {
     checkString('broker', broker)
     const [group] = await this.brokersOf({ broker })

@@ -13,21 +13,29 @@ import type { AdminConnection } from './connection.ts'
 import { GroupOffsets } from './group-offsets.ts'
 import { Messages } from './messages.ts'
 
+/** A message that exhausted its retries. */
 export interface DeadLetter {
+  /** The message as stored in the dead-letter topic. */
   readonly message: ReceivedMessage
   /** The topic that the message was originally sent to. */
   readonly topic: string
+  /** Whether a `resend` without `ids` has already processed it. */
   readonly isResent: boolean
 }
 
 /** A dead letter prepared for resending. Can be passed to `Producer.send`. */
 export interface ResendMessage {
+  /** The original topic or the group's retry topic. */
   readonly topic: string
+  /** The message body. */
   readonly body: Buffer
+  /** The application-defined 32-bit integer flag. */
   readonly flag: number
+  /** The original properties, without those specific to earlier deliveries. */
   readonly properties: Readonly<Record<string, string>>
 }
 
+/** Options of {@link DeadLetters.resend}. */
 export interface ResendOptions {
   /** Resends only these message IDs, even if they were resent before. Default: every dead letter not yet resent. */
   readonly ids?: readonly string[] | undefined
@@ -72,6 +80,7 @@ const deliveryProperties: ReadonlySet<string> = new Set([
   PropertyName.TIMER_OUT_MS,
 ])
 
+/** Lists and resends a consumer group's dead letters. Methods throw the errors of {@link AdminConnection}. */
 export class DeadLetters {
   readonly #connection: AdminConnection
   readonly #group: string

@@ -15,35 +15,51 @@ import { groupMembers, type GroupMember } from './group-members.ts'
 
 /** A queue assigned to a consumer. Times are Unix milliseconds; 0 means never. */
 export interface AssignedQueue {
+  /** The topic, broker name and queue ID. */
   readonly queue: MessageQueue
   /** The queue offset that the consumer commits next. */
   readonly commitOffset: number
   /** Messages buffered in the consumer; for a popped queue, the unacknowledged messages. */
   readonly bufferedMessages: number
+  /** Whether the consumer holds the queue's lock (ordered mode). */
   readonly isLocked: boolean
+  /** Whether the queue is consumed with POP. */
   readonly isPopped: boolean
+  /** Time of the last pull or pop. */
   readonly lastPullMs: number
+  /** Time at which a handler last finished. */
   readonly lastConsumeMs: number
 }
 
 /** A consumer's statistics for one topic over the last minute. Durations are averages in milliseconds. */
 export interface TopicRateStats {
+  /** The topic name. */
   readonly topic: string
+  /** Messages received per second. */
   readonly pulledPerSecond: number
+  /** Average duration of a non-empty pull. */
   readonly pullMs: number
+  /** Messages handled successfully per second. */
   readonly consumedPerSecond: number
+  /** Handler failures per second. */
   readonly failedPerSecond: number
+  /** Average handler duration. */
   readonly consumeMs: number
   /** Failed messages in the last hour. */
   readonly failed: number
 }
 
+/** The runtime state reported by one consumer. */
 export interface ClientState {
+  /** The consumer's identity. */
   readonly member: GroupMember
   /** Version, ordering, start time and other properties, under RocketMQ's names (`PROP_*`). */
   readonly properties: ReadonlyMap<string, string>
+  /** Subscribed topics and their filter expressions, sorted by topic. */
   readonly subscriptions: readonly { readonly topic: string; readonly expression: string }[]
+  /** Assigned queues, sorted. */
   readonly queues: readonly AssignedQueue[]
+  /** Statistics per topic, sorted by topic. */
   readonly rates: readonly TopicRateStats[]
   /** Thread stacks, if requested and supported by the consumer. */
   readonly stacks: string | undefined
@@ -51,10 +67,13 @@ export interface ClientState {
   readonly error: string | undefined
 }
 
+/** Arguments of {@link groupClients}. */
 export interface ClientQuery {
+  /** The consumer group name. */
   readonly group: string
   /** Queries only this consumer. Default: every consumer in the group. */
   readonly clientId?: string | undefined
+  /** Whether to request thread stacks, which only Java clients provide. Default false. */
   readonly withStacks?: boolean | undefined
 }
 

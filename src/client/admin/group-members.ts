@@ -6,9 +6,13 @@ import { compareText } from '../core/message-queue.ts'
 import { checkGroupName } from '../core/names.ts'
 import { leaderAddress, type AdminConnection } from './connection.ts'
 
+/** A connected consumer. */
 export interface GroupMember {
+  /** The ID that identifies the client to brokers. */
   readonly clientId: string
+  /** The remote address, as `host:port`. */
   readonly address: string
+  /** The client's language, as reported in its requests, for example `JAVA`. */
   readonly language: string
 }
 

@@ -7,7 +7,9 @@ import type { Admin } from './admin.ts'
 
 /** A change of durability mode. Omitted fields keep their current values. */
 export interface GroupModeChange {
+  /** `sync` acknowledges a send after fsync; `async` acknowledges it once it is written to the page cache. */
   readonly flush?: 'sync' | 'async' | undefined
+  /** `sync` acknowledges a send once a majority has it; `async` once the leader has it. */
   readonly replication?: 'sync' | 'async' | undefined
 }
 
@@ -19,8 +21,11 @@ const schema = z.strictObject({
 
 /** The durability mode of a broker group, as reported by its leader. */
 export interface GroupModeState {
+  /** The name of the broker group. */
   readonly brokerName: string
+  /** `sync` acknowledges a send after fsync; `async` acknowledges it once it is written to the page cache. */
   readonly flush: string
+  /** `sync` acknowledges a send once a majority has it; `async` once the leader has it. */
   readonly replication: string
   /** Whether sends currently wait for fsync, which can also happen in async flush mode. */
   readonly isFlushing: boolean

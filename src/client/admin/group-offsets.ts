@@ -10,10 +10,14 @@ import { checkGroupName, checkTopicName } from '../core/names.ts'
 import { checkQueue, integer, messageQueue, parseOptions, string, unchecked, type Fields } from '../core/validation.ts'
 import { leaderAddress, type AdminConnection } from './connection.ts'
 
+/** The target of an offset reset; see {@link GroupReset.to}. */
 export type ResetTo = 'first' | 'last' | Date | number
 
+/** Arguments of {@link GroupOffsets.reset}. */
 export interface GroupReset {
+  /** The consumer group name. */
   readonly group: string
+  /** The topic name. */
   readonly topic: string
   /**
    * The new position: `first`, `last` (after the last message), the first message stored at or after a `Date`, or a
@@ -31,8 +35,11 @@ const resetSchema = z.strictObject({
   queue: unchecked,
 } satisfies Fields<GroupReset>)
 
+/** A position in a queue. */
 export interface QueuePosition {
+  /** The topic, broker name and queue ID. */
   readonly queue: MessageQueue
+  /** The queue offset of the next message to consume. */
   readonly queueOffset: number
 }
 
@@ -45,9 +52,11 @@ const positionSchema = z.strictObject({
 const FIRST_MS = 0
 const LAST_MS = -1
 
+/** Reads and changes consumer group offsets. Methods throw the errors of {@link AdminConnection}. */
 export class GroupOffsets {
   readonly #connection: AdminConnection
 
+  /** Uses the given connection, which the caller remains responsible for closing. */
   constructor(connection: AdminConnection) {
     this.#connection = connection
   }
@@ -109,6 +118,7 @@ export class GroupOffsets {
     return queryOffset(this.#connection.invoke, address, { group, queue })
   }
 
+  /** Sets a group's committed offset for one queue, overriding a pending reset. */
   async commit(group: string, position: QueuePosition): Promise<void> {
     checkGroupName(group)
     const { queue, queueOffset } = parseOptions(positionSchema, position, 'commit')

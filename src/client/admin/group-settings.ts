@@ -27,9 +27,11 @@ const settings: Readonly<Record<string, Parse>> = {
   whichBrokerWhenConsumeSlowly: count,
 }
 
+/** Reads and changes consumer group settings. Methods throw the errors of {@link AdminConnection}. */
 export class GroupSettings {
   readonly #connection: AdminConnection
 
+  /** Uses the given connection, which the caller remains responsible for closing. */
   constructor(connection: AdminConnection) {
     this.#connection = connection
   }

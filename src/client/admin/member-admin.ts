@@ -12,29 +12,39 @@ import { field, integerOf, listOf, parseBody, textOf } from '../core/java-json.t
 import { LEADER_ID, type BrokerGroup } from '../core/topic-route.ts'
 import { oneOf, parseOptions, string } from '../core/validation.ts'
 
+/** One node of a broker group's Raft membership. */
 export interface GroupMemberNode {
+  /** The node ID, such as `n0`. */
   readonly id: string
   /** Raft role. During a membership change, a node with the role `leaving` still votes. */
   readonly role: string
   /** Peer address (`host:port`), or null if it is set only in configuration files. */
   readonly peerAddress: string | null
+  /** Whether the node is the current leader. */
   readonly isLeader: boolean
   /** False while the node performs its initial sync. */
   readonly isInitialSyncComplete: boolean
+  /** Number of log entries by which the node trails the leader. */
   readonly lagEntries: number
   /** Milliseconds since the leader last received a message from the node. */
   readonly lastContactMs: number
 }
 
+/** The Raft membership of a broker group. */
 export interface GroupMembers {
+  /** The name of the broker group. */
   readonly broker: string
+  /** The leader's Raft term. */
   readonly term: number
+  /** Whether a membership change is in progress. */
   readonly isChanging: boolean
+  /** Voters and learners. */
   readonly members: readonly GroupMemberNode[]
   /** IDs of removed nodes. They cannot be reused. */
   readonly removed: readonly string[]
 }
 
+/** A membership change for {@link Admin.changeMembers}. */
 export type GroupChange =
   /** Adds a learner with the given peer address (`host:port`). */
   | { readonly change: 'add'; readonly id: string; readonly peerAddress: string }

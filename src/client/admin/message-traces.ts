@@ -3,12 +3,17 @@ import { SystemTopic } from '../../message/topic-name.ts'
 import type { AdminConnection } from './connection.ts'
 import { Messages } from './messages.ts'
 
+/** One step in a message's lifecycle. */
 export interface TraceEvent {
+  /** The kind of event. */
   readonly type: 'sent' | 'consume started' | 'consume finished' | 'committed' | 'rolled back' | 'recalled'
+  /** When it happened, in Unix milliseconds by the reporting client's clock. */
   readonly atMs: number
   /** The producer or consumer group. */
   readonly group: string
+  /** Whether the operation succeeded. Set for sends, finished handlers and recalls. */
   readonly isSuccess: boolean | undefined
+  /** Duration in milliseconds. Set for sends and finished handlers. */
   readonly costMs: number | undefined
   /** Number of earlier deliveries. Set for `consume started`. */
   readonly redeliveries: number | undefined

@@ -21,28 +21,39 @@ import {
 } from '../core/validation.ts'
 import { readAddress, type AdminConnection } from './connection.ts'
 
+/** Fields common to index queries. */
 interface Query {
+  /** The topic name. */
   readonly topic: string
   /** Earliest store time (inclusive), in Unix milliseconds. Default: unbounded. */
   readonly fromMs?: number | undefined
+  /** Latest store time, in Unix milliseconds. Default: unbounded. */
   readonly toMs?: number | undefined
   /** Maximum number of messages per broker group. Default 64. */
   readonly max?: number | undefined
 }
 
+/** Arguments of {@link Messages.byKey}. */
 export interface KeyQuery extends Query {
+  /** One of the message's keys. */
   readonly key: string
 }
 
+/** Arguments of {@link Messages.byTag}. */
 export interface TagQuery extends Query {
+  /** The message's tag. */
   readonly tag: string
 }
 
+/** Arguments of {@link Messages.range}. */
 export interface RangeQuery {
+  /** The topic name. */
   readonly topic: string
   /** Reads only this queue. Default: all queues of the topic. */
   readonly queue?: MessageQueue | undefined
+  /** Earliest store time (inclusive), in Unix milliseconds. Default: unbounded. */
   readonly fromMs?: number | undefined
+  /** Latest store time (exclusive), in Unix milliseconds. Default: unbounded. */
   readonly toMs?: number | undefined
 }
 
@@ -77,9 +88,11 @@ const indexes = {
   },
 } as const
 
+/** Looks up stored messages without consuming them. Methods throw the errors of {@link AdminConnection}. */
 export class Messages {
   readonly #connection: AdminConnection
 
+  /** Uses the given connection, which the caller remains responsible for closing. */
   constructor(connection: AdminConnection) {
     this.#connection = connection
   }

@@ -16,6 +16,7 @@ import type { AdminConnection } from './connection.ts'
 export class NameServers {
   readonly #connection: AdminConnection
 
+  /** Uses the given connection, which the caller remains responsible for closing. */
   constructor(connection: AdminConnection) {
     this.#connection = connection
   }
@@ -33,12 +34,14 @@ export class NameServers {
     return response?.fields.get('value')
   }
 
+  /** Sets a value on every name server. */
   async put(namespace: string, key: string, value: string): Promise<void> {
     const header = { namespace, key, value }
     checkStringRecord('pair', header)
     await this.#connection.allNamesrvs({ code: RequestCode.PUT_KV_CONFIG, header })
   }
 
+  /** Deletes a key from every name server. */
   async delete(namespace: string, key: string): Promise<void> {
     const header = { namespace, key }
     checkStringRecord('pair', header)

@@ -15,9 +15,14 @@ interface CreatedTopic {
   readonly isSingleBroker: boolean
 }
 
+/**
+ * Manages the fixed queue lists of ordered topics, which keep sharding keys on the same queues while a broker group
+ * is down. Methods throw the errors of {@link AdminConnection}.
+ */
 export class OrderedTopics {
   readonly #servers: NameServers
 
+  /** Uses the given connection, which the caller remains responsible for closing. */
   constructor(connection: AdminConnection) {
     this.#servers = new NameServers(connection)
   }
@@ -49,6 +54,7 @@ export class OrderedTopics {
     await this.set(topic, [...others, ...brokers.map((broker) => `${broker}:${queues}`)].sort(compareText).join(';'))
   }
 
+  /** Deletes the queue list. */
   async delete(topic: string): Promise<void> {
     await this.#servers.delete(NAMESPACE, topic)
   }

@@ -7,24 +7,35 @@ import { queueKey, type MessageQueue } from '../core/message-queue.ts'
 import { INT32_MAX, integer, messageQueue, parseOptions, type Fields } from '../core/validation.ts'
 import { leaderAddress, type AdminConnection } from './connection.ts'
 
+/** One ConsumeQueue entry. */
 export interface QueueUnit {
+  /** The message's position in its queue. */
   readonly queueOffset: number
   /** Byte offset of the message in the CommitLog. */
   readonly offset: number
+  /** Size of the stored record, in bytes. */
   readonly bytes: number
   /** Hash of the tag, or 0 if the message has no tag. */
   readonly tagsCode: number
 }
 
+/** A range of ConsumeQueue entries and the bounds of their queue. */
 export interface QueueUnits {
+  /** The queue offset of the oldest retained message. */
   readonly minQueueOffset: number
+  /** The queue offset at which the next message will be stored. */
   readonly maxQueueOffset: number
+  /** The entries, in ascending order. */
   readonly units: readonly QueueUnit[]
 }
 
+/** Arguments of {@link queueUnits}. */
 export interface UnitRange {
+  /** The topic, broker name and queue ID. */
   readonly queue: MessageQueue
+  /** The first queue offset to read. */
   readonly from: number
+  /** Maximum number of entries. */
   readonly count: number
 }
 

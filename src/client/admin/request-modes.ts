@@ -6,9 +6,13 @@ import { checkGroupName, checkTopicName } from '../core/names.ts'
 import { INT32_MAX, integer, oneOf, parseOptions, string, unchecked, type Fields } from '../core/validation.ts'
 import { selectorFields, type AdminConnection, type BrokerSelector } from './connection.ts'
 
+/** Arguments of {@link setRequestMode}. */
 export interface RequestModeChange extends BrokerSelector {
+  /** The consumer group name. */
   readonly group: string
+  /** The topic name. */
   readonly topic: string
+  /** How consumers with server-side rebalancing read the topic. */
   readonly mode: 'POP' | 'PULL'
   /**
    * POP only: how many other consumers share each consumer's queues. Default 0: every consumer pops from all queues.

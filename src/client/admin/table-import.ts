@@ -18,7 +18,9 @@ import { GroupOffsets } from './group-offsets.ts'
 
 export type ImportKind = 'topic' | 'group' | 'offset'
 
+/** The result of importing one topic, group or offset. */
 export interface ImportResult {
+  /** The kind of item. */
   readonly kind: ImportKind
   /** The topic or group name; for an offset, `group topic/queueId`. */
   readonly name: string
@@ -30,18 +32,22 @@ export interface ImportResult {
 
 /** The name and contents of a RocketMQ metadata file. */
 export interface ImportFile {
+  /** The file name, used in error messages. */
   readonly name: string
+  /** The JSON contents. */
   readonly text: Buffer
 }
 
 type Importer = (broker: BrokerGroup, text: Buffer) => AsyncGenerator<ImportResult, undefined>
 
+/** Imports a RocketMQ broker's topics, consumer groups and offsets. Importing is idempotent. */
 export class TableImport {
   readonly #connection: AdminConnection
   readonly #offsets: GroupOffsets
   /** Topics created by this import. Their queues cannot contain migrated messages. */
   readonly #newTopics = new Set<string>()
 
+  /** Uses the given connection, which the caller remains responsible for closing. */
   constructor(connection: AdminConnection) {
     this.#connection = connection
     this.#offsets = new GroupOffsets(connection)

@@ -26,8 +26,11 @@ export function machineRoom(...rooms: readonly string[]): AllocateQueues {
   }
 }
 
+/** Maps queues and consumers to machine rooms (data centers). */
 export interface MachineRoomResolver {
+  /** Returns the queue's machine room, a non-empty string. */
   readonly ofQueue: (queue: MessageQueue) => string
+  /** Returns the consumer's machine room, a non-empty string. */
   readonly ofClient: (clientId: string) => string
 }
 

@@ -6,6 +6,7 @@ import { createHash } from 'node:crypto'
 import { compareQueues, compareText, queueKey, type MessageQueue } from '../core/message-queue.ts'
 import { invalidValue } from '../core/validation.ts'
 
+/** The input of an allocation strategy. */
 export interface Allocation {
   /** This consumer's client ID. */
   readonly clientId: string
@@ -37,6 +38,7 @@ const byCircle: AllocateQueues = ({ clientId, queues, clientIds }) =>
 
 const strategies = { averagely, byCircle, consistentHash } as const
 
+/** Built-in allocation strategies: contiguous ranges, round-robin and consistent hashing. */
 export type AllocateStrategy = keyof typeof strategies
 
 export const allocateStrategies = Object.keys(strategies)

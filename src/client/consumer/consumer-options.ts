@@ -6,6 +6,7 @@ import { boolean, INT32_MAX, integer, parseOptions, withDefault, type Fields } f
 import { checkBrokerStrategy } from './broker-assignment.ts'
 import { groupFields, resolveGroupOptions, type GroupOptions, type ResolvedGroupOptions } from './group-options.ts'
 
+/** Options of {@link PushConsumer}. */
 export interface PushConsumerOptions extends GroupOptions {
   /** Maximum number of concurrent handler calls, 1 to 100,000. Default 20. */
   readonly concurrency?: number | undefined

@@ -345,6 +345,7 @@ export class Dispatcher {
   }
 }
 
+/** A message from the start of its handler until it is settled or released. */
 class RunningDelivery implements Linked<RunningDelivery> {
   readonly delivery: Delivery
   readonly context: Context

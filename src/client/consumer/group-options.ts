@@ -21,8 +21,10 @@ import {
 } from '../core/validation.ts'
 import { allocateQueuesBy, type AllocateQueues, type AllocateStrategy } from './allocate-queues.ts'
 
+/** A start position: the oldest message, the end of the queue, or the first message stored at or after a time. */
 export type ConsumeFrom = 'first' | 'last' | Date
 
+/** Options shared by {@link PushConsumer} and {@link PullConsumer}. */
 export interface GroupOptions extends NamespacedOptions {
   /** Consumer group name. */
   readonly group: string

@@ -347,6 +347,11 @@ export class Membership {
 /** Lifetime of a digest, in heartbeat intervals; tolerates one late response. */
 const DIGEST_TTL_INTERVALS = 1.5
 
+/**
+ * Tracks the membership digests in heartbeat responses. While they are unchanged, consumers skip the periodic
+ * GET_CONSUMER_LIST_BY_GROUP, which would be a third of all requests with thousands of idle consumers. Stock
+ * brokers send no digest.
+ */
 export class MembershipVersions {
   readonly #clock: Clock
   readonly #ttlMs: number

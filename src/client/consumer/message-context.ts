@@ -4,7 +4,9 @@ import type { Delivery } from '../core/feed.ts'
 import type { ReceivedMessage } from '../core/received-message.ts'
 import { checkArgument, integer, invalidValue } from '../core/validation.ts'
 
+/** The second argument of a {@link MessageHandler}. Controls the retry and commit of its message. */
 export interface MessageContext {
+  /** The consumer group name. */
   readonly group: string
   /** Number of earlier deliveries to any member of the group; 0 on the first delivery. */
   readonly deliveries: number

@@ -26,8 +26,7 @@ export function offsetStoreOf(core: ClientCore, options: ResolvedGroupOptions): 
   return model === 'broadcast' ? localOffsetStore(offsetFile, core) : clusterOffsetStore(core, group, requestTimeoutMs)
 }
 
-// Broker-side store, shared by the group (RocketMQ RemoteBrokerOffsetStore).
-
+/** Broker-side store, shared by the group (RocketMQ RemoteBrokerOffsetStore). */
 function clusterOffsetStore(core: ClientCore, group: string, timeoutMs: number): OffsetStore {
   return {
     read(queue, signal) {

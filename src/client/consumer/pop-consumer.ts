@@ -146,6 +146,7 @@ export class PopConsumer implements AsyncIterable<ReceivedMessage> {
     this.#isPaused = true
   }
 
+  /** Resumes consumption after {@link pause}. */
   resume(): void {
     this.#isPaused = false
     this.#feeds.resume()
@@ -168,6 +169,7 @@ export class PopConsumer implements AsyncIterable<ReceivedMessage> {
     return this.#closed
   }
 
+  /** Calls {@link close}, for `await using` declarations. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close()
   }

@@ -12,6 +12,7 @@ import {
 import { boolean, integer, oneOf, parseOptions, string, withDefault, type Fields } from '../core/validation.ts'
 import { defaultMaxReconsumeTimes, handlerFields } from './consumer-options.ts'
 
+/** Options of {@link PopConsumer}. */
 export interface PopConsumerOptions extends NamespacedOptions {
   /** Consumer group name. Members compete for messages. */
   readonly group: string

@@ -129,6 +129,7 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
     return this
   }
 
+  /** Removes a subscription and releases the topic's queues. */
   unsubscribe(topic: string): void {
     this.#membership.unsubscribe(this.#namespace.wrap(topic))
   }
@@ -242,10 +243,12 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
     return this.#seekTo(queue, { time })
   }
 
+  /** Seeks to the oldest retained message and returns its queue offset. See {@link seek}. */
   seekToBegin(queue: MessageQueue): Promise<number> {
     return this.#seekTo(queue, 'begin')
   }
 
+  /** Seeks past the last message and returns the new queue offset. See {@link seek}. */
   seekToEnd(queue: MessageQueue): Promise<number> {
     return this.#seekTo(queue, 'end')
   }
@@ -256,6 +259,7 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
     for (const queue of queues) this.#paused.add(queueKey(this.#namespace.wrapQueue(queue)))
   }
 
+  /** Resumes consumption after {@link pause}. */
   resume(...queues: readonly MessageQueue[]): void {
     checkQueues(queues)
     for (const queue of queues.map((one) => this.#namespace.wrapQueue(one))) {
@@ -311,6 +315,7 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
     this.#core.close()
   }
 
+  /** Calls {@link close}, for `await using` declarations. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close()
   }

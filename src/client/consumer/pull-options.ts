@@ -4,6 +4,7 @@ import type { WithDefaults } from '../core/options.ts'
 import { abortSignal, boolean, integer, parseOptions, withDefault, type Fields } from '../core/validation.ts'
 import { groupFields, resolveGroupOptions, type GroupOptions, type ResolvedGroupOptions } from './group-options.ts'
 
+/** Options of {@link PullConsumer}. */
 export interface PullConsumerOptions extends GroupOptions {
   /**
    * If true, consumed offsets are committed every `commitIntervalMs`, when a queue is revoked and on `close()`. If
@@ -14,6 +15,7 @@ export interface PullConsumerOptions extends GroupOptions {
   readonly pollBatch?: number | undefined
 }
 
+/** Options of {@link PullConsumer.poll}. */
 export interface PollOptions {
   /** How long to wait for the first message, in milliseconds. 0 returns only buffered messages. Default 5,000. */
   readonly timeoutMs?: number | undefined

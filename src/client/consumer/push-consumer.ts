@@ -138,6 +138,7 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
     return this
   }
 
+  /** Removes a subscription and releases the topic's queues. */
   unsubscribe(topic: string): void {
     this.#membership.unsubscribe(this.#options.namespace.wrap(topic))
   }
@@ -191,6 +192,7 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
     this.#isPaused = true
   }
 
+  /** Resumes consumption after {@link pause}. */
   resume(): void {
     this.#isPaused = false
     this.#popped?.resume()
@@ -226,6 +228,7 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
     return this.#closed
   }
 
+  /** Calls {@link close}, for `await using` declarations. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close()
   }

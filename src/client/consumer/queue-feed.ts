@@ -334,6 +334,7 @@ export class QueueFeed implements Feed {
   }
 }
 
+/** An in-flight pulled message. */
 export class QueueDelivery implements Delivery {
   readonly feed: QueueFeed
   readonly message: ReceivedMessage

@@ -3,11 +3,13 @@ import * as z from 'zod/mini'
 import { withoutListenerLimit } from './signals.ts'
 import { abortSignal, parseOptions, type Fields } from './validation.ts'
 
+/** Options of a producer's `send`, `sendBatch` and `close`. */
 export interface SendOptions {
   /** Aborting stops the wait. A message that was already written may still be stored. */
   readonly signal?: AbortSignal | undefined
 }
 
+/** Options of a consumer's `run`. */
 export interface RunOptions {
   /** Aborting closes the consumer. */
   readonly signal?: AbortSignal | undefined

@@ -16,6 +16,7 @@ export interface ClientTls {
   readonly ca?: string | Buffer | undefined
   /** Client certificate for mutual TLS. Requires `key`. */
   readonly cert?: string | Buffer | undefined
+  /** Private key of `cert`. */
   readonly key?: string | Buffer | undefined
   /** Passphrase of an encrypted `key`. */
   readonly passphrase?: string | undefined

@@ -14,31 +14,49 @@
 import { channel } from 'node:diagnostics_channel'
 import type { MessageQueue } from './message-queue.ts'
 
+/** Published on `raftmq:client:send`, `raftmq:client:acknowledged` and `raftmq:client:failed`. */
 export interface SendEvent {
+  /** The destination, or undefined if the send failed before a queue was selected. */
   readonly queue: MessageQueue | undefined
+  /** The topic name. */
   readonly topic: string
+  /** The message ID; for a batch, that of its first message. */
   readonly messageId: string
   /** Attempt number, starting at 1. */
   readonly attempt: number
+  /** Elapsed time in milliseconds. Set on completion events. */
   readonly durationMs?: number
+  /** The error, if the operation failed. */
   readonly error?: Error
 }
 
+/** Published on `raftmq:client:receive` and `raftmq:client:consumed`. */
 export interface ReceiveEvent {
+  /** The consumer group name. */
   readonly group: string
+  /** The topic, broker name and queue ID. */
   readonly queue: MessageQueue
+  /** The message's position in its queue. */
   readonly queueOffset: number
+  /** Elapsed time in milliseconds. Set on completion events. */
   readonly durationMs?: number
+  /** The error, if the operation failed. */
   readonly error?: Error
 }
 
+/** Published on `raftmq:client:rebalance`. */
 export interface RebalanceEvent {
+  /** The consumer group name. */
   readonly group: string
+  /** The topic name. */
   readonly topic: string
+  /** The topic's queues that are now assigned to this consumer. */
   readonly queues: readonly MessageQueue[]
 }
 
+/** Published on `raftmq:client:route`. */
 export interface RouteEvent {
+  /** The topic name. */
   readonly topic: string
   /** Broker name → leader address, or undefined if the group has no leader. */
   readonly leaders: Readonly<Record<string, string | undefined>>

@@ -2,6 +2,7 @@
 import { defineErrors, errorCode, errorMessage, type RaftmqError } from '../../lib/errors.ts'
 import { ResponseCode } from '../../remoting/codes.ts'
 
+/** The table of client error codes, with a description and a `retriable` flag for each. */
 export const clientErrors = defineErrors({
   CLIENT_OPTION: {
     retriable: false,
@@ -64,7 +65,9 @@ export const clientErrors = defineErrors({
   },
 })
 
+/** The possible values of a {@link ClientError}'s `code`. */
 export type ClientErrorCode = keyof typeof clientErrors.specs
+/** An `Error` with a stable `code` and a `retriable` flag. */
 export type ClientError = RaftmqError<ClientErrorCode>
 
 /**
@@ -78,7 +81,9 @@ export function isClientError(thrown: unknown): thrown is ClientError {
 
 /** The `cause` of a `CLIENT_REJECTED` error. */
 export interface BrokerResponse {
+  /** The RocketMQ response code. */
   readonly responseCode: number
+  /** The server's error text, or an empty string. */
   readonly remark: string
 }
 

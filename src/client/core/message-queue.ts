@@ -1,7 +1,11 @@
 /** One queue of a topic on one broker group: the unit of ordering, assignment and offset tracking. */
+/** One queue of a topic on one broker group: the unit of ordering, assignment and offset tracking. */
 export interface MessageQueue {
+  /** The topic name. */
   readonly topic: string
+  /** The name of the broker group. */
   readonly brokerName: string
+  /** The queue's number within its topic and broker group, starting at 0. */
   readonly queueId: number
 }
 

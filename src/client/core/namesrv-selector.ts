@@ -12,6 +12,7 @@ export interface NamesrvSelectorDeps {
   readonly requestTimeoutMs: number
 }
 
+/** Fields common to index queries. */
 type Query<T> = (address: string, timeoutMs: number) => Promise<T>
 
 /** Request timeout per server when several are configured. */

@@ -14,6 +14,10 @@ import { Namespace } from './namespace.ts'
 import { isOpenTelemetry, type OpenTelemetry } from './telemetry.ts'
 import { callable, integer, parseOptions, string, unchecked, withDefault, type Fields } from './validation.ts'
 
+/**
+ * Options common to all clients. An undefined value selects the default; unknown or invalid options throw
+ * `CLIENT_OPTION`.
+ */
 export interface ClientOptions {
   /** Name server addresses (`host:port`), as an array or a semicolon-separated string. */
   readonly namesrv: string | readonly string[]
@@ -21,6 +25,7 @@ export interface ClientOptions {
   readonly instanceName?: string | undefined
   /** User name for brokers with ACL enabled. Requires `secretKey`. */
   readonly accessKey?: string | undefined
+  /** Password of `accessKey`, used to sign every request. */
   readonly secretKey?: string | undefined
   /** Optional session token, sent with signed requests. RaftMQ brokers do not require one. */
   readonly securityToken?: string | undefined
@@ -44,7 +49,9 @@ export interface ClientOptions {
    * errors are emitted as process warnings of type `RaftmqWarning`.
    */
   readonly log?: Log | undefined
+  /** Time source, for tests and simulation. Default: the system clock. */
   readonly clock?: Clock | undefined
+  /** Random number source, for tests and simulation. Default: system randomness. */
   readonly random?: Random | undefined
   /**
    * Enables TLS. `{}` verifies servers against Node's built-in CAs. A function is called for each new connection, which

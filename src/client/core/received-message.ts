@@ -39,10 +39,12 @@ export interface MessageOrigin {
   readonly namespace?: Namespace | undefined
 }
 
+/** A message delivered to a consumer. Fields are decoded lazily from the stored record. */
 export class ReceivedMessage {
   readonly #namespace: Namespace | undefined
   readonly #record: Buffer
   readonly #at: number
+  /** The name of the broker group. */
   readonly brokerName: string
   /** Position in the queue. Together with the stored topic, broker name and queue ID, it identifies the record. */
   readonly queueOffset: number
@@ -74,6 +76,7 @@ export class ReceivedMessage {
     return recordTopic(this.#record, this.#at)
   }
 
+  /** The queue's number within its topic and broker group, starting at 0. */
   get queueId(): number {
     return recordQueueId(this.#record, this.#at)
   }
@@ -107,6 +110,7 @@ export class ReceivedMessage {
     return recordBodyLength(this.#record, this.#at)
   }
 
+  /** All properties, including RocketMQ's system properties. */
   get properties(): ReadonlyMap<string, string> {
     this.#properties ??= decodeProperties(recordProperties(this.#record, this.#at))
     return this.#properties
@@ -127,10 +131,12 @@ export class ReceivedMessage {
       : this.#properties.get(name)
   }
 
+  /** The tag, if the producer set one. */
   get tag(): string | undefined {
     return this.property(PropertyName.TAGS)
   }
 
+  /** The lookup keys, or an empty array. */
   get keys(): readonly string[] {
     return (
       this.property(PropertyName.KEYS)
@@ -139,6 +145,7 @@ export class ReceivedMessage {
     )
   }
 
+  /** The sharding key, if the producer set one. */
   get shardingKey(): string | undefined {
     return this.property(PropertyName.SHARDING_KEY)
   }
@@ -154,10 +161,12 @@ export class ReceivedMessage {
     return encodeOffsetMessageId(storeHost, offset)
   }
 
+  /** When the producer created the message, in Unix milliseconds by the producer's clock. */
   get bornTimestampMs(): number {
     return recordBornTimestampMs(this.#record, this.#at)
   }
 
+  /** When the broker stored the message, in Unix milliseconds. */
   get storeTimestampMs(): number {
     return recordStoreTimestampMs(this.#record, this.#at)
   }
@@ -172,6 +181,7 @@ export class ReceivedMessage {
     return recordFlag(this.#record, this.#at)
   }
 
+  /** RocketMQ's MessageSysFlag bits, which include the compression and transaction types. */
   get sysFlag(): number {
     return recordSysFlag(this.#record, this.#at)
   }
@@ -187,6 +197,7 @@ export class ReceivedMessage {
     return { topic, messageId, tag, keys, brokerName, queueId, queueOffset, reconsumeTimes, storedBodyBytes }
   }
 
+  /** Makes `console.log` print the same fields as {@link toJSON}. */
   [inspect.custom](): object {
     return this.toJSON()
   }

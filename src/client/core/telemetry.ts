@@ -20,6 +20,7 @@ export interface OpenTelemetry {
   readonly SpanStatusCode: { readonly ERROR: number }
 }
 
+/** The subset of OpenTelemetry's `Span` that the client uses. */
 export interface TelemetrySpan {
   setAttribute(name: string, value: string | number): unknown
   setStatus(status: { readonly code: number; readonly message?: string }): unknown

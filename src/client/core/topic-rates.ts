@@ -78,6 +78,7 @@ export class ConsumerRates {
 
 const BUCKETS = 12
 
+/** A sliding-window sum, kept in buckets so that adding is O(1). */
 export class RollingSum {
   readonly #bucketMs: number
   /** Completed buckets, oldest first. */

@@ -6,14 +6,19 @@ import { compareQueues, type MessageQueue } from './message-queue.ts'
 
 /** A broker group: the nodes that share a broker name. */
 export interface BrokerGroup {
+  /** The name of the broker group. */
   readonly brokerName: string
+  /** The name of the cluster. */
   readonly cluster: string
   /** brokerId → `host:port`. ID 0 is the leader (RocketMQ's master) and is absent while the group has no leader. */
   readonly addresses: ReadonlyMap<number, string>
 }
 
+/** The broker groups and queues of a topic. */
 export interface TopicRoute {
+  /** The topic name. */
   readonly topic: string
+  /** The broker groups that host the topic, by name. */
   readonly brokers: ReadonlyMap<string, BrokerGroup>
   /**
    * Writable queues, sorted. Includes those of leaderless groups, so that sharding keys do not move during a failover.

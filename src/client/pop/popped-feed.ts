@@ -270,6 +270,7 @@ const TO_DEAD_LETTERS = -1
 /** The handler's signal aborts this long before the visibility timeout, leaving time to settle the message. */
 const ABORT_MARGIN_MS = 2_000
 
+/** An in-flight popped message. */
 class PoppedDelivery implements Delivery {
   readonly feed: PoppedFeed
   readonly message: ReceivedMessage
@@ -346,9 +347,10 @@ function abortMarginMs(invisibleMs: number): number {
   return Math.min(ABORT_MARGIN_MS, invisibleMs / 4)
 }
 
-// Limits held messages to the handler concurrency, because the visibility timeout also runs while a message is
-// buffered. Concurrent pops can exceed the limit.
-
+/**
+ * Limits held messages to the handler concurrency, because the visibility timeout also runs while a message is
+ * buffered. Concurrent pops can exceed the limit.
+ */
 export class PopCapacity {
   readonly #max: number
   #held = 0

@@ -122,6 +122,7 @@ function end({ span, traced }: Instrumentation, error?: Error): void {
 /** The producer group that RocketMQ clients use for traces. */
 const GROUP = '_INNER_TRACE_PRODUCER'
 
+/** Writes consumption trace records through a dedicated producer (RocketMQ ConsumeMessageTraceHookImpl). */
 class HandlerTrace {
   readonly #options: ResolvedClientOptions & { readonly group: string }
   readonly #producer: Producer

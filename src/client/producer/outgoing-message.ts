@@ -6,7 +6,9 @@ import { PROPERTIES_BYTES_MAX } from '../../message/record.ts'
 import { clientErrors } from '../core/errors.ts'
 import type { MessageQueue } from '../core/message-queue.ts'
 
+/** A message to send. Unknown or invalid fields fail with `CLIENT_MESSAGE_ILLEGAL`. */
 export interface OutgoingMessage {
+  /** The topic name. */
   readonly topic: string
   /**
    * The body, which must not be empty. Strings are encoded as UTF-8. Byte arrays are not copied, so do not modify them

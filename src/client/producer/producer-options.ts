@@ -21,6 +21,7 @@ import {
   type Fields,
 } from '../core/validation.ts'
 
+/** Options of {@link Producer}. */
 export interface ProducerOptions extends NamespacedOptions {
   /** Producer group name. Default `DEFAULT_PRODUCER`. */
   readonly group?: string | undefined
@@ -68,6 +69,7 @@ export interface ProducerOptions extends NamespacedOptions {
   readonly trace?: boolean | undefined
 }
 
+/** Limits of automatic batching. */
 export interface BatchOptions {
   /** Maximum messages per batch, 1 to 4,096. Default 256. */
   readonly maxMessages?: number | undefined

@@ -32,6 +32,7 @@ import type { SendHandle } from './send.ts'
 import { InFlight, Sender } from './sender.ts'
 import { TracedSend } from './traced-send.ts'
 
+/** Receives the outcome of {@link Producer.sendCallback}. Exactly one of its arguments is defined. */
 export type SendCallback = SendDone
 
 /**
@@ -278,6 +279,7 @@ export class Producer {
     await this.#closed
   }
 
+  /** Calls {@link close}, for `await using` declarations. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close()
   }
@@ -383,8 +385,7 @@ interface ProducerExtras {
   readonly attach: (core: ClientCore, trace: TracedSend | undefined) => void
 }
 
-// Admits waiters for in-flight capacity one at a time. Waking all of them would overload the producer again.
-
+/** Admits waiters for in-flight capacity one at a time. Waking all of them would overload the producer again. */
 class SendCapacity {
   readonly #isFull: (bytes: number) => boolean
   /** The last waiter. Each waiter checks capacity only after its predecessor has sent. */

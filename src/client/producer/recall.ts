@@ -9,7 +9,9 @@ import { checkTopicName } from '../core/names.ts'
 import type { Namespace } from '../core/namespace.ts'
 import { parseOptions, unchecked, type Fields } from '../core/validation.ts'
 
+/** Arguments of {@link Producer.recall}. */
 export interface RecallRequest {
+  /** The topic name. */
   readonly topic: string
   /** The `recallHandle` of the message's `SendResult`. */
   readonly recallHandle: string

@@ -19,6 +19,7 @@ import { withoutListenerLimit } from '../core/signals.ts'
 import { abortSignal, integer, parseOptions, withDefault, type Fields } from '../core/validation.ts'
 import { sendCommand, type SendRequest } from './send-request.ts'
 
+/** Options of {@link Producer.request}. */
 export interface RequestOptions extends SendOptions {
   /** Timeout for sending the request and receiving the reply, in milliseconds. Default 3,000. */
   readonly timeoutMs?: number | undefined
@@ -43,10 +44,13 @@ export function replyLimitsOf(options: RequestOptions): ReplyLimits {
 
 /** The reply to `Producer.request`. */
 export interface ReplyMessage {
+  /** The message body. */
   readonly body: Buffer
+  /** All properties, including RocketMQ's system properties. */
   readonly properties: ReadonlyMap<string, string>
   /** The application-defined 32-bit integer flag. */
   readonly flag: number
+  /** When the producer created the message, in Unix milliseconds by the producer's clock. */
   readonly bornTimestampMs: number
 }
 

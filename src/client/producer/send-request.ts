@@ -13,12 +13,15 @@ export type QueueChoice = MessageQueue | string | undefined
 
 /** The result of a successful send. */
 export interface SendResult {
+  /** `SEND_OK`, unless the broker stored the message without confirming its flush or replication. */
   readonly status: SendStatus
   /** The producer-assigned ID, which consumers see as `messageId`. */
   readonly messageId: string
   /** The broker-assigned ID: store host and CommitLog offset, in hex. */
   readonly offsetMessageId: string
+  /** The queue that stored the message. */
   readonly queue: MessageQueue
+  /** The message's position in its queue. */
   readonly queueOffset: number
   /** True if the message was resent after a lost response and may be stored more than once. */
   readonly mayBeDuplicate: boolean

@@ -320,9 +320,10 @@ export class Sender {
 
 const matchAll = (): boolean => true
 
-// Enforces the in-flight limits. Messages waiting in the batcher count too, so that later sends cannot take their
-// capacity.
-
+/**
+ * Enforces the in-flight limits. Messages waiting in the batcher count too, so that later sends cannot take their
+ * capacity.
+ */
 interface InFlightDeps {
   readonly limits: { readonly maxInFlight: number; readonly maxInFlightBytes: number }
   /** Messages waiting in the batcher. */

@@ -34,6 +34,7 @@ type Local = (stored: SendResult) => TransactionState | Promise<TransactionState
  */
 type StateAsWritten = Promise<TransactionState> | (TransactionState & Pick<Promise<TransactionState>, 'then'>)
 
+/** Options of {@link TransactionProducer}. */
 export interface TransactionProducerOptions extends ProducerOptions {
   /** Producer group name. The broker may send a transaction check to any producer in the group. */
   readonly group: string
@@ -50,7 +51,9 @@ const schema = z.strictObject({
   check: callable,
 } satisfies Fields<TransactionProducerOptions>)
 
+/** The result of sending the half message, with the outcome of the local transaction. */
 export interface TransactionResult extends SendResult {
+  /** The value returned by the local transaction. */
   readonly state: TransactionState
 }
 
@@ -123,6 +126,10 @@ export class TransactionProducer {
     return this.#producer.clientId
   }
 
+  /**
+   * Starts the producer. Connections are opened on first use.
+   * @throws `CLIENT_STATE` if it was already started.
+   */
   async start(): Promise<void> {
     await this.#producer.start()
     this.#telemetry = await loadTelemetry(this.#options.openTelemetry)
@@ -159,6 +166,7 @@ export class TransactionProducer {
     await this.#producer.close(options)
   }
 
+  /** Calls {@link close}, for `await using` declarations. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close()
   }
