@@ -80,11 +80,11 @@ const MAX_DEFAULT = 64
 
 /** Request fields per index, and a predicate that filters out hash collisions. */
 const indexes = {
-  key: { fields: {}, has: (message: ReceivedMessage, key: string) => message.keys.includes(key) },
-  tag: { fields: { indexType: 'T' }, has: (message: ReceivedMessage, tag: string) => message.tag === tag },
+  key: { fields: {}, matches: (message: ReceivedMessage, key: string) => message.keys.includes(key) },
+  tag: { fields: { indexType: 'T' }, matches: (message: ReceivedMessage, tag: string) => message.tag === tag },
   unique: {
     fields: { _UNIQUE_KEY_QUERY: 'true' },
-    has: (message: ReceivedMessage, id: string) => message.messageId === id,
+    matches: (message: ReceivedMessage, id: string) => message.messageId === id,
   },
 } as const
 
@@ -211,7 +211,7 @@ export class Messages {
   async #query(query: Query, key: string, index: keyof typeof indexes): Promise<ReceivedMessage[]> {
     const { topic, fromMs = 0, toMs = LATEST_MS, max = MAX_DEFAULT } = query
     const route = await this.#connection.requireRoute(topic)
-    const { fields, has: matches } = indexes[index]
+    const { fields, matches } = indexes[index]
     const header = { topic, key, maxNum: max, beginTimestamp: fromMs, endTimestamp: toMs, ...fields }
     const request = { code: RequestCode.QUERY_MESSAGE, header }
     const found = await Promise.all(

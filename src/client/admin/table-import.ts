@@ -130,7 +130,7 @@ export class TableImport {
     for (const [key, queues] of sorted(ConsumerOffsetSerializeWrapper.decode(text).offsetTable)) {
       const [topic = '', group = ''] = key.split('@')
       for (const [queueId, queueOffset] of [...queues].sort(([a], [b]) => a - b)) {
-        const row = { topic, group, queueId, queueOffset, known: existing.get(key)?.get(queueId) }
+        const row = { topic, group, queueId, queueOffset, current: existing.get(key)?.get(queueId) }
         yield await this.#consumerOffset(broker, row, topics.get(topic)?.readQueueNums)
       }
     }
@@ -138,7 +138,7 @@ export class TableImport {
   }
 
   async #consumerOffset(broker: BrokerGroup, row: OffsetRow, queues: number | undefined): Promise<ImportResult> {
-    const { topic, group, queueId, queueOffset, known: current } = row
+    const { topic, group, queueId, queueOffset, current } = row
     const item = { kind: 'offset', name: `${group} ${topic}/${queueId}`, detail: `${queueOffset}` } as const
     const reason = offsetSkipReason(row, queues)
     if (reason !== undefined) return { ...item, result: 'skipped', detail: reason }
@@ -181,13 +181,10 @@ interface OffsetRow {
   readonly queueId: number
   readonly queueOffset: number
   /** The group's current offset on the destination. */
-  readonly known: number | undefined
+  readonly current: number | undefined
 }
 
-function offsetSkipReason(
-  { topic, group, queueId, queueOffset, known: current }: OffsetRow,
-  queues = 0,
-): string | undefined {
+function offsetSkipReason({ topic, group, queueId, queueOffset, current }: OffsetRow, queues = 0): string | undefined {
   if (group === '' || groupFault(group) !== undefined) return 'invalid topic@group key'
   if (isSystemGroup(group) || isSystemTopic(topic)) return 'system topic or group'
   if (queues === 0) return 'topic does not exist'

@@ -13,7 +13,7 @@ import type { QueueLocks } from './queue-locks.ts'
 
 export interface AssignedQueuesDeps {
   readonly group: string
-  readonly world: FailureReporterDeps & { readonly closing: AbortSignal }
+  readonly runtime: FailureReporterDeps & { readonly closing: AbortSignal }
   /** Commits the final offset of a revoked queue. Never rejects. */
   commitRevoked(feed: QueueFeed): Promise<unknown>
   /** Undefined unless consumption is ordered and clustered. */
@@ -100,7 +100,7 @@ export class AssignedQueues {
   async #finishRevoke(feed: QueueFeed, locks: QueueLocks): Promise<void> {
     const key = queueKey(feed.queue)
     this.#revoking.set(key, feed)
-    await doneOrAborted(feed.whenIdle(), this.#deps.world.closing)
+    await doneOrAborted(feed.whenIdle(), this.#deps.runtime.closing)
     await this.#deps.commitRevoked(feed)
     await locks.release([feed.queue])
     this.#revoking.delete(key)
@@ -111,7 +111,7 @@ export class AssignedQueues {
   /** Never rejects; a later rebalance retries a failed start. */
   async #start(queue: MessageQueue, isShared: boolean): Promise<void> {
     const key = queueKey(queue)
-    const { world: deps, locks } = this.#deps
+    const { runtime: deps, locks } = this.#deps
     this.#starting.add(key)
     try {
       if (locks === undefined && isShared) await sleep(deps.clock, REASSIGNMENT_DELAY_MS, deps.closing)

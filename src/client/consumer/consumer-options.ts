@@ -82,8 +82,8 @@ export function resolveConsumerOptions(options: PushConsumerOptions): ResolvedCo
     ...parsed,
     ...resolveGroupOptions(options),
     maxReconsumeTimes: parsed.maxReconsumeTimes ?? defaultMaxReconsumeTimes(parsed.ordered),
-    storesOffsets: true,
-    keepsHandled: !autoCommit,
+    commitsAutomatically: true,
+    retainsHandled: !autoCommit,
   }
   if (!autoCommit && !resolved.ordered) {
     throw clientErrors.create('CLIENT_OPTION', 'autoCommit: false requires ordered: true')

@@ -59,13 +59,13 @@ export function consumerRequests(state: ConsumerState): Route<unknown>[] {
       ...state,
       subscriptions: () => state.membership().subscriptions,
       onGroupChanged: (address) => state.membership().onGroupChanged(address),
-      pulled: () => heldQueues(state),
+      pulled: () => pulledQueues(state),
       popped: () => state.popped?.() ?? [],
     }),
   ]
 }
 
-function heldQueues(state: ConsumerState): (readonly [object, object])[] {
+function pulledQueues(state: ConsumerState): (readonly [object, object])[] {
   const { clock } = state.member
   const membership = state.membership()
   return membership.feeds.map((feed) => [keyOf(feed.queue), queueInfo(feed, membership.lastLockMs(feed.queue), clock)])

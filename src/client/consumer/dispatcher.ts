@@ -150,9 +150,9 @@ export class Dispatcher {
   }
 
   #markReady(feed: Feed): void {
-    if (feed.isListed || !feed.mayTake) return
-    if (this.#ordered && (feed.lanes > 0 || feed.inHand > 0)) return
-    feed.isListed = true
+    if (feed.isReady || !feed.canTake) return
+    if (this.#ordered && (feed.workers > 0 || feed.inFlight > 0)) return
+    feed.isReady = true
     this.#ready.push(feed)
   }
 
@@ -160,8 +160,8 @@ export class Dispatcher {
     for (;;) {
       const feed = this.#ready.shift()
       if (feed === undefined) return undefined
-      feed.isListed = false
-      const delivery = feed.mayTake ? feed.take() : undefined
+      feed.isReady = false
+      const delivery = feed.canTake ? feed.take() : undefined
       if (delivery === undefined) continue
       this.#markReady(feed)
       return delivery
@@ -172,9 +172,9 @@ export class Dispatcher {
     while (!this.#isStopped && this.#handler !== undefined && this.#workers < this.#deps.options.concurrency) {
       const feed = this.#ready.shift()
       if (feed === undefined) return
-      feed.isListed = false
+      feed.isReady = false
       this.#workers += 1
-      feed.lanes += 1
+      feed.workers += 1
       this.#work(feed, this.#handler)
     }
   }
@@ -188,7 +188,7 @@ export class Dispatcher {
     // share a resource, because one per message costs 10% of throughput.
     const resource = new AsyncResource('RaftmqMessages')
     let startMs = this.#deps.clock.monotonicMs()
-    for (let handled = alreadyHandled; handled < WORKER_QUANTUM && !this.#isStopped && feed.mayTake; handled++) {
+    for (let handled = alreadyHandled; handled < WORKER_QUANTUM && !this.#isStopped && feed.canTake; handled++) {
       const delivery = feed.take()
       if (delivery === undefined) break
       if (!this.#ordered) this.#markReady(feed)
@@ -231,7 +231,7 @@ export class Dispatcher {
 
   #releaseWorker(feed: Feed): void {
     this.#workers -= 1
-    feed.lanes -= 1
+    feed.workers -= 1
     if (!this.#isStopped) this.#markReady(feed)
     // Yield, so that synchronous handlers cannot starve the event loop.
     this.#deps.clock.endOfTurn(this.#pumpLater)
@@ -354,8 +354,8 @@ class RunningDelivery implements Linked<RunningDelivery> {
   /** The message was reclaimed; the handler may still be running, but its result is ignored. */
   isAbandoned = false
   isDone = false
-  before: RunningDelivery | undefined = undefined
-  behind: RunningDelivery | undefined = undefined
+  previous: RunningDelivery | undefined = undefined
+  next: RunningDelivery | undefined = undefined
 
   constructor(delivery: Delivery, context: Context, startMs: number) {
     this.delivery = delivery

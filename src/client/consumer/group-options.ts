@@ -96,15 +96,15 @@ const schema = z.object(groupFields)
 export type ResolvedGroupOptions = ResolvedClientOptions &
   WithDefaults<Omit<GroupOptions, keyof NamespacedOptions>> & {
     /** Whether offsets are committed automatically. */
-    readonly storesOffsets: boolean
+    readonly commitsAutomatically: boolean
     /** Whether handled messages stay unsettled until the application commits. */
-    readonly keepsHandled: boolean
+    readonly retainsHandled: boolean
   }
 
 /** @throws `CLIENT_OPTION` */
 export function resolveGroupOptions(
   options: GroupOptions,
-): Omit<ResolvedGroupOptions, 'storesOffsets' | 'keepsHandled'> {
+): Omit<ResolvedGroupOptions, 'commitsAutomatically' | 'retainsHandled'> {
   const parsed = parseOptions(schema, options, 'consumer')
   checkGroupName(options.group)
   const common = resolveClientOptions(options)

@@ -6,8 +6,8 @@ import { assert } from '../../lib/assert.ts'
 
 /** Links managed by the list; undefined while the member is not in a list. */
 export interface Linked<Member> {
-  before: Member | undefined
-  behind: Member | undefined
+  previous: Member | undefined
+  next: Member | undefined
 }
 
 export class IntrusiveList<Member extends Linked<Member>> {
@@ -21,30 +21,30 @@ export class IntrusiveList<Member extends Linked<Member>> {
   /** Returns a copy, so that members can be deleted during iteration. */
   all(): Member[] {
     const members: Member[] = []
-    for (let member = this.#first; member !== undefined; member = member.behind) members.push(member)
+    for (let member = this.#first; member !== undefined; member = member.next) members.push(member)
     return members
   }
 
   add(member: Member): void {
     assert(!this.#has(member), 'member is already in the list')
-    member.before = this.#last
+    member.previous = this.#last
     if (this.#last === undefined) this.#first = member
-    else this.#last.behind = member
+    else this.#last.next = member
     this.#last = member
   }
 
   /** No-op if the member is not in the list. */
   delete(member: Member): void {
     if (!this.#has(member)) return
-    const { before: previous, behind: next } = member
+    const { previous, next } = member
     if (previous === undefined) this.#first = next
-    else previous.behind = next
+    else previous.next = next
     if (next === undefined) this.#last = previous
-    else next.before = previous
-    member.before = member.behind = undefined
+    else next.previous = previous
+    member.previous = member.next = undefined
   }
 
   #has(member: Member): boolean {
-    return member.before !== undefined || member === this.#first
+    return member.previous !== undefined || member === this.#first
   }
 }

@@ -29,7 +29,7 @@ export interface MembershipDeps {
   readonly isLocking: boolean
   /** Feeds for broker-assigned POP queues. Undefined with client-side rebalancing. */
   readonly popped?: PoppedFeeds | undefined
-  readonly use: MembershipHooks
+  readonly hooks: MembershipHooks
   readonly rates: ConsumerRates
 }
 
@@ -64,7 +64,7 @@ export class Membership {
 
   constructor(deps: MembershipDeps) {
     this.#deps = deps
-    const { core, options, offsets, use: hooks } = deps
+    const { core, options, offsets, hooks } = deps
     const { clock, log, group, from, requestTimeoutMs: timeoutMs } = options
     this.#initialOffsets = new InitialOffset({ core, group, from, timeoutMs })
     this.#commits = new OffsetCommits({ clock, store: offsets, log })
@@ -75,9 +75,9 @@ export class Membership {
     this.#locks = deps.isLocking ? new QueueLocks({ core, group, timeoutMs, ...locked }) : undefined
     this.#assigned = new AssignedQueues({
       group,
-      world: { ...core.queueFailures, closing: core.closing },
+      runtime: { ...core.queueFailures, closing: core.closing },
       commitRevoked: async (feed) =>
-        options.storesOffsets ? this.#commits.commitRevoked(feed, core.closing) : undefined,
+        options.commitsAutomatically ? this.#commits.commitRevoked(feed, core.closing) : undefined,
       locks: this.#locks,
       newFeed: (queue) => this.#newFeed(queue),
       rebalanceLater: () => this.#rebalancer.later(),
@@ -135,7 +135,7 @@ export class Membership {
   /** Joins the group and starts pulling. Throws the errors of `checkFilters`. */
   async join(): Promise<void> {
     const { core, options } = this.#deps
-    const { clock, rebalanceIntervalMs, commitIntervalMs, storesOffsets: commitsAutomatically } = options
+    const { clock, rebalanceIntervalMs, commitIntervalMs, commitsAutomatically } = options
     this.#isOpen = true
     core.start()
     core.routes.onChange(oncePerTurn(clock, () => this.#routeChanged()))
@@ -160,7 +160,7 @@ export class Membership {
   /** Commits offsets, releases locks and unregisters. Never rejects; a failed commit is logged. */
   async leave(): Promise<void> {
     const { core, options } = this.#deps
-    if (options.storesOffsets) {
+    if (options.commitsAutomatically) {
       const failure = await Promise.race([
         this.commit(),
         sleep(options.clock, FINAL_COMMIT_MS).then(() => clientErrors.create('CLIENT_TIMEOUT', 'commit timed out')),
@@ -294,7 +294,7 @@ export class Membership {
    * Creates a feed at the seek, committed or initial offset. Returns undefined if the topic is no longer subscribed.
    */
   async #newFeed(queue: MessageQueue): Promise<QueueFeed | undefined> {
-    const { core, options, offsets, use: hooks } = this.#deps
+    const { core, options, offsets, hooks } = this.#deps
     const stored = await offsets.read(queue, core.closing)
     const key = queueKey(queue)
     const initial = this.#seeks.get(key)?.queueOffset ?? stored ?? (await this.#initialOffset(queue))
@@ -332,14 +332,14 @@ export class Membership {
 
   #offer(queue: MessageQueue): void {
     const feed = this.feedOf(queue)
-    if (feed !== undefined) this.#deps.use.onMessages(feed)
+    if (feed !== undefined) this.#deps.hooks.onMessages(feed)
   }
 
   #lockLost(queue: MessageQueue): void {
     this.#deps.options.log.info({ queue }, 'lost a queue lock to another member')
     const feed = this.#assigned.forget(queue)
     const cause = clientErrors.create('CLIENT_QUEUE_LOST', `${queueKey(queue)} was reassigned to another member`)
-    if (feed !== undefined) this.#deps.use.onLost(feed, cause)
+    if (feed !== undefined) this.#deps.hooks.onLost(feed, cause)
     this.#rebalancer.later()
   }
 }

@@ -36,7 +36,7 @@ export class PollBuffer {
     for (let n = 0; n < feeds.length && taken.length < max; n++) {
       const feed = feeds[(first + n) % feeds.length]
       while (taken.length < max) {
-        const delivery = feed?.mayTake === true ? feed.take() : undefined
+        const delivery = feed?.canTake === true ? feed.take() : undefined
         if (delivery === undefined) break
         taken.push(delivery)
       }

@@ -83,7 +83,7 @@ export class PopConsumer implements AsyncIterable<ReceivedMessage> {
     this.#feeds = new PoppedFeeds({
       core,
       options: { ...this.#options, isFromFirst: this.#options.from === 'first' },
-      room: new PopCapacity(concurrency),
+      capacity: new PopCapacity(concurrency),
       rates,
       isPaused: () => this.#isPaused,
       onMessages: (feed) => this.#dispatcher.offer(feed),

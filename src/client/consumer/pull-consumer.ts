@@ -97,7 +97,7 @@ export class PullConsumer implements AsyncIterable<ReceivedMessage> {
       offsets: this.#offsets,
       rates,
       isLocking: false,
-      use: {
+      hooks: {
         allocate: (topic, memberLists) => this.#allocate(topic, memberLists),
         onMessages: () => this.#polled.wake(),
         onLost: () => undefined,

@@ -43,5 +43,5 @@ export type ResolvedPullOptions = ResolvedGroupOptions & WithDefaults<Pick<PullC
 /** @throws `CLIENT_OPTION` */
 export function resolvePullOptions(options: PullConsumerOptions): ResolvedPullOptions {
   const { autoCommit: commitsAutomatically, ...parsed } = parseOptions(schema, options, 'PullConsumer')
-  return { ...parsed, ...resolveGroupOptions(options), storesOffsets: commitsAutomatically, keepsHandled: false }
+  return { ...parsed, ...resolveGroupOptions(options), commitsAutomatically, retainsHandled: false }
 }

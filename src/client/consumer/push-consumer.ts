@@ -94,7 +94,7 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
       rates,
       isLocking: ordered && model === 'cluster',
       popped: this.#popped,
-      use: {
+      hooks: {
         allocate: (topic, memberLists) =>
           clientRebalance
             ? assignmentOf(core, this.#options, topic, memberLists)
@@ -254,7 +254,7 @@ export class PushConsumer implements AsyncIterable<ReceivedMessage> {
     return new PoppedFeeds({
       core,
       options: { ...this.#options, isFromFirst: from === 'first', pollMs, popBatch: POP_BATCH },
-      room: new PopCapacity(concurrency),
+      capacity: new PopCapacity(concurrency),
       rates,
       isPaused: () => this.#isPaused,
       onMessages: (feed) => this.#dispatcher.offer(feed),

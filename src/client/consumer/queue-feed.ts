@@ -61,8 +61,8 @@ export class QueueFeed implements Feed {
   readonly rates: TopicRates
   lastPullMs: number
   lastConsumeMs: number
-  isListed = false
-  lanes = 0
+  isReady = false
+  workers = 0
   readonly #failures: FailureReporter
 
   constructor(deps: QueueFeedDeps) {
@@ -85,11 +85,11 @@ export class QueueFeed implements Feed {
   }
 
   /** Includes messages taken before a reset. */
-  get inHand(): number {
+  get inFlight(): number {
     return this.#inFlight
   }
 
-  get mayTake(): boolean {
+  get canTake(): boolean {
     if (this.#isDropped || this.#messages.waiting === 0) return false
     return this.#deps.isOwned(this.queue) && !this.#deps.isPaused(this.queue)
   }
@@ -165,9 +165,9 @@ export class QueueFeed implements Feed {
   }
 
   handled(delivery: QueueDelivery, isCommitted: boolean): void {
-    const { keepsHandled: retainsHandled, log } = this.#deps.options
+    const { retainsHandled: retainsHandled, log } = this.#deps.options
     if (!retainsHandled) return this.settle(delivery)
-    const { source, place: slot } = delivery
+    const { source, slot } = delivery
     source.retain(slot)
     this.#inFlight -= 1
     if (isCommitted) this.settleRetained()
@@ -186,7 +186,7 @@ export class QueueFeed implements Feed {
     if (this.#messages.hasCapacity) this.#wakePull?.()
   }
 
-  rollBack({ source, place: slot }: QueueDelivery): void {
+  rollBack({ source, slot }: QueueDelivery): void {
     source.retain(slot)
     source.releaseRetained()
     this.#inFlight -= 1
@@ -194,7 +194,7 @@ export class QueueFeed implements Feed {
     this.#offer()
   }
 
-  settle({ source, place: slot }: QueueDelivery): void {
+  settle({ source, slot }: QueueDelivery): void {
     source.settle(slot)
     this.#inFlight -= 1
     if (source === this.#messages && this.#releaseCounts.size > 0) this.#releaseCounts.delete(slot)
@@ -202,7 +202,7 @@ export class QueueFeed implements Feed {
     if (source === this.#messages && this.#wakePull !== undefined && source.hasCapacity) this.#wakePull()
   }
 
-  release({ source, place: slot }: QueueDelivery): void {
+  release({ source, slot }: QueueDelivery): void {
     source.release(slot)
     this.#inFlight -= 1
     if (source === this.#messages) this.#releaseCounts.set(slot, (this.#releaseCounts.get(slot) ?? 0) + 1)
@@ -338,7 +338,7 @@ export class QueueFeed implements Feed {
 export class QueueDelivery implements Delivery {
   readonly feed: QueueFeed
   readonly message: ReceivedMessage
-  readonly place: number
+  readonly slot: number
   /** The originating buffer, which differs from the feed's after a reset. */
   readonly source: ProcessQueue<ReceivedMessage>
   readonly deliveries: number
@@ -347,7 +347,7 @@ export class QueueDelivery implements Delivery {
   constructor(feed: QueueFeed, { message, slot }: Taken<ReceivedMessage>, timesReleased: number) {
     this.feed = feed
     this.message = message
-    this.place = slot
+    this.slot = slot
     this.source = feed.messages
     this.deliveries = message.reconsumeTimes + timesReleased
   }

@@ -142,8 +142,8 @@ export function noNamesrv(addresses: readonly string[], failure: unknown): Clien
     return clientErrors.create('CLIENT_NO_NAMESRV', `cannot reach a name server at ${addressList}: ${reason}`, failure)
   }
   const description = connectErrors[/\bE[A-Z]+(?:_[A-Z]+)?\b/.exec(raw)?.[0] ?? '']
-  const why = description ?? raw.replace(/^cannot connect to \S+: /, '')
-  return clientErrors.create('CLIENT_NO_NAMESRV', `cannot reach a name server at ${addressList}: ${why}`, failure)
+  const detail = description ?? raw.replace(/^cannot connect to \S+: /, '')
+  return clientErrors.create('CLIENT_NO_NAMESRV', `cannot reach a name server at ${addressList}: ${detail}`, failure)
 }
 
 export function noRoute(topic: string): ClientError {

@@ -6,16 +6,16 @@ import type { TopicRates } from './topic-rates.ts'
 export interface Feed {
   readonly queue: MessageQueue
   /** Whether `take` would return a message that may be handled now. */
-  readonly mayTake: boolean
+  readonly canTake: boolean
   /** Number of messages taken and not yet settled or released. */
-  readonly inHand: number
+  readonly inFlight: number
   readonly rates: TopicRates
   /** Monotonic time at which a handler last finished. */
   lastConsumeMs: number
   /** Whether the feed is in the dispatcher's ready list. */
-  isListed: boolean
+  isReady: boolean
   /** Number of dispatcher workers on this feed. */
-  lanes: number
+  workers: number
   take(): Delivery | undefined
 }
 

@@ -34,7 +34,7 @@ export interface PoppedFeedOptions {
 export interface PoppedFeedDeps {
   readonly core: ClientCore
   readonly options: PoppedFeedOptions
-  readonly room: PopCapacity
+  readonly capacity: PopCapacity
   readonly rates: ConsumerRates
   /** A queueId of -1 means all queues of the broker. */
   readonly queue: MessageQueue
@@ -71,8 +71,8 @@ export class PoppedFeed implements Feed {
   readonly rates: TopicRates
   lastPopMs: number
   lastConsumeMs: number
-  isListed = false
-  lanes = 0
+  isReady = false
+  workers = 0
 
   constructor(deps: PoppedFeedDeps) {
     this.#deps = deps
@@ -89,7 +89,7 @@ export class PoppedFeed implements Feed {
     return this.#isDropped
   }
 
-  get inHand(): number {
+  get inFlight(): number {
     return this.#inFlight
   }
 
@@ -98,7 +98,7 @@ export class PoppedFeed implements Feed {
     return this.#waiting.length + this.#inFlight
   }
 
-  get mayTake(): boolean {
+  get canTake(): boolean {
     this.#dropExpired()
     return !this.#isDropped && !this.#deps.isPaused() && this.#waiting.length > 0
   }
@@ -113,7 +113,7 @@ export class PoppedFeed implements Feed {
   settle(delivery: PoppedDelivery, isAcknowledged: boolean): void {
     this.#inFlight -= 1
     if (isAcknowledged) this.#track(delivery.latest().then((popped) => this.#acknowledge(popped)))
-    else this.#deps.room.release(1)
+    else this.#deps.capacity.release(1)
   }
 
   release(delivery: PoppedDelivery): void {
@@ -133,7 +133,7 @@ export class PoppedFeed implements Feed {
 
   /** Pops until dropped. Never rejects. */
   async run(): Promise<void> {
-    const { room: capacity, options, core, isPaused } = this.#deps
+    const { capacity, options, core, isPaused } = this.#deps
     let pauseMs = BACK_OFF_MS.first
     while (!this.#isDropped) {
       if (capacity.free === 0 || isPaused() || (options.ordered && this.unacknowledged + this.#settling.size > 0)) {
@@ -168,7 +168,7 @@ export class PoppedFeed implements Feed {
   drop(): void {
     this.#isDropped = true
     this.#releaseAll()
-    this.#deps.room.wake()
+    this.#deps.capacity.wake()
   }
 
   /** Resolves when all acknowledgements and visibility changes have finished. */
@@ -206,7 +206,7 @@ export class PoppedFeed implements Feed {
   }
 
   #arrived(all: readonly Popped[]): void {
-    const { room: capacity } = this.#deps
+    const { capacity } = this.#deps
     capacity.take(all.length)
     const nowMs = this.options.clock.monotonicMs()
     if (all.length > 0) this.rates.pulled(all.length, { startMs: this.lastPopMs, nowMs })
@@ -227,7 +227,7 @@ export class PoppedFeed implements Feed {
     const nowMs = this.#waiting.length === 0 ? 0 : this.options.clock.monotonicMs()
     while (this.#waiting[0] !== undefined && this.#waiting[0].untilMs <= nowMs) {
       this.#waiting.shift()
-      this.#deps.room.release(1)
+      this.#deps.capacity.release(1)
     }
   }
 
@@ -251,7 +251,7 @@ export class PoppedFeed implements Feed {
       })
       .finally(() => {
         this.#settling.delete(settling)
-        this.#deps.room.release(1)
+        this.#deps.capacity.release(1)
       })
     this.#settling.add(settling)
   }

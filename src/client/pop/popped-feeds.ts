@@ -35,7 +35,7 @@ export class PoppedFeeds {
   }
 
   resume(): void {
-    this.#deps.room.wake()
+    this.#deps.capacity.wake()
     for (const feed of this.#feeds.values()) this.#deps.onMessages(feed)
   }
 

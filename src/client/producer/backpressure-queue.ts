@@ -7,8 +7,8 @@ import type { Clock } from '../../lib/clock.ts'
 export interface BackpressureQueueDeps<Waiting> {
   readonly clock: Clock
   /** Whether the connection can accept a request. True if no connection exists yet. */
-  readonly hasRoom: (address: string) => boolean
-  readonly goOn: (waiting: Waiting) => void
+  readonly hasCapacity: (address: string) => boolean
+  readonly resume: (waiting: Waiting) => void
 }
 
 /** Polling interval, short enough that the connection's buffer does not run empty. */
@@ -25,7 +25,7 @@ export class BackpressureQueue<Waiting> {
 
   /** Whether a request must be queued, because the connection is congested or earlier requests are waiting. */
   mustWait(address: string): boolean {
-    return this.#byAddress.has(address) || !this.#deps.hasRoom(address)
+    return this.#byAddress.has(address) || !this.#deps.hasCapacity(address)
   }
 
   add(address: string, waiting: Waiting): void {
@@ -68,7 +68,7 @@ export class BackpressureQueue<Waiting> {
   }
 
   #drain(): void {
-    const { hasRoom: hasCapacity, goOn: resume } = this.#deps
+    const { hasCapacity, resume } = this.#deps
     for (const [address, all] of Array.from(this.#byAddress)) {
       let resumed = 0
       for (; resumed < all.length && hasCapacity(address); resumed++) {

@@ -57,7 +57,7 @@ function batchRequest(
     sysFlag: 0,
     flag: 0,
     isBatch: true,
-    isGathered: true,
+    isCombinable: true,
     choice: queue === undefined ? shardingKey : namespace.wrapQueue(queue),
     bornMs,
   }

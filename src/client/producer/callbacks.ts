@@ -62,8 +62,8 @@ export function callSafely<Result>(
 }
 
 /** Fails a send before it starts and returns a no-op cancel function. */
-export function failImmediately(why: unknown, done: Done<never>): (error: Error) => void {
-  callSafely(done, toError(why), undefined)
+export function failImmediately(thrown: unknown, done: Done<never>): (error: Error) => void {
+  callSafely(done, toError(thrown), undefined)
   return noop
 }
 

@@ -15,7 +15,7 @@ import type { SendRequest } from './send-request.ts'
 /** Per-topic routing state. */
 interface Topic {
   readonly row: RouteEntry | undefined
-  readonly turn: RoundRobin
+  readonly roundRobin: RoundRobin
 }
 
 /** The reason why a topic has no usable route. */
@@ -55,7 +55,7 @@ export class Destinations {
     const known = this.#topics.get(topic)
     const route = known?.row?.route ?? this.route(topic)
     if (route === undefined) return 'noRoute'
-    const { turn: roundRobin } = known ?? this.#addTopic(topic)
+    const { roundRobin } = known ?? this.#addTopic(topic)
     if (typeof choice === 'object') return choice
     if (typeof choice === 'string') return queueOfKey(route.writeQueues, choice)
     // With a single broker group, no alternative exists, so skip the health check.
@@ -145,7 +145,7 @@ export class Destinations {
   }
 
   #addTopic(name: string): Topic {
-    const topic = { row: this.#core.routes.entry(name), turn: new RoundRobin(this.#options.random) }
+    const topic = { row: this.#core.routes.entry(name), roundRobin: new RoundRobin(this.#options.random) }
     this.#topics.set(name, topic)
     return topic
   }

@@ -13,17 +13,17 @@ export interface FailureDetectorDeps {
   readonly refreshRoutes: () => void
   readonly isLeader: (address: string) => boolean
   /** Called when a suspected address is no longer the leader. Its pending sends have an unknown outcome. */
-  readonly giveUp: (address: string) => void
+  readonly disconnect: (address: string) => void
 }
 
-interface PendingRequests {
+interface AddressState {
   /** Number of pending requests. */
   requests: number
   /** Time of the last successful response, or of the first pending request. */
   sinceMs: number
   /** The highest recent latency, and when it was observed. */
-  paceMs: number
-  paceAtMs: number
+  latencyMs: number
+  latencyAtMs: number
 }
 
 /** A suspected leader may just be slow, so it is rechecked after this fraction of its silence. */
@@ -42,7 +42,7 @@ export class FailureDetector {
   readonly #deps: FailureDetectorDeps
   readonly #alarm: Alarm
   /** By address. */
-  readonly #pending = new Map<string, PendingRequests>()
+  readonly #pending = new Map<string, AddressState>()
 
   constructor(deps: FailureDetectorDeps) {
     this.#deps = deps
@@ -54,7 +54,7 @@ export class FailureDetector {
   requestStarted(address: string): void {
     let pending = this.#pending.get(address)
     if (pending === undefined)
-      this.#pending.set(address, (pending = { requests: 0, sinceMs: 0, paceMs: 0, paceAtMs: 0 }))
+      this.#pending.set(address, (pending = { requests: 0, sinceMs: 0, latencyMs: 0, latencyAtMs: 0 }))
     pending.requests += 1
     if (pending.requests > 1) return
     pending.sinceMs = this.#deps.clock.monotonicMs()
@@ -72,9 +72,9 @@ export class FailureDetector {
     if (!isStored) return
     const nowMs = this.#deps.clock.monotonicMs()
     const tookMs = nowMs - pending.sinceMs
-    if (tookMs >= pending.paceMs || nowMs - pending.paceAtMs > LATENCY_WINDOW_MS) {
-      pending.paceMs = tookMs
-      pending.paceAtMs = nowMs
+    if (tookMs >= pending.latencyMs || nowMs - pending.latencyAtMs > LATENCY_WINDOW_MS) {
+      pending.latencyMs = tookMs
+      pending.latencyAtMs = nowMs
     }
     pending.sinceMs = nowMs
   }
@@ -88,12 +88,12 @@ export class FailureDetector {
 
   /** Checks all addresses. Runs on a timer and after route changes. */
   check(): void {
-    const { clock, silentMs, isLeader, giveUp: disconnect, refreshRoutes } = this.#deps
+    const { clock, silentMs, isLeader, disconnect: disconnect, refreshRoutes } = this.#deps
     const nowMs = clock.monotonicMs()
     let nextCheckMs = Number.POSITIVE_INFINITY
     let isAnySilent = false
     // Iterate over a copy, because disconnecting modifies the map.
-    for (const [address, { requests, sinceMs, paceMs: latencyMs }] of Array.from(this.#pending)) {
+    for (const [address, { requests, sinceMs, latencyMs }] of Array.from(this.#pending)) {
       if (requests === 0) {
         this.#pending.delete(address)
         continue

@@ -80,7 +80,7 @@ export class Producer {
       heartbeatData: (clientID) => ({ clientID, producerDataSet: [{ groupName: group }], consumerDataSet: [] }),
     })
     const empty = { messages: 0, bytes: 0 }
-    const hooks = { gathered: () => this.#batcher ?? empty, freed: () => this.#capacity.wake() }
+    const hooks = { batched: () => this.#batcher ?? empty, freed: () => this.#capacity.wake() }
     this.#inFlight = new InFlight({ limits: this.#options, ...hooks })
     this.#capacity = new SendCapacity(
       (bytes) => this.#state !== 'closed' && this.#inFlight.overload(1, bytes) !== undefined,
@@ -315,8 +315,8 @@ export class Producer {
   }
 
   #startNow(message: OutgoingMessage, done: SendCallback): (error: Error) => void {
-    const refusal = this.#stateError()
-    if (refusal !== undefined) return failImmediately(refusal, done)
+    const stateError = this.#stateError()
+    if (stateError !== undefined) return failImmediately(stateError, done)
     let prepared: PreparedMessage
     try {
       if (message.topic !== this.#validTopic) checkTopicName(message.topic)
@@ -347,7 +347,7 @@ export class Producer {
 
   #request(message: OutgoingMessage, prepared: PreparedMessage, isCombinable = false): SendRequest {
     const { clock, namespace } = this.#options
-    return messageRequest(message, prepared, { bornMs: clock.nowMs(), isGathered: isCombinable, namespace })
+    return messageRequest(message, prepared, { bornMs: clock.nowMs(), isCombinable: isCombinable, namespace })
   }
 
   /** Batched messages are not compressed, because the batch format has no per-message sysFlag. */

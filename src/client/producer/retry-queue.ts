@@ -13,7 +13,7 @@ export interface RetryQueueDeps {
   readonly closing: AbortSignal
   /** Refreshes the topic's route. Resolves with the reason if no route is available. */
   readonly refresh: (topic: string) => Promise<RouteFailure | undefined>
-  readonly goOn: (send: Send) => void
+  readonly resume: (send: Send) => void
   /** Called for each due send if no route is available. */
   readonly failed: (send: Send, failure: RouteFailure) => void
 }
@@ -78,7 +78,7 @@ export class RetryQueue {
 
   /** Repeatedly refreshes the route or backs off, then resumes the due sends, until the topic has no parked sends. */
   async #recover(topic: string, parked: TopicQueue): Promise<void> {
-    const { clock, closing, refresh, goOn: resume, failed } = this.#deps
+    const { clock, closing, refresh, resume: resume, failed } = this.#deps
     while (parked.sends.length > 0 && !closing.aborted) {
       const { needsRoute } = parked
       parked.needsRoute = false

@@ -43,7 +43,7 @@ export interface SendRequest {
   readonly flag: number
   readonly isBatch: boolean
   /** Whether it may be sent as part of a multi-queue request. */
-  readonly isGathered: boolean
+  readonly isCombinable: boolean
   readonly choice: QueueChoice
   readonly bornMs: number
 }
@@ -52,11 +52,7 @@ export interface SendRequest {
 export function messageRequest(
   { topic, queue, shardingKey }: OutgoingMessage,
   { messageId, body, properties, sysFlag, flag }: PreparedMessage,
-  {
-    bornMs,
-    isGathered: isCombinable,
-    namespace,
-  }: Pick<SendRequest, 'bornMs' | 'isGathered'> & { readonly namespace: Namespace },
+  { bornMs, isCombinable, namespace }: Pick<SendRequest, 'bornMs' | 'isCombinable'> & { readonly namespace: Namespace },
 ): SendRequest {
   const choice = queue === undefined ? shardingKey : namespace.wrapQueue(queue)
   return {
@@ -68,7 +64,7 @@ export function messageRequest(
     sysFlag,
     flag,
     isBatch: false,
-    isGathered: isCombinable,
+    isCombinable,
     choice,
     bornMs,
   }

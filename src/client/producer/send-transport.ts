@@ -30,10 +30,10 @@ import type { Send } from './send.ts'
 export interface SendTransportDeps {
   readonly core: Pick<ClientCore, 'remoting' | 'probeIfSilent'>
   /** Notified when each request starts and ends. */
-  readonly silence: Pick<FailureDetector, 'requestStarted' | 'requestEnded'>
+  readonly detector: Pick<FailureDetector, 'requestStarted' | 'requestEnded'>
   readonly options: ResolvedProducerOptions
-  readonly answered: (send: Send, response: SendResponse) => void
-  readonly unanswered: (send: Send, error: Error | undefined) => void
+  readonly onResponse: (send: Send, response: SendResponse) => void
+  readonly onFailure: (send: Send, error: Error | undefined) => void
   /** Called if the broker does not support multi-queue requests; nothing was stored. */
   readonly sendAgain: (send: Send) => void
   /** Called if the node at `address` forwarded the request to its leader. */
@@ -101,7 +101,7 @@ export class SendTransport {
 
   #canCombine({ request, attempts, deadlineMs }: Send): boolean {
     const { options } = this.#deps
-    if (!request.isGathered || options.batch === undefined || request.body.length > PART_BYTES_MAX) return false
+    if (!request.isCombinable || options.batch === undefined || request.body.length > PART_BYTES_MAX) return false
     // A retry that is close to its deadline would shorten the timeout of the whole request.
     return attempts <= 1 || deadlineMs - options.clock.monotonicMs() >= options.attemptTimeoutMs
   }
@@ -136,7 +136,7 @@ export class SendTransport {
   }
 
   #sendSingle(send: Send): void {
-    const { options, answered: onResponse, unanswered: onFailure } = this.#deps
+    const { options, onResponse, onFailure } = this.#deps
     const { queue, address, request } = send
     if (send.done === undefined || queue === undefined) return
     this.#invoke(address, sendCommand(request, queue, options), this.#timeoutMs([send]), (error, response) => {
@@ -146,14 +146,14 @@ export class SendTransport {
   }
 
   #sendCombined(address: string, { sends, bytes }: PendingParts): void {
-    const { answered: onResponse, unanswered: onFailure, sendAgain } = this.#deps
+    const { onResponse, onFailure: onFailure, sendAgain } = this.#deps
     const lease = new Loan()
     const body = encodeSendParts(sends, bytes, requestMemory(lease))
     this.#invokeMany(address, { body, loan: lease }, this.#timeoutMs(sends), (error, response) => {
       if (response === undefined) {
         for (const send of sends) onFailure(send, error)
       } else if (response.code === ResponseCode.REQUEST_CODE_NOT_SUPPORTED) {
-        this.#probe.refused(address)
+        this.#probe.errorResponse(address)
         for (const send of sends) sendAgain(send)
       } else {
         let at = 0
@@ -180,7 +180,7 @@ export class SendTransport {
   }
 
   #invoke(address: string, request: Request, timeoutMs: number, done: OnResponse): void {
-    const { core, silence: detector, forwardedBy } = this.#deps
+    const { core, detector: detector, forwardedBy } = this.#deps
     detector.requestStarted(address)
     core.remoting.invokeCallback(address, request, timeoutMs, (error, response) => {
       detector.requestEnded(address, response !== undefined && sendStatus(response.code) !== undefined)
@@ -203,15 +203,16 @@ function isRouted(send: Send): send is RoutedSend {
   return send.queue !== undefined
 }
 
-// Detects support for multi-queue requests by sending an empty one per connection. Until the response arrives, sends go
-// out individually, so that nothing has to be resent.
-
 type Probe = (
   address: string,
   timeoutMs: number,
   done: (error: Error | undefined, response: RemotingCommand | undefined) => void,
 ) => void
 
+/**
+ * Detects support for multi-queue requests by sending an empty one per connection. Until the response arrives, sends go
+ * out individually, so that nothing has to be resent.
+ */
 class CapabilityProbe {
   readonly #remoting: Pick<RemotingClient, 'existing'>
   readonly #probe: Probe
@@ -235,7 +236,7 @@ class CapabilityProbe {
   }
 
   /** Records that support has ended, which can happen when a follower forwards to a new leader. */
-  refused(address: string): void {
+  errorResponse(address: string): void {
     const connection = this.#remoting.existing(address)
     if (connection !== undefined) this.#byConnection.set(connection, 'unsupported')
   }
@@ -254,7 +255,7 @@ const NO_OFFSET = '0'.repeat(16)
 /** Splits a multi-queue response into per-part responses. If it is malformed, every part has an unknown outcome. */
 function partResponses(response: RemotingCommand, count: number): (part: number) => SendResponse {
   if (response.code !== ResponseCode.SUCCESS) {
-    const all = refused(response.code, response.remark ?? '')
+    const all = errorResponse(response.code, response.remark ?? '')
     return () => all
   }
   let responses: readonly PartAnswer[]
@@ -263,12 +264,12 @@ function partResponses(response: RemotingCommand, count: number): (part: number)
     responses = decodePartAnswers(response.body, count)
     idOf = offsetMessageIds(decodeOffsetMessageId(`${response.fields.get('storeHost') ?? ''}${NO_OFFSET}`).storeHost)
   } catch (error) {
-    const all = refused(ResponseCode.SYSTEM_ERROR, errorMessage(error))
+    const all = errorResponse(ResponseCode.SYSTEM_ERROR, errorMessage(error))
     return () => all
   }
   return (part) => {
     const result = responses[part] ?? { code: ResponseCode.SYSTEM_ERROR, remark: 'missing response part' }
-    if ('remark' in result) return refused(result.code, result.remark)
+    if ('remark' in result) return errorResponse(result.code, result.remark)
     return {
       code: result.code,
       remark: undefined,
@@ -280,7 +281,7 @@ function partResponses(response: RemotingCommand, count: number): (part: number)
   }
 }
 
-function refused(code: number, remark: string): SendResponse {
+function errorResponse(code: number, remark: string): SendResponse {
   return {
     code,
     remark,

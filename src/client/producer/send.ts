@@ -13,7 +13,7 @@ export class Send {
   address = ''
   attempts = 0
   counted = 0
-  sawUndecided = false
+  hadUnknownOutcome = false
   /** Created on the first retry. */
   backOff: BackOff | undefined = undefined
   /** The last attempt's error, reported if the send fails. */

@@ -45,7 +45,7 @@ const SILENT_MS = 500
 /** The start time and jitter of a backoff; see `busyPauseMs`. */
 interface BackOffStart {
   readonly nowMs: number
-  readonly draw: number
+  readonly jitter: number
 }
 
 export class Sender {
@@ -77,19 +77,19 @@ export class Sender {
       silentMs: SILENT_MS,
       refreshRoutes: () => this.#destinations.refreshLeaders(),
       isLeader: (address) => core.routes.isLeader(address),
-      giveUp: (address) => core.remoting.disconnect(address, 'it is unresponsive and no longer the leader'),
+      disconnect: (address) => core.remoting.disconnect(address, 'it is unresponsive and no longer the leader'),
     })
     this.#backpressure = new BackpressureQueue({
       clock: options.clock,
-      hasRoom: (address) => core.remoting.existing(address)?.hasRoom !== false,
-      goOn: (send) => this.#attempt(send, true),
+      hasCapacity: (address) => core.remoting.existing(address)?.hasRoom !== false,
+      resume: (send) => this.#attempt(send, true),
     })
     this.#transport = new SendTransport({
       core,
-      silence: this.#detector,
+      detector: this.#detector,
       options,
-      answered: (send, response) => this.#onResponse(send, response),
-      unanswered: (send, error) => this.#onFailure(send, error),
+      onResponse: (send, response) => this.#onResponse(send, response),
+      onFailure: (send, error) => this.#onFailure(send, error),
       sendAgain: (send) => this.#attempt(send),
       forwardedBy: (address) => this.#destinations.forwardedBy(address),
     })
@@ -97,7 +97,7 @@ export class Sender {
       clock: options.clock,
       closing: core.closing,
       refresh: (topic) => this.#destinations.refresh(topic),
-      goOn: (send) => this.#attempt(send),
+      resume: (send) => this.#attempt(send),
       failed: (send, { counts, code, error }) =>
         this.#retryOrFail(send, { ...verdictOfFailure('noRoute'), counts, error: code }, error),
     })
@@ -191,7 +191,7 @@ export class Sender {
       offsetMessageId,
       queue: this.#options.namespace.unwrapQueue(queueId === queue.queueId ? queue : { ...queue, queueId }),
       queueOffset,
-      mayBeDuplicate: send.sawUndecided,
+      mayBeDuplicate: send.hadUnknownOutcome,
       recallHandle,
     })
   }
@@ -204,7 +204,7 @@ export class Sender {
   }
 
   #moment(): BackOffStart {
-    return { nowMs: this.#clock.monotonicMs(), draw: this.#options.random.next() }
+    return { nowMs: this.#clock.monotonicMs(), jitter: this.#options.random.next() }
   }
 
   #onFailure(send: Send, error: Error | undefined): void {
@@ -219,7 +219,7 @@ export class Sender {
     this.#retryOrFail(send, verdictOfFailure(failure), error)
   }
 
-  #retryOrFail(send: Send, verdict: Verdict, error: Error | undefined, { nowMs, draw: jitter } = this.#moment()): void {
+  #retryOrFail(send: Send, verdict: Verdict, error: Error | undefined, { nowMs, jitter } = this.#moment()): void {
     if (send.done === undefined) return
     send.lastError = error
     send.lastVerdict = verdict
@@ -227,9 +227,13 @@ export class Sender {
     if (this.#core.closing.aborted) return this.#end(send, this.#closedError(send, verdict), undefined)
     const { retries, retryUnknownOutcome } = this.#options
     const at = { nowMs, deadlineMs: send.deadlineMs }
-    const state = { counted: send.counted, hadUnknownOutcome: send.sawUndecided, remainingMs: at.deadlineMs - at.nowMs }
+    const state = {
+      counted: send.counted,
+      hadUnknownOutcome: send.hadUnknownOutcome,
+      remainingMs: at.deadlineMs - at.nowMs,
+    }
     const decision = decideSend(verdict, state, { retries, retryUnknownOutcome, minAttemptMs: MIN_ATTEMPT_MS })
-    if (verdict.outcome === 'unknown') send.sawUndecided = true
+    if (verdict.outcome === 'unknown') send.hadUnknownOutcome = true
     if (decision.action === 'fail') return this.#end(send, this.#failure(send, decision.error), undefined)
     send.backOff ??= new BackOff()
     send.backOff.update(decision, at, jitter)
@@ -272,7 +276,7 @@ export class Sender {
   }
 
   #expire(send: Send, { error }: Verdict): void {
-    this.#end(send, this.#failure(send, send.sawUndecided ? 'CLIENT_OUTCOME_UNKNOWN' : error), undefined)
+    this.#end(send, this.#failure(send, send.hadUnknownOutcome ? 'CLIENT_OUTCOME_UNKNOWN' : error), undefined)
   }
 
   #failure(send: Send, code: Parameters<typeof clientErrors.create>[0]): Error {
@@ -292,7 +296,7 @@ export class Sender {
   }
 
   #closedError(send: Send, verdict: Verdict): Error {
-    const isUnknown = send.sawUndecided || verdict.outcome === 'unknown'
+    const isUnknown = send.hadUnknownOutcome || verdict.outcome === 'unknown'
     const code = isUnknown ? 'CLIENT_OUTCOME_UNKNOWN' : 'CLIENT_CLOSED'
     return clientErrors.create(code, 'the producer was closed while the message was in flight')
   }
@@ -320,18 +324,18 @@ export class Sender {
 
 const matchAll = (): boolean => true
 
-/**
- * Enforces the in-flight limits. Messages waiting in the batcher count too, so that later sends cannot take their
- * capacity.
- */
 interface InFlightDeps {
   readonly limits: { readonly maxInFlight: number; readonly maxInFlightBytes: number }
   /** Messages waiting in the batcher. */
-  readonly gathered: () => { readonly messages: number; readonly bytes: number }
+  readonly batched: () => { readonly messages: number; readonly bytes: number }
   /** Called when capacity may have become available. */
   readonly freed: () => void
 }
 
+/**
+ * Enforces the in-flight limits. Messages waiting in the batcher count too, so that later sends cannot take their
+ * capacity.
+ */
 export class InFlight {
   readonly #deps: InFlightDeps
   #messages = 0
@@ -350,7 +354,7 @@ export class InFlight {
    * flight, so that an oversized message does not wait forever.
    */
   overload(messages: number, bytes: number): Error | undefined {
-    const { limits, gathered: batched } = this.#deps
+    const { limits, batched } = this.#deps
     const waiting = batched()
     const before = this.#messages + waiting.messages
     if (before === 0) return undefined

@@ -50,7 +50,7 @@ test('restarts a queue that is reassigned while its lock is being released', asy
   let started = 0
   const held = new AssignedQueues({
     group: 'G',
-    world: { clock, log: silentLog, closing },
+    runtime: { clock, log: silentLog, closing },
     commitRevoked: () => Promise.resolve(),
     locks,
     newFeed: () => {
@@ -79,7 +79,7 @@ test('warns once when a queue persistently fails to start', async () => {
   let failed = 0
   const held = new AssignedQueues({
     group: 'G',
-    world: { clock, log, closing },
+    runtime: { clock, log, closing },
     commitRevoked: () => Promise.resolve(),
     locks: undefined,
     newFeed: () => Promise.reject(new Error('the offsets cannot be read')),
@@ -104,8 +104,8 @@ test('revoking an ordered queue leaves no abort listener', async () => {
     core,
     options: {
       ...resolveGroupOptions({ namesrv: fake.namesrv, group: 'G' }),
-      storesOffsets: true,
-      keepsHandled: false,
+      commitsAutomatically: true,
+      retainsHandled: false,
     },
     at: { queue, startOffset: 0, subscription: subscriptionOf('T', '*', 0) },
     isOwned: () => true,
@@ -129,7 +129,7 @@ test('revoking an ordered queue leaves no abort listener', async () => {
   })
   const held = new AssignedQueues({
     group: 'G',
-    world: { clock, log: silentLog, closing: signal },
+    runtime: { clock, log: silentLog, closing: signal },
     commitRevoked: () => Promise.resolve(handedOver.resolve()),
     locks,
     newFeed: () => Promise.resolve(feed),

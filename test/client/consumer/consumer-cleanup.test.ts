@@ -192,13 +192,13 @@ async function committingConsumer(fault?: Fault) {
     const before = commits()
     await until('more commits', () => commits() > before + times)
   }
-  return { fake, log, consumer, commitsMore: moreCommits, passLater: (ms: number) => (clockOffsetMs += ms) }
+  return { fake, log, consumer, moreCommits, advanceClock: (ms: number) => (clockOffsetMs += ms) }
 }
 
 const rejectCommits: Fault = ({ code }) => (isCommit(code) ? { code: 1, remark: 'no' } : undefined)
 
 test('warns once when commits fail persistently', async () => {
-  const { log, commitsMore: moreCommits, passLater: advanceClock } = await committingConsumer(rejectCommits)
+  const { log, moreCommits, advanceClock } = await committingConsumer(rejectCommits)
   await moreCommits(20)
   expect(log.texts).toEqual([])
   advanceClock(10_000)
@@ -213,7 +213,7 @@ test('warns once when commits fail persistently', async () => {
 })
 
 test('resets the commit failure streak when the failing queue is revoked', async () => {
-  const { fake, log, consumer, commitsMore: moreCommits, passLater: advanceClock } = await committingConsumer()
+  const { fake, log, consumer, moreCommits, advanceClock } = await committingConsumer()
   await until('queues are assigned', () => consumer.assigned.length === 5)
   await consumer.commit()
   fake.fault = rejectCommits

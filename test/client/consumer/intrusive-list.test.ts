@@ -6,7 +6,7 @@ interface Member extends Linked<Member> {
   readonly name: number
 }
 
-const member = (name: number): Member => ({ name, before: undefined, behind: undefined })
+const member = (name: number): Member => ({ name, previous: undefined, next: undefined })
 const namesOf = (members: Iterable<Member>): number[] => Array.from(members, ({ name }) => name)
 
 /** Undefined adds a member. A number selects an earlier member to delete, possibly again. */

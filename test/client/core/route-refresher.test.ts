@@ -9,18 +9,18 @@ interface Query {
   readonly fail: () => void
 }
 
-function refresherOf(topics: number): { readonly rounds: RouteRefresher; readonly asked: Query[] } {
+function refresherOf(topics: number): { readonly refresher: RouteRefresher; readonly queries: Query[] } {
   const queries: Query[] = []
   const names = Array.from({ length: topics }, (_, n) => `T${n}`)
   const refresh = (topic: string): Promise<undefined> =>
     new Promise((resolve, reject) => {
       queries.push({ topic, respond: () => resolve(undefined), fail: () => reject(new Error('no name server')) })
     })
-  return { rounds: new RouteRefresher({ routes: { topics: () => names, refresh }, log: silentLog }), asked: queries }
+  return { refresher: new RouteRefresher({ routes: { topics: () => names, refresh }, log: silentLog }), queries }
 }
 
 test('refreshes each topic once per round with bounded concurrency, despite failures', async () => {
-  const { rounds: refresher, asked: queries } = refresherOf(1_000)
+  const { refresher, queries } = refresherOf(1_000)
   refresher.begin()
   expect(queries).toHaveLength(32)
   for (let at = 0; at < 1_000; at++) {
@@ -33,7 +33,7 @@ test('refreshes each topic once per round with bounded concurrency, despite fail
 })
 
 test('does not overlap rounds, and stops on close', async () => {
-  const { rounds: refresher, asked: queries } = refresherOf(40)
+  const { refresher, queries } = refresherOf(40)
   refresher.begin()
   refresher.begin()
   expect(queries).toHaveLength(32)

@@ -4,10 +4,10 @@ import { ManualClock } from '../../support/manual-clock.ts'
 
 interface Setup {
   readonly clock: ManualClock
-  readonly room: BackpressureQueue<string>
+  readonly queue: BackpressureQueue<string>
   /** Address → number of further requests that its connection accepts. */
-  readonly takes: Map<string, number>
-  readonly gone: string[]
+  readonly capacity: Map<string, number>
+  readonly resumed: string[]
 }
 
 function setup(capacity: Record<string, number>): Setup {
@@ -16,19 +16,19 @@ function setup(capacity: Record<string, number>): Setup {
   const resumed: string[] = []
   const queue = new BackpressureQueue<string>({
     clock,
-    hasRoom: (address) => (left.get(address) ?? 0) > 0,
-    goOn: (waiting) => {
+    hasCapacity: (address) => (left.get(address) ?? 0) > 0,
+    resume: (waiting) => {
       const address = waiting.slice(0, 1)
       left.set(address, (left.get(address) ?? 0) - 1)
       resumed.push(waiting)
     },
   })
-  return { clock, room: queue, takes: left, gone: resumed }
+  return { clock, queue, capacity: left, resumed }
 }
 
 describe('BackpressureQueue', () => {
   test('resumes sends in FIFO order as capacity becomes available', () => {
-    const { clock, room: queue, takes: capacity, gone: resumed } = setup({ a: 0 })
+    const { clock, queue, capacity, resumed } = setup({ a: 0 })
     expect(queue.mustWait('a')).toBe(true)
     for (const send of ['a1', 'a2', 'a3']) queue.add('a', send)
     clock.advance(100)
@@ -45,7 +45,7 @@ describe('BackpressureQueue', () => {
   })
 
   test('queues each connection independently', () => {
-    const { clock, room: queue, gone: resumed } = setup({ a: 0, b: 1 })
+    const { clock, queue, resumed } = setup({ a: 0, b: 1 })
     queue.add('a', 'a1')
     queue.add('b', 'b1')
     clock.advance(10)
@@ -58,8 +58,8 @@ describe('BackpressureQueue', () => {
     let capacity = 1
     const queue: BackpressureQueue<string> = new BackpressureQueue<string>({
       clock,
-      hasRoom: () => capacity > 0,
-      goOn: (waiting) => {
+      hasCapacity: () => capacity > 0,
+      resume: (waiting) => {
         capacity--
         if (waiting === 'first' && resumed.length === 0) {
           resumed.push('rejected')
@@ -76,7 +76,7 @@ describe('BackpressureQueue', () => {
   })
 
   test('removes only the matching sends', () => {
-    const { clock, room: queue, takes: capacity, gone: resumed } = setup({ a: 0 })
+    const { clock, queue, capacity, resumed } = setup({ a: 0 })
     for (const send of ['a1', 'a2', 'a3']) queue.add('a', send)
     expect(queue.take((waiting) => waiting === 'a2')).toEqual(['a2'])
     capacity.set('a', 5)

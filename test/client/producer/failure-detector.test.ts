@@ -4,7 +4,7 @@ import { ManualClock } from '../../support/manual-clock.ts'
 
 interface Setup {
   readonly clock: ManualClock
-  readonly watch: FailureDetector
+  readonly detector: FailureDetector
   readonly leaders: Set<string>
   readonly seen: (readonly [what: string, atMs: number])[]
 }
@@ -18,16 +18,16 @@ function setup(): Setup {
     silentMs: 1_000,
     refreshRoutes: () => seen.push(['route', Math.round(clock.monotonicMs())]),
     isLeader: (address) => leaders.has(address),
-    giveUp: (address) => {
+    disconnect: (address) => {
       seen.push([`disconnect ${address}`, Math.round(clock.monotonicMs())])
       detector.requestEnded(address, false)
     },
   })
-  return { clock, watch: detector, leaders, seen }
+  return { clock, detector, leaders, seen }
 }
 
 test('does not suspect a leader without pending requests', () => {
-  const { clock, watch: detector, seen } = setup()
+  const { clock, detector: detector, seen } = setup()
   detector.requestStarted('a')
   clock.advance(10)
   detector.requestEnded('a', true)
@@ -36,7 +36,7 @@ test('does not suspect a leader without pending requests', () => {
 })
 
 test('measures silence from the first pending request or the last success', () => {
-  const { clock, watch: detector, seen } = setup()
+  const { clock, detector: detector, seen } = setup()
   clock.advance(100)
   detector.requestStarted('a')
   clock.advance(100)
@@ -52,7 +52,7 @@ test('measures silence from the first pending request or the last success', () =
 })
 
 test('rechecks a silent leader at growing intervals', () => {
-  const { clock, watch: detector, seen } = setup()
+  const { clock, detector: detector, seen } = setup()
   detector.requestStarted('a')
   clock.advance(3_000)
   expect(new Set(seen.map(([what]) => what))).toEqual(new Set(['route']))
@@ -63,7 +63,7 @@ test('rechecks a silent leader at growing intervals', () => {
 })
 
 test('reads responses received during a process pause before disconnecting', () => {
-  const { clock, watch: detector, leaders, seen } = setup()
+  const { clock, detector, leaders, seen } = setup()
   detector.requestStarted('a')
   leaders.clear()
   clock.stall(5_000)
@@ -73,7 +73,7 @@ test('reads responses received during a process pause before disconnecting', () 
 })
 
 test('disconnects a silent node only once it is no longer the leader', () => {
-  const { clock, watch: detector, leaders, seen } = setup()
+  const { clock, detector, leaders, seen } = setup()
   detector.requestStarted('a')
   leaders.clear()
   clock.advance(999)
@@ -90,7 +90,7 @@ test('disconnects a silent node only once it is no longer the leader', () => {
 })
 
 test('allows a slow leader proportionally more time for a leadership transfer', () => {
-  const { clock, watch: detector, leaders, seen } = setup()
+  const { clock, detector, leaders, seen } = setup()
   for (const tookMs of [400, 10, 0]) {
     detector.requestStarted('a')
     detector.requestStarted('a')

@@ -13,7 +13,7 @@ const request = {
   sysFlag: 0,
   flag: 0,
   isBatch: false,
-  isGathered: false,
+  isCombinable: false,
   choice: undefined,
   bornMs: 0,
 }
@@ -28,10 +28,10 @@ function send(order: number, untilMs = 0, topic = 'T'): Send {
 
 interface Setup {
   readonly clock: ManualClock
-  readonly parkings: RetryQueue
-  readonly gone: (readonly [order: number, atMs: number])[]
+  readonly retries: RetryQueue
+  readonly resumed: (readonly [order: number, atMs: number])[]
   /** Each refreshed topic, with the number of sends resumed before the refresh. */
-  readonly asked: (readonly [topic: string, gone: number])[]
+  readonly requested: (readonly [topic: string, gone: number])[]
 }
 
 function setup(): Setup {
@@ -45,10 +45,10 @@ function setup(): Setup {
       requested.push([topic, resumed.length])
       return Promise.resolve(undefined)
     },
-    goOn: ({ order }) => resumed.push([order, clock.monotonicMs()]),
+    resume: ({ order }) => resumed.push([order, clock.monotonicMs()]),
     failed: () => undefined,
   })
-  return { clock, parkings: retries, gone: resumed, asked: requested }
+  return { clock, retries, resumed, requested }
 }
 
 /** Flushes pending microtasks. */
@@ -63,7 +63,7 @@ async function pass(clock: ManualClock, byMs: number): Promise<void> {
 
 describe('RetryQueue', () => {
   test('resumes a topic’s sends in their original order after a route refresh', async () => {
-    const { parkings: retries, gone: resumed, asked: requested } = setup()
+    const { retries, resumed, requested } = setup()
     retries.add(send(2), true)
     retries.add(send(1), true)
     await settled()
@@ -72,7 +72,7 @@ describe('RetryQueue', () => {
   })
 
   test('resumes each send when its backoff expires', async () => {
-    const { clock, parkings: retries, gone: resumed } = setup()
+    const { clock, retries, resumed } = setup()
     retries.add(send(1, 900), false)
     retries.add(send(2, 1_500), false)
     await pass(clock, 899)
@@ -86,7 +86,7 @@ describe('RetryQueue', () => {
   })
 
   test('a later send with a shorter backoff resumes first', async () => {
-    const { clock, parkings: retries, gone: resumed } = setup()
+    const { clock, retries, resumed } = setup()
     retries.add(send(1, 2_000), false)
     await pass(clock, 100)
     retries.add(send(2, 200), false)
@@ -95,7 +95,7 @@ describe('RetryQueue', () => {
   })
 
   test('refreshes the route immediately, even while other sends are backing off', async () => {
-    const { clock, parkings: retries, gone: resumed, asked: requested } = setup()
+    const { clock, retries, resumed, requested } = setup()
     retries.add(send(1, 2_000), false)
     retries.add(send(2), true)
     await pass(clock, 0)
@@ -105,7 +105,7 @@ describe('RetryQueue', () => {
   })
 
   test('resumes sends of several topics with one timer', async () => {
-    const { clock, parkings: retries, gone: resumed } = setup()
+    const { clock, retries, resumed } = setup()
     for (const [order, topic] of ['T', 'U', 'V'].entries()) {
       await pass(clock, 1.5)
       retries.add(send(order, 230, topic), false)
@@ -117,7 +117,7 @@ describe('RetryQueue', () => {
   })
 
   test('tracks backoffs per topic', async () => {
-    const { clock, parkings: retries, gone: resumed } = setup()
+    const { clock, retries, resumed } = setup()
     retries.add(send(1, 900, 'T'), false)
     retries.add(send(2, 300, 'U'), false)
     for (let n = 0; n < 20; n++) await pass(clock, 50)
@@ -128,7 +128,7 @@ describe('RetryQueue', () => {
   })
 
   test('reports the earliest deadline of the parked sends', () => {
-    const { parkings: retries } = setup()
+    const { retries } = setup()
     expect(retries.firstDeadlineMs).toBe(Number.POSITIVE_INFINITY)
     for (const order of [3, 1, 2]) retries.add(send(order, 5_000), false)
     expect(retries.firstDeadlineMs).toBe(10_001)
