@@ -105,7 +105,7 @@ async function hunt(mutant: Mutant, { survey, noted }: Hunt): Promise<Found> {
       },
     })
   try {
-    plant(mutant, { tree, parts: ['src', 'sim'], folder, ending: '.js' })
+    plant(mutant, { tree, parts: ['src', 'sim', 'testkit'], folder, ending: '.js' })
     const most = seedsMax[mutant.scope]
     if (noted !== undefined && noted <= most) await run(noted, 1)
     if (failures.length === 0) await run(1, survey ?? most)

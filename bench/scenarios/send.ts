@@ -31,7 +31,6 @@ export const send: Scenario = {
           samples.add(`${flush} flush: throughput`, '/s', value('acksPerSecond'))
           samples.add(`${flush} flush: p50`, 'ms', value('latencyMs', 'p50'))
           samples.add(`${flush} flush: p99`, 'ms', value('latencyMs', 'p99'))
-          samples.add(`${flush} flush: unacknowledged sends`, '', value('failed') + value('undecided'))
           samples.add(`${flush} flush: leader CPU per message`, 'µs', ...meanOfRole(micros, /^leader$/))
           samples.add(`${flush} flush: follower CPU per message`, 'µs', ...meanOfRole(micros, /^follower$/))
           bench.say(`round ${round}, ${flush} flush: ${Math.round(value('acksPerSecond'))}/s`)

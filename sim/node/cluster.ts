@@ -211,7 +211,7 @@ export class Cluster {
       this.#end(machine, running)
       this.network.vanish(running)
     }
-    machine.disk.powerLoss(isClean)
+    machine.disk.powerLoss(machine.disk.random, isClean ? 0 : undefined)
     machine.writes.powerLost(machine.disk)
     machine.boots++
     this.lostPower.add(machine.id)

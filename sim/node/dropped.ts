@@ -2,8 +2,9 @@
  * Messages that retention took out of a log after they were in their topic: nobody need be given them any more. Those that
  * wait in RocketMQ's own topics for their time, or for their transaction to end, must outlive it.
  */
+import { folderOf } from '../../testkit/disk/volume.ts'
 import type { Counts } from '../world/counts.ts'
-import { folderOf, type Disk } from './disk.ts'
+import type { Disk } from './disk.ts'
 import { naiveEntries, SEGMENT } from './naive-queues.ts'
 
 const WAITING: ReadonlySet<string> = new Set(['SCHEDULE_TOPIC_XXXX', 'rmq_sys_wheel_timer', 'RMQ_SYS_TRANS_HALF_TOPIC'])

@@ -3,6 +3,7 @@
  * to machine and disk since: for the question whether an acknowledgement could stand on it.
  */
 import { bytesOf } from './bodies.ts'
+import type { Sync } from '../../testkit/disk/inode.ts'
 import type { Disk } from './disk.ts'
 
 /** What a node in async flush may have written and not on disk (docs/concepts/durability.md, Bounds). */
@@ -28,11 +29,6 @@ interface Write {
 export interface Copy {
   readonly durableMs: number
   readonly withinMs: number
-}
-
-export interface Sync {
-  readonly settle: () => void
-  readonly lose: () => void
 }
 
 /** Between the beginning of a record and that of its body at most. */

@@ -31,17 +31,17 @@ describe('workloads', () => {
   })
 })
 
+function turn(rate: number, failed = 0): TurnResult {
+  const figures = { messages: rate * 10, failed, seconds: 10, p50: 1, p99: 2, p999: 3, max: 4 }
+  const result = { figures, cpu: [], stolenPercent: undefined, compilingPercent: undefined }
+  return { workloads: new Map([['sync64', result]]), memory: [] }
+}
+
 describe('a comparison', () => {
   const dledger = present(
     comparisons.find(({ name }) => name === 'dledger'),
     'dledger exists',
   )
-
-  function turn(rate: number, failed = 0): TurnResult {
-    const figures = { messages: rate * 10, failed, seconds: 10, p50: 1, p99: 2, p999: 3, max: 4 }
-    const result = { figures, cpu: [], stolenPercent: undefined, compilingPercent: undefined }
-    return { workloads: new Map([['sync64', result]]), memory: [] }
-  }
 
   test('takes ratios within each round and reports failed sends', () => {
     const { metrics, notes } = outcomeOf(dledger, [

@@ -14,7 +14,7 @@ import { systemRandom } from '../../src/lib/prng.ts'
 import { propertiesOf } from '../../src/lib/properties.ts'
 import type { RemotingClient } from '../../src/remoting/client.ts'
 import { RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
-import { FaultyFileSystem } from '../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../testkit/disk/faulty-file-system.ts'
 import { until } from '../support/until.ts'
 import { withRemoting } from './admin-calls.ts'
 

@@ -10,7 +10,7 @@ import type { OpenDatabase } from '../../src/store/metadata/database.ts'
 import { memoryBoundsOf, nodeConfiguration, RESERVED_HOURS } from '../../sim/node/node-options.ts'
 import { SimulatedDatabase } from '../../sim/node/simulated-database.ts'
 import { pumped } from '../store/commitlog/log-support.ts'
-import { FaultyFileSystem } from '../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../testkit/disk/faulty-file-system.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 
 const host = '10.0.0.1'

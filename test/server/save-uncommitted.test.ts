@@ -3,7 +3,7 @@ import { setAsideUncommitted } from '../../src/server/save-uncommitted.ts'
 import type { Log } from '../../src/lib/log.ts'
 import { frameOffset } from '../../src/message/entry-frame.ts'
 import { LostMessages } from '../../src/store/recovery/lost-messages.ts'
-import { FaultyFileSystem } from '../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../testkit/disk/faulty-file-system.ts'
 import { closeNode, draftOf, openNode, type OpenedNode, readAll, recordOf } from '../store/commitlog/log-support.ts'
 
 const ENTRIES = 40

@@ -2,7 +2,7 @@ import { beforeEach, expect, test } from 'vitest'
 import { stageReset } from '../../src/server/staged-snapshot.ts'
 import { LOG_ORIGIN } from '../../src/store/common/log-position.ts'
 import { ResetFile } from '../../src/store/snapshot/snapshot-format.ts'
-import { FaultyFileSystem } from '../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../testkit/disk/faulty-file-system.ts'
 
 const start = { position: LOG_ORIGIN, logStart: 0 }
 const nothingToKeep = (): Promise<void> => Promise.resolve()

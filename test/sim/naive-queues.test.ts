@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { Disk } from '../../sim/node/disk.ts'
-import { Inode } from '../../sim/node/inode.ts'
+import { Inode } from '../../testkit/disk/inode.ts'
 import { naiveQueues } from '../../sim/node/naive-queues.ts'
 import { Counts } from '../../sim/world/counts.ts'
 import { encodeCommand } from '../../src/broker/metadata/command-codec.ts'

@@ -137,7 +137,7 @@ describe('the message store', () => {
       await expectNothingRepaired(world)
       await Promise.all(begun)
       expect(world.fatals).toEqual([])
-      expect(world.disk.mostOpenFiles).toBeLessThanOrEqual(2 * 2 + 8 + 2)
+      expect(world.disk.maxOpenFiles).toBeLessThanOrEqual(2 * 2 + 8 + 2)
     },
     60_000,
   )

@@ -8,7 +8,7 @@ import type { Membership } from '../../../src/raft/protocol/types.ts'
 import { LOG_ORIGIN } from '../../../src/store/common/log-position.ts'
 import { LogStartFile } from '../../../src/store/commitlog/log-start.ts'
 import { thrown } from '../../support/error-code.ts'
-import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { until } from '../../support/until.ts'
 import { draftOf, openNode } from '../../store/commitlog/log-support.ts'
 

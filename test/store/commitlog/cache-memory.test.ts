@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { FrameKind, FRAME_HEADER_BYTES, writePlainEntry } from '../../../src/message/entry-frame.ts'
 import { TailCache } from '../../../src/store/segment/tail-cache.ts'
 import { collectGarbage } from '../../support/collect-garbage.ts'
-import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { draftOf, openNode } from './log-support.ts'
 
 function frame(index: number): Buffer {

@@ -7,7 +7,7 @@ import { frameTerm } from '../../../src/message/entry-frame.ts'
 import type { CommitLog } from '../../../src/store/commitlog/commit-log.ts'
 import type { CommitLogOptions } from '../../../src/store/recovery/open-log.ts'
 import { codeOf } from '../../support/error-code.ts'
-import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { closeNode, draftOf, openNode } from './log-support.ts'
 
 const FIRST_SEGMENT = 'data/commitlog/00000000000000000000'

@@ -11,7 +11,7 @@ import { decodeRecord } from '../../../src/message/record.ts'
 import { readFile } from '../../../src/store/fs/file-system.ts'
 import { LOG_ORIGIN } from '../../../src/store/common/log-position.ts'
 import { codeOf } from '../../support/error-code.ts'
-import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { type OpenedNode, closeNode, draftOf, framesAfter, openNode, pumped, readAll } from './log-support.ts'
 import { recordDrafts } from '../../message/drafts.ts'
 

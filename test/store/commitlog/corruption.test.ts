@@ -5,7 +5,7 @@ import { type Random, seededRandom } from '../../../src/lib/prng.ts'
 import { frameIndex, frameOffset } from '../../../src/message/entry-frame.ts'
 import type { CommitLog } from '../../../src/store/commitlog/commit-log.ts'
 import { positionAfter } from '../../../src/store/common/log-position.ts'
-import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { type OpenedNode, closeNode, draftOf, framesAfter, openNode, readAll } from './log-support.ts'
 
 const ENTRIES = 60

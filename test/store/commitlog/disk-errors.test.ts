@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { errorCode } from '../../../src/lib/errors.ts'
 import { seededRandom } from '../../../src/lib/prng.ts'
 import { codeOf } from '../../support/error-code.ts'
-import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { type OpenedNode, closeNode, draftOf, openNode, readAll } from './log-support.ts'
 
 function append(node: OpenedNode, count = 1, bodyBytes = 100): void {

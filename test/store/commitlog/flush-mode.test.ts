@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { closeNode, draftOf, openNode, pumped } from './log-support.ts'
 
 const lazy = { mode: 'async', maxUnflushedBytes: 1 << 20, maxUnflushedMs: 10_000 } as const

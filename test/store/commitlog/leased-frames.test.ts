@@ -4,7 +4,7 @@ import { present } from '../../../src/lib/assert.ts'
 import { Loan } from '../../../src/lib/buffer-pool.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
 import type { CommitLog } from '../../../src/store/commitlog/commit-log.ts'
-import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { closeNode, draftOf, framesAfter, openNode, readAll } from './log-support.ts'
 
 /** Far more entries than the tail cache and its spare blocks hold. */

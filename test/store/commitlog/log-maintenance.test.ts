@@ -6,7 +6,7 @@ import { LOG_ORIGIN } from '../../../src/store/common/log-position.ts'
 import type { ResetTo } from '../../../src/store/commitlog/log-reset.ts'
 import { present } from '../../../src/lib/assert.ts'
 import { DEFAULT_RETENTION_OPTIONS, RetentionClock, retentionOffset } from '../../../src/store/commitlog/retention.ts'
-import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { closeNode, draftOf, openNode, readAll } from './log-support.ts'
 
 async function turns(count = 100): Promise<void> {

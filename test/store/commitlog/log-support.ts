@@ -20,7 +20,7 @@ import {
   openCommitLog,
 } from '../../../src/store/recovery/open-log.ts'
 import type { TailDamage } from '../../../src/store/recovery/tail-damage.ts'
-import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 
 const FOLDER = 'data'

@@ -14,7 +14,7 @@ import { recordOffset, recordQueueOffset, recordSize } from '../../../src/messag
 import type { CommitLog } from '../../../src/store/commitlog/commit-log.ts'
 import { LOG_ORIGIN } from '../../../src/store/common/log-position.ts'
 import { framesOf } from '../../../src/store/segment/frame-parser.ts'
-import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { type OpenedNode, closeNode, draftOf, openNode, readAll } from './log-support.ts'
 
 const ENTRIES = 60

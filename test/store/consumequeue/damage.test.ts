@@ -6,7 +6,6 @@ import { recordLength, writeRecord } from '../../../src/message/record-writer.ts
 import { storeErrors } from '../../../src/store/common/errors.ts'
 import { tagsCode } from '../../../src/message/tags-code.ts'
 import { draft } from '../../message/drafts.ts'
-import { broken, noRoom } from './crash-disk.ts'
 import { expectEqualToModel, expectKey, readAll } from './compare.ts'
 import { SMALL, World } from './world.ts'
 
@@ -28,10 +27,10 @@ describe('a corrupt page', () => {
   test('is rebuilt from the log after any unit byte changes, and never yields a wrong message', async () => {
     for (const at of [32, 33, 36, 40, 44, 47, 2000, 4095]) {
       const world = await coldWorld(1200)
-      const file = world.disk.bytesOf('/derived/pages/00000000.pages')
+      const file = world.disk.inode('/derived/pages/00000000.pages').bytes
       for (let page = 0; page < 4; page++) {
         const place = page * 4096 + at
-        if (file !== undefined && place < file.length) file[place] = (file[place] ?? 0) ^ 0x40
+        if (place < file.length) file[place] = (file[place] ?? 0) ^ 0x40
       }
       await expectEqualToModel(world)
       expect((await world.store.stats()).repairedPages).toBeGreaterThan(0)
@@ -40,13 +39,13 @@ describe('a corrupt page', () => {
 
   test('is rebuilt when the whole file is zeroed', async () => {
     const world = await coldWorld(1200)
-    world.disk.bytesOf('/derived/pages/00000000.pages')?.fill(0)
+    world.disk.inode('/derived/pages/00000000.pages').bytes.fill(0)
     await expectEqualToModel(world)
   })
 
   test('is rebuilt after a read error, including during retention', async () => {
     const world = await coldWorld(1200)
-    world.disk.fault = (operation, path) => (operation === 'read' && path.endsWith('.pages') ? broken() : undefined)
+    world.disk.fail('pread', 'EIO', { path: /\.pages$/, times: Infinity })
     await world.moveStart(0.5)
     await expectEqualToModel(world)
     expect((await world.store.stats()).repairedPages).toBeGreaterThan(0)
@@ -54,7 +53,7 @@ describe('a corrupt page', () => {
 
   test('stays repaired after a restart', async () => {
     const world = await coldWorld(1200)
-    world.disk.bytesOf('/derived/pages/00000000.pages')?.fill(0xff)
+    world.disk.inode('/derived/pages/00000000.pages').bytes.fill(0xff)
     await expectEqualToModel(world)
     await world.restart()
     await expectEqualToModel(world)
@@ -67,14 +66,14 @@ describe('a corrupt page', () => {
     world.deleteTopic('a')
     fill(world, 900)
     await world.restart()
-    for (const path of world.disk.paths()) if (path.endsWith('.pages')) world.disk.bytesOf(path)?.fill(0)
+    for (const path of world.disk.paths()) if (path.endsWith('.pages')) world.disk.inode(path).bytes.fill(0)
     await expectEqualToModel(world)
   })
 
   test('header does not affect searches by time', async () => {
     const world = await coldWorld(1200)
     for (let page = 0; page < 4; page++)
-      world.disk.bytesOf('/derived/pages/00000000.pages')?.fill(0, page * 4096, page * 4096 + 32)
+      world.disk.inode('/derived/pages/00000000.pages').bytes.fill(0, page * 4096, page * 4096 + 32)
     await expectEqualToModel(world)
   })
 })
@@ -98,12 +97,13 @@ describe('disk errors', () => {
     const world = await World.create()
     fill(world, 500)
     for (const failing of ['pages', 'checkpoint']) {
-      world.disk.fault = (operation, path) => (operation === 'write' && path.includes(failing) ? noRoom() : undefined)
+      world.disk.heal()
+      world.disk.fail('writev', 'ENOSPC', { path: new RegExp(failing), times: Infinity })
       fill(world, 300)
       await expect(world.store.checkpoint()).rejects.toThrow('ENOSPC')
       await expectEqualToModel(world)
     }
-    world.disk.fault = () => undefined
+    world.disk.heal()
     await world.store.checkpoint()
     expect(world.fatals).toEqual([])
     await world.crash(0)
@@ -114,7 +114,7 @@ describe('disk errors', () => {
   test('rate-limits the warning about a full disk', async () => {
     const world = await World.create()
     fill(world, 100)
-    world.disk.fault = (operation) => (operation === 'write' ? noRoom() : undefined)
+    world.disk.fail('writev', 'ENOSPC', { times: Infinity })
     for (let i = 0; i < 5; i++) await expect(world.store.checkpoint()).rejects.toThrow('ENOSPC')
     expect(world.logger.texts).toEqual(['cannot write a checkpoint: out of disk space or file descriptors'])
   })
@@ -122,7 +122,8 @@ describe('disk errors', () => {
   test('retries a checkpoint on a full disk by timer, not on every entry', async () => {
     const world = await World.create(1, { ...SMALL, dirtyBytes: 100 })
     let tries = 0
-    world.disk.fault = (operation) => (operation === 'write' && ++tries > 0 ? noRoom() : undefined)
+    world.disk.fail('writev', 'ENOSPC', { times: Infinity })
+    world.disk.before = (operation) => void (tries += operation === 'writev' ? 1 : 0)
     const come = async (): Promise<number> => {
       fill(world, 20)
       for (let i = 0; i < 200; i++) await Promise.resolve()
@@ -131,7 +132,7 @@ describe('disk errors', () => {
     const first = await come()
     expect(first).toBeGreaterThan(0)
     for (let i = 0; i < 5; i++) expect(await come()).toBe(first)
-    world.disk.fault = () => undefined
+    world.disk.heal()
     world.clock.advance(60_000)
     await world.store.checkpoint()
     await world.crash(0)
@@ -142,9 +143,9 @@ describe('disk errors', () => {
     const world = await World.create()
     fill(world, 100)
     for (let i = 0; i < 20; i++) world.send({ topic: 'b', queueId: 0 })
-    world.disk.fault = (_operation, path) => (path.includes('queue-starts') ? noRoom() : undefined)
+    world.disk.fail('writev', 'ENOSPC', { path: /queue-starts/, times: Infinity })
     await expect(world.moveStart(0.95)).rejects.toThrow('ENOSPC')
-    world.disk.fault = () => undefined
+    world.disk.heal()
     await world.store.moveLogStart(world.logStart)
     world.log.dropBefore(world.logStart)
     await world.rebuild()
@@ -155,7 +156,7 @@ describe('disk errors', () => {
   test('applies backpressure on a full disk when too much state is unwritten', async () => {
     const world = await World.create(1, { ...SMALL, dirtyBytes: 100 })
     expect(world.store.ease()).toBeUndefined()
-    world.disk.fault = (operation) => (operation === 'write' ? noRoom() : undefined)
+    world.disk.fail('writev', 'ENOSPC', { times: Infinity })
     fill(world, 100)
     let isEased = false
     const eased = world.store.ease()?.then(() => (isEased = true))
@@ -164,7 +165,7 @@ describe('disk errors', () => {
       world.clock.advance(100)
     }
     expect(isEased).toBe(false)
-    world.disk.fault = () => undefined
+    world.disk.heal()
     for (let i = 0; i < 100; i++) {
       await Promise.resolve()
       world.clock.advance(100)
@@ -176,7 +177,7 @@ describe('disk errors', () => {
   test('stops the node after a failed fsync', async () => {
     const world = await World.create()
     fill(world, 10)
-    world.disk.fault = (operation) => (operation === 'sync' ? broken() : undefined)
+    world.disk.fail('fdatasync', 'EIO', { times: Infinity })
     await expect(world.store.checkpoint()).rejects.toThrow('failed to sync')
     expect(world.fatals.map(errorCode)).toEqual(['STORE_SYNC_FAILED'])
   })
@@ -196,8 +197,8 @@ describe('disk errors', () => {
     fill(world, 100)
     await world.moveStart(0.4)
     await world.restart()
-    const file = world.disk.bytesOf('/derived/checkpoint')
-    if (file !== undefined) file[place] = (file[place] ?? 0) ^ 1
+    const file = world.disk.inode('/derived/checkpoint').bytes
+    file[place] = (file[place] ?? 0) ^ 1
     await world.crash(0)
     await expectEqualToModel(world)
     await expectKey(world, 'a', 'k7')

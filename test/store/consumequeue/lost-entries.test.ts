@@ -5,7 +5,7 @@ import { frameCrc, frameIndex, frameOffset, framePreviousCrc } from '../../../sr
 import type { UnitPlace } from '../../../src/store/consumequeue/consume-queue-reader.ts'
 import { lostFrames } from '../../../src/store/commitlog/lost-frames.ts'
 import { codeOf } from '../../support/error-code.ts'
-import { CrashDisk } from './crash-disk.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { MemoryLog } from './memory-log.ts'
 import { SMALL, World } from './world.ts'
 
@@ -49,7 +49,7 @@ beforeAll(async () => {
   }
 })
 
-const filled = (): Promise<World> => World.over(before, new CrashDisk(), log)
+const filled = (): Promise<World> => World.over(before, new FaultyFileSystem(), log)
 
 test('lost messages keep their units in both rebuilt queues and repaired pages', async () => {
   const world = await filled()
@@ -58,7 +58,7 @@ test('lost messages keep their units in both rebuilt queues and repaired pages',
   )
   expect(await unitsOf(world)).toEqual(await unitsOf(before))
   await world.restart()
-  for (const path of world.disk.paths()) if (path.endsWith('.pages')) world.disk.bytesOf(path)?.fill(0)
+  for (const path of world.disk.paths()) if (path.endsWith('.pages')) world.disk.inode(path).bytes.fill(0)
   expect(await unitsOf(world)).toEqual(await unitsOf(before))
   expect((await world.store.stats()).repairedPages).toBeGreaterThan(0)
 })

@@ -30,7 +30,7 @@ describe('40,000 queues', () => {
     expect((await world.store.stats()).queues).toBe(queues)
     await world.crash(0)
     expect((await world.store.stats()).queues).toBe(queues)
-    expect(world.disk.mostOpenFiles).toBeLessThan(20)
+    expect(world.disk.maxOpenFiles).toBeLessThan(20)
     for (let queue = 0; queue < queues; queue += 777) {
       const at = {
         topic: `t${queue % 10}`,
@@ -84,9 +84,10 @@ describe('a checkpoint', () => {
   test('is fsynced in batches, so that the log never waits for all of it', async () => {
     const world = await World.create(1, { checkpointBytes: 1e9, dirtyBytes: 1e9, tailBytes: 0 })
     for (let n = 0; n < 5_000; n++) world.send({ topic: 'T', queueId: n, bodyBytes: 0 })
-    const before = world.disk.syncs
+    let syncs = 0
+    world.disk.before = (operation) => void (syncs += operation === 'fdatasync' ? 1 : 0)
     await world.store.checkpoint()
     // 5,000 pages in three batches, then the keys and the checkpoint record.
-    expect(world.disk.syncs - before).toBeGreaterThanOrEqual(4)
+    expect(syncs).toBeGreaterThanOrEqual(4)
   })
 })

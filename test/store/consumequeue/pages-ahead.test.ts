@@ -26,7 +26,7 @@ function send(world: World, topic: string, length: number): void {
 /** Pulls the first message of each of `pages` and returns the number of disk reads. */
 async function readsFor(world: World, pages: readonly number[]): Promise<number> {
   let reads = 0
-  world.disk.fault = (operation) => void (reads += operation === 'read' ? 1 : 0)
+  world.disk.before = (operation) => void (reads += operation === 'pread' ? 1 : 0)
   for (const page of pages) {
     const queueOffset = page * UNITS_PER_PAGE
     const { slices } = await world.store.pull({ topic: 'a', queueId: 0, queueOffset, maxCount: 1, maxBytes: 1 })

@@ -8,7 +8,7 @@ import { MessageStore } from '../../../src/store/message-store.ts'
 import { draft } from '../../message/drafts.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { RecordedLog } from '../../support/recorded-log.ts'
-import { CrashDisk } from './crash-disk.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { MemoryLog } from './memory-log.ts'
 
 export interface ModelMessage {
@@ -48,7 +48,7 @@ export const SMALL: Partial<DerivedOptions> = {
 
 export class World {
   readonly log: MemoryLog
-  readonly disk: CrashDisk
+  readonly disk: FaultyFileSystem
   readonly random: Random
   readonly clock = new ManualClock()
   readonly model: Map<string, Map<number, ModelQueue>>
@@ -65,19 +65,20 @@ export class World {
     seed: number,
     options: Partial<DerivedOptions>,
     shared?: World,
-    disk = new CrashDisk(),
+    disk = new FaultyFileSystem(),
     log = shared?.log ?? new MemoryLog(),
   ) {
     this.random = seededRandom(seed)
     this.#options = options
     this.disk = disk
+    disk.volume.tearsRenames = true
     this.log = log
     this.model = shared?.model ?? new Map()
     this.#commands = shared === undefined ? new Map() : shared.#commands
   }
 
   /** Creates another node with its own disk, sharing the model and by default the log. */
-  static async over(other: World, disk: CrashDisk, log = other.log): Promise<World> {
+  static async over(other: World, disk: FaultyFileSystem, log = other.log): Promise<World> {
     const world = new World(2, other.#options, other, disk, log)
     world.logStart = other.logStart
     await world.open()
@@ -192,7 +193,6 @@ export class World {
   async crash(ticks: number): Promise<void> {
     for (let i = 0; i < ticks; i++) await Promise.resolve()
     this.#retire()
-    this.disk.fault = () => undefined
     this.disk.crash(this.random)
     await this.open()
   }

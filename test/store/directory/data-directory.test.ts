@@ -4,7 +4,7 @@ import { DataFolder } from '../../../src/store/directory/data-directory.ts'
 import { HardStateFile } from '../../../src/store/directory/hard-state.ts'
 import { SlotFile } from '../../../src/store/fs/slot-file.ts'
 import { codeOf } from '../../support/error-code.ts'
-import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 
 interface Opening {
   readonly nodeId?: string

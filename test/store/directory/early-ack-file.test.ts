@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { EarlyAckFile } from '../../../src/store/directory/early-ack-file.ts'
-import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 
 test('persists the span covering all corrupt ranges until it is cleared', async () => {
   const disk = new FaultyFileSystem()

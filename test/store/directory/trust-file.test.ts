@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { TrustFile } from '../../../src/store/directory/trust-file.ts'
-import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 
 const PATH = 'data/trust'
 

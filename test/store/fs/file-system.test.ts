@@ -6,7 +6,7 @@ import { seededRandom } from '../../../src/lib/prng.ts'
 import { readFile } from '../../../src/store/fs/file-system.ts'
 import { nodeFileSystem } from '../../../src/store/fs/node-file-system.ts'
 import { fileSystemSuite } from '../../suites/file-system.ts'
-import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { temporaryFolder } from '../../support/temporary-folder.ts'
 
 fileSystemSuite('the real file system', async () => {

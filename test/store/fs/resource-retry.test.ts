@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { frameTerm } from '../../../src/message/entry-frame.ts'
 import { LostMessages } from '../../../src/store/recovery/lost-messages.ts'
-import { FaultyFileSystem, type Operation } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem, type Operation } from '../../../testkit/disk/faulty-file-system.ts'
 import { closeNode, draftOf, openNode, pumped, readAll } from '../commitlog/log-support.ts'
 
 const ENTRIES = 60

@@ -2,7 +2,7 @@ import { deflateSync } from 'node:zlib'
 import { beforeEach, expect, test } from 'vitest'
 import { readFile } from '../../../src/store/fs/file-system.ts'
 import { SpaceReserve } from '../../../src/store/fs/space-reserve.ts'
-import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 
 const MIB = 2 ** 20
 

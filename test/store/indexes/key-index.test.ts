@@ -10,10 +10,10 @@ import { findByKey } from '../../../src/store/indexes/key-query.ts'
 import { EMPTY_CLOCK_HISTORY, Timeline } from '../../../src/store/common/clock-steps.ts'
 import { PageFiles } from '../../../src/store/pages/page-files.ts'
 import { draft } from '../../message/drafts.ts'
-import { CrashDisk } from '../consumequeue/crash-disk.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { World } from '../consumequeue/world.ts'
 
-async function open(disk: CrashDisk, parts?: Buffer[]): Promise<KeyIndex> {
+async function open(disk: FaultyFileSystem, parts?: Buffer[]): Promise<KeyIndex> {
   const files = await PageFiles.open({ fileSystem: disk, folder: '/keys', suffix: '.keys', maxOpenFiles: 2 })
   return new KeyIndex(
     files,
@@ -39,7 +39,7 @@ async function offsets(index: KeyIndex, key: string, beginMs = 0): Promise<numbe
 
 describe('the key index', () => {
   test('finds keys in open, full and written blocks, newest first', async () => {
-    const disk = new CrashDisk()
+    const disk = new FaultyFileSystem()
     const parts: Buffer[] = []
     let index = await open(disk)
     const wanted: number[] = []
@@ -63,7 +63,7 @@ describe('the key index', () => {
   })
 
   test('a query keeps its blocks while checkpoints write and recycle them', async () => {
-    const index = await open(new CrashDisk())
+    const index = await open(new FaultyFileSystem())
     let offset = 0
     const fill = (blocks: number, key: string): void => {
       for (let i = 0; i < blocks * BLOCK_ENTRIES; i++)
@@ -81,7 +81,7 @@ describe('the key index', () => {
   }, 60_000)
 
   test('drops blocks below the log start and deletes files that become empty', async () => {
-    const disk = new CrashDisk()
+    const disk = new FaultyFileSystem()
     const index = await open(disk)
     let offset = 0
     for (let i = 0; i < 66 * BLOCK_ENTRIES; i++) {
@@ -97,7 +97,7 @@ describe('the key index', () => {
   }, 60_000)
 
   test("limits a result to the clients' frame size", async () => {
-    const index = await open(new CrashDisk())
+    const index = await open(new FaultyFileSystem())
     const properties = Buffer.from('KEYS\u0001k\u0002')
     const sent = draft({ topic: 'a', queueId: 0, body: Buffer.alloc(6 * 2 ** 20), properties })
     const record = Buffer.alloc(recordLength(sent))

@@ -12,7 +12,7 @@ import { type PendingTimer, timerKeyHash } from '../../../src/store/metadata/tim
 import { draft } from '../../message/drafts.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { temporaryFolder } from '../../support/temporary-folder.ts'
-import { CrashDisk } from '../consumequeue/crash-disk.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { MemoryLog } from '../consumequeue/memory-log.ts'
 
 const step = fc.oneof(
@@ -170,7 +170,7 @@ describe('the timer index', () => {
 const timerAt = (dueMs: number) =>
   draft({ topic: 'rmq_sys_wheel_timer', properties: encodeProperties([['TIMER_OUT_MS', String(dueMs)]]) })
 
-function openStore(log: MemoryLog, disk: CrashDisk, timers: TimerIndex): Promise<MessageStore> {
+function openStore(log: MemoryLog, disk: FaultyFileSystem, timers: TimerIndex): Promise<MessageStore> {
   const options = { checkpointBytes: 1e9, dirtyBytes: 1e9 }
   const deps = { fileSystem: disk, folder: '/derived', log, clock: new ManualClock(), logger: silentLog, options }
   return MessageStore.open({ ...deps, timers, fatal: (error) => expect(error).toBeUndefined() })
@@ -186,7 +186,7 @@ function replay(log: MemoryLog, store: MessageStore): void {
 describe('the message store', () => {
   test('recovers pending timers after a crash, a clean stop and the loss of the index', async () => {
     const log = new MemoryLog()
-    const disk = new CrashDisk()
+    const disk = new FaultyFileSystem()
     const folder = temporaryFolder()
     let timers = await TimerIndex.open(folder, openLevelDatabase)
     let store = await openStore(log, disk, timers)

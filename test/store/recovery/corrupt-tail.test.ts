@@ -3,7 +3,7 @@ import { seededRandom } from '../../../src/lib/prng.ts'
 import { frameOffset } from '../../../src/message/entry-frame.ts'
 import { PADDING_BYTE } from '../../../src/store/segment/padding.ts'
 import type { TailDamage } from '../../../src/store/recovery/tail-damage.ts'
-import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { draftOf, openNode, readAll } from '../commitlog/log-support.ts'
 
 const SECTOR_BYTES = 512

@@ -7,7 +7,7 @@ import { type Random, seededRandom } from '../../../src/lib/prng.ts'
 import { frameCommand, frameCrc, frameIndex, frameKind, frameTerm } from '../../../src/message/entry-frame.ts'
 import type { FlushMode } from '../../../src/store/commitlog/group-commit.ts'
 import type { CommitLog } from '../../../src/store/commitlog/commit-log.ts'
-import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { type OpenedNode, closeNode, draftOf, framesAfter, openNode, readAll } from '../commitlog/log-support.ts'
 

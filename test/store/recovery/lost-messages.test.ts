@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { seededRandom } from '../../../src/lib/prng.ts'
 import { LOG_ORIGIN } from '../../../src/store/common/log-position.ts'
 import { LOST_FILES_MAX, LostMessages } from '../../../src/store/recovery/lost-messages.ts'
-import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { draftOf, framesAfter, recordOf } from '../commitlog/log-support.ts'
 
 function draft(body: string, properties = ''): ReturnType<typeof draftOf> {

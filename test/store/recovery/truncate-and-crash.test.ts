@@ -4,7 +4,7 @@ import { frameRecordsStart, frameTerm } from '../../../src/message/entry-frame.t
 import { decodeRecords } from '../../../src/message/record.ts'
 import type { CommitLogHooks } from '../../../src/store/recovery/open-log.ts'
 import { LostMessages } from '../../../src/store/recovery/lost-messages.ts'
-import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { closeNode, draftOf, openNode, type OpenedNode, readAll } from '../commitlog/log-support.ts'
 
 /** Entries acknowledged before commit, spanning more than three segments. */

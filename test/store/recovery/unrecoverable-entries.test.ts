@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { UnrecoverableEntries } from '../../../src/store/recovery/unrecoverable-entries.ts'
 import { seededRandom } from '../../../src/lib/prng.ts'
-import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 
 test('the first unrecoverable range survives a power loss', async () => {
   const disk = new FaultyFileSystem()

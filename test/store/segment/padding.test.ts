@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { deferred } from '../../../src/lib/deferred.ts'
 import { seededRandom } from '../../../src/lib/prng.ts'
 import type { TailFrames } from '../../../src/store/segment/tail-frames.ts'
-import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import {
   closeNode,
   draftOf,

@@ -3,7 +3,7 @@ import { DescriptorPool } from '../../../src/store/fs/descriptor-pool.ts'
 import { LOG_ORIGIN, positionAfter } from '../../../src/store/common/log-position.ts'
 import { SegmentIndexes } from '../../../src/store/segment/segment-indexes.ts'
 import { Segment, segmentName } from '../../../src/store/segment/segment.ts'
-import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { draftOf, framesAfter } from '../commitlog/log-support.ts'
 

@@ -1,7 +1,7 @@
 import { beforeEach, expect, test } from 'vitest'
 import { frameIndex, frameOffset } from '../../../src/message/entry-frame.ts'
 import type { TailFrames } from '../../../src/store/segment/tail-frames.ts'
-import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { closeNode, draftOf, openNode, readAll } from '../commitlog/log-support.ts'
 
 const ENTRIES = 40

@@ -8,7 +8,7 @@ import { readResetState, stageResetState, type ResetFile } from '../../../src/st
 import { openLevelDatabase } from '../../../src/store/metadata/level-database.ts'
 import { TableStore } from '../../../src/store/metadata/table-store.ts'
 import { temporaryFolder } from '../../support/temporary-folder.ts'
-import { CrashDisk } from '../consumequeue/crash-disk.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { expectEqualToModel } from '../consumequeue/compare.ts'
 import { MemoryLog } from '../consumequeue/memory-log.ts'
 import { PlainTable } from '../metadata/tables.ts'
@@ -53,7 +53,8 @@ describe('a snapshot for a follower behind the log start', () => {
     const file = await open(world, topics)
     // Later writes on the leader are not part of the snapshot.
     world.send({ topic: 'a', queueId: 0 })
-    const disk = new CrashDisk()
+    const disk = new FaultyFileSystem()
+    await disk.mkdir('/node')
     const start = await stageResetState(disk, '/node/reset', chunksOf(file, 1000))
     expect(start).toEqual(file.start)
     await file.close()
@@ -82,7 +83,8 @@ describe('a snapshot for a follower behind the log start', () => {
   test('discards the checkpoint and rebuilds from the retained log', async () => {
     const { world, topics } = await leader()
     const file = await open(world, topics)
-    const disk = new CrashDisk()
+    const disk = new FaultyFileSystem()
+    await disk.mkdir('/node')
     await stageResetState(disk, '/node/reset', chunksOf(file, 100_000))
     const install = () => installReset({ fileSystem: disk, path: '/node/reset', folder: '/derived', tables })
     await install()
@@ -130,7 +132,8 @@ describe('a snapshot for a follower behind the log start', () => {
     world.deleteTopic('b')
     for (let i = 0; i < 300; i++) world.send({ topic: 'a', queueId: i % 2 })
     const file = await open(world, topics)
-    const disk = new CrashDisk()
+    const disk = new FaultyFileSystem()
+    await disk.mkdir('/node')
     await stageResetState(disk, '/node/reset', chunksOf(file, 100_000))
     await installReset({ fileSystem: disk, path: '/node/reset', folder: '/derived', tables })
     const follower = await World.over(world, disk)
@@ -157,7 +160,8 @@ describe('a snapshot for a follower behind the log start', () => {
     const whole = Buffer.from(await file.read(0, file.byteLength))
     const random = seededRandom(4)
     for (let i = 0; i < 60; i++) {
-      const disk = new CrashDisk()
+      const disk = new FaultyFileSystem()
+      await disk.mkdir('/node')
       const bytes = Buffer.from(whole)
       if (i % 2 === 0)
         bytes.writeUInt8((bytes[random.integer(0, bytes.length - 1)] ?? 0) ^ 1, random.integer(0, bytes.length - 1))
@@ -172,7 +176,8 @@ describe('a snapshot for a follower behind the log start', () => {
   test('round-trips in bounded parts', async () => {
     const { world, topics } = await leader()
     const file = await open(world, topics)
-    const disk = new CrashDisk()
+    const disk = new FaultyFileSystem()
+    await disk.mkdir('/node')
     await stageResetState(disk, '/node/reset', chunksOf(file, 64 * 1024))
     const kinds: string[] = []
     for await (const part of readResetState(disk, '/node/reset')) {

@@ -3,7 +3,7 @@ import { type DiskFault, FaultyDisk, isDiskMessage } from '../../../src/tools/fa
 import type { OpenFile } from '../../../src/store/fs/file-system.ts'
 import { nodeFileSystem } from '../../../src/store/fs/node-file-system.ts'
 import { fileSystemSuite } from '../../suites/file-system.ts'
-import { FaultyFileSystem } from '../../support/faulty-file-system.ts'
+import { FaultyFileSystem } from '../../../testkit/disk/faulty-file-system.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { temporaryFolder } from '../../support/temporary-folder.ts'
 

@@ -1,0 +1,177 @@
+/** One simulated file: its page cache, its content on stable storage, and the unsynced changes between the two. */
+import type { Random } from '../../src/lib/prng.ts'
+
+const SECTOR_BYTES = 512
+
+/** A sync in progress. Exactly one of the two functions is called, unless the process ends first. */
+export interface Sync {
+  /** The changes reach stable storage. */
+  readonly settle: () => void
+  /** The sync failed. As on Linux, the cache keeps showing the changes, but no later sync will write them. */
+  readonly lose: () => void
+}
+
+type Change =
+  | { readonly kind: 'write'; readonly position: number; readonly bytes: Buffer; isDurable: boolean }
+  | { readonly kind: 'truncate'; readonly length: number }
+
+export class Inode {
+  #cache = new GrowableBuffer()
+  #stable = new GrowableBuffer()
+  /** Oldest first. */
+  #pending: Change[] = []
+  #badSectors = new Set<number>()
+
+  get size(): number {
+    return this.#cache.length
+  }
+
+  /** A view of the page cache. */
+  get bytes(): Buffer {
+    return this.#cache.bytes
+  }
+
+  /** Returns the number of bytes read. */
+  read(target: Uint8Array, position: number): number {
+    const found = this.bytes.subarray(position, position + target.length)
+    target.set(found)
+    return found.length
+  }
+
+  /** Writes to the cache. The result syncs only this write, like `O_DSYNC`. */
+  write(position: number, bytes: Buffer): Sync {
+    const change: Change = { kind: 'write', position, bytes, isDurable: false }
+    if (bytes.length > 0) this.#change(change)
+    for (const sector of this.badSectorsIn(position, bytes.length)) this.#badSectors.delete(sector)
+    return {
+      lose: () => this.#forget([change]),
+      settle: () => {
+        change.isDurable = true
+        // A durable write stays pending behind older changes, so that a power loss applies them in order.
+        for (let [first] = this.#pending; first?.kind === 'write' && first.isDurable; [first] = this.#pending) {
+          apply(this.#stable, first)
+          this.#pending.shift()
+        }
+      },
+    }
+  }
+
+  truncate(length: number): void {
+    this.#change({ kind: 'truncate', length })
+  }
+
+  /** Starts a sync of the changes made so far. Later changes are not covered. */
+  sync(): Sync {
+    const changes = [...this.#pending]
+    return {
+      lose: () => this.#forget(changes),
+      settle: () => {
+        for (const change of changes) apply(this.#stable, change)
+        this.#forget(changes)
+      },
+    }
+  }
+
+  /** Each unsynced sector and truncation survives independently with probability `keep`. */
+  powerLoss(random: Random, keep: number): void {
+    for (const change of this.#pending) tear(this.#stable, change, () => random.next() < keep)
+    this.#pending = []
+    this.#cache = this.#stable.copy()
+  }
+
+  /** Corrupts a range in the cache and on stable storage, like a misdirected write. */
+  overwrite(position: number, bytes: Uint8Array): void {
+    for (const content of [this.#cache, this.#stable]) {
+      if (position + bytes.length <= content.length) content.write(position, bytes)
+    }
+  }
+
+  /** Flips a bit in the cache and on stable storage. */
+  flip(position: number, bit: number): void {
+    for (const { bytes } of [this.#cache, this.#stable]) {
+      if (position < bytes.length) bytes[position] = (bytes[position] ?? 0) ^ (1 << bit)
+    }
+  }
+
+  /** Makes the sector that holds `position` unreadable until it is written again. */
+  markBadSector(position: number): void {
+    this.#badSectors.add(Math.floor(position / SECTOR_BYTES))
+  }
+
+  badSectorsIn(position: number, length: number): readonly number[] {
+    return [...this.#badSectors].filter(
+      (sector) => sector * SECTOR_BYTES < position + length && (sector + 1) * SECTOR_BYTES > position,
+    )
+  }
+
+  copy(): Inode {
+    const other = new Inode()
+    other.#cache = this.#cache.copy()
+    other.#stable = this.#stable.copy()
+    other.#pending = this.#pending.map((change) => ({ ...change }))
+    other.#badSectors = new Set(this.#badSectors)
+    return other
+  }
+
+  #change(change: Change): void {
+    apply(this.#cache, change)
+    this.#pending.push(change)
+  }
+
+  #forget(changes: readonly Change[]): void {
+    const forgotten = new Set(changes)
+    this.#pending = this.#pending.filter((change) => !forgotten.has(change))
+  }
+}
+
+function apply(content: GrowableBuffer, change: Change): void {
+  if (change.kind === 'truncate') content.truncate(change.length)
+  else content.write(change.position, change.bytes)
+}
+
+function tear(stable: GrowableBuffer, change: Change, survives: () => boolean): void {
+  if (change.kind === 'truncate') {
+    if (survives()) stable.truncate(change.length)
+    return
+  }
+  const { position, bytes, isDurable } = change
+  for (let from = 0; from < bytes.length; ) {
+    const until = Math.min(bytes.length, from + SECTOR_BYTES - ((position + from) % SECTOR_BYTES))
+    if (isDurable || survives()) stable.write(position + from, bytes.subarray(from, until))
+    from = until
+  }
+}
+
+/** Bytes past `length` are always zero, so holes read as zeros. */
+class GrowableBuffer {
+  #buffer = Buffer.alloc(0)
+  length = 0
+
+  get bytes(): Buffer {
+    return this.#buffer.subarray(0, this.length)
+  }
+
+  write(position: number, bytes: Uint8Array): void {
+    const end = position + bytes.length
+    if (end > this.#buffer.length) {
+      const grown = Buffer.alloc(Math.max(end, this.#buffer.length * 2, 4096))
+      grown.set(this.bytes)
+      this.#buffer = grown
+    }
+    this.length = Math.max(this.length, end)
+    this.#buffer.set(bytes, position)
+  }
+
+  truncate(length: number): void {
+    if (length < this.length) this.#buffer.fill(0, length, this.length)
+    else this.write(length, Buffer.alloc(0))
+    this.length = length
+  }
+
+  copy(): GrowableBuffer {
+    const other = new GrowableBuffer()
+    other.#buffer = Buffer.from(this.bytes)
+    other.length = this.length
+    return other
+  }
+}

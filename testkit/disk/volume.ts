@@ -1,0 +1,118 @@
+/**
+ * The state of a simulated disk, which outlives the processes that use it. It implements the crash model documented on
+ * the store's `FileSystem` interface: file content is durable after a file sync, and names after a directory sync.
+ */
+import type { Random } from '../../src/lib/prng.ts'
+import { Inode } from './inode.ts'
+
+export type NameChange =
+  | { readonly kind: 'create'; readonly path: string; readonly inode: Inode }
+  | { readonly kind: 'unlink'; readonly path: string }
+  | { readonly kind: 'rename' | 'moveFolder'; readonly from: string; readonly to: string }
+
+const SURVIVAL_RATES = [0, 0.5, 1] as const
+
+export class Volume {
+  /** Directories are durable as soon as they are created. */
+  readonly folders = new Set<string>([''])
+  /** Whether a power loss during a rename can leave the file under both names. */
+  tearsRenames = false
+  #names = new Map<string, Inode>()
+  #stableNames = new Map<string, Inode>()
+  #pendingNames: NameChange[] = []
+
+  /** The files that a process sees, by path. */
+  get names(): ReadonlyMap<string, Inode> {
+    return this.#names
+  }
+
+  get usedBytes(): number {
+    let used = 0
+    for (const { size } of this.#names.values()) used += size
+    return used
+  }
+
+  change(change: NameChange): void {
+    applyName(this.#names, change)
+    this.#pendingNames.push(change)
+  }
+
+  /** The old directory stays, so that its files are found again if a power loss undoes the move. */
+  moveFolder(from: string, to: string): void {
+    for (const folder of Array.from(this.folders))
+      if (isIn(folder, from)) this.folders.add(to + folder.slice(from.length))
+    this.change({ kind: 'moveFolder', from, to })
+  }
+
+  /** Removes a directory tree whose files have been unlinked. */
+  removeFolder(path: string): void {
+    for (const folder of this.folders) if (isIn(folder, path)) this.folders.delete(folder)
+  }
+
+  /** Makes the name changes in one directory durable. */
+  syncNames(folder: string): void {
+    const isHere = (change: NameChange): boolean => folderOf('to' in change ? change.to : change.path) === folder
+    for (const change of this.#pendingNames) if (isHere(change)) applyName(this.#stableNames, change)
+    this.#pendingNames = this.#pendingNames.filter((change) => !isHere(change))
+  }
+
+  /** Durably replaces a file or, without `content`, removes it. For test setup. */
+  setFile(path: string, content?: Buffer): void {
+    const inode = new Inode()
+    if (content !== undefined) inode.write(0, Buffer.from(content)).settle()
+    const change: NameChange = content === undefined ? { kind: 'unlink', path } : { kind: 'create', path, inode }
+    for (const names of [this.#names, this.#stableNames]) applyName(names, change)
+  }
+
+  /**
+   * Every unsynced sector, truncation and name change survives independently.
+   * @param keep the probability of survival; by default 0, 0.5 or 1 is drawn for each file and once for all names.
+   */
+  powerLoss(random: Random, keep?: number): void {
+    const survivalRate = (): number => keep ?? SURVIVAL_RATES[random.integer(0, 2)] ?? 0
+    for (const inode of this.#inodes()) inode.powerLoss(random, survivalRate())
+    const rate = survivalRate()
+    for (const change of this.#pendingNames) {
+      if (random.next() >= rate) continue
+      const isTorn = this.tearsRenames && change.kind === 'rename' && random.next() < 0.5
+      const inode = isTorn ? this.#stableNames.get(change.from) : undefined
+      applyName(this.#stableNames, isTorn && inode !== undefined ? { kind: 'create', path: change.to, inode } : change)
+    }
+    this.#pendingNames = []
+    this.#names = new Map(this.#stableNames)
+  }
+
+  /** An independent volume in the same state, including unsynced changes. */
+  copy(): Volume {
+    const copies = new Map([...this.#inodes()].map((inode) => [inode, inode.copy()]))
+    const copyOf = (inode: Inode): Inode => copies.get(inode) ?? inode
+    const other = new Volume()
+    for (const [path, inode] of this.#names) other.#names.set(path, copyOf(inode))
+    for (const [path, inode] of this.#stableNames) other.#stableNames.set(path, copyOf(inode))
+    other.#pendingNames = this.#pendingNames.map((change) =>
+      change.kind === 'create' ? { ...change, inode: copyOf(change.inode) } : change,
+    )
+    for (const folder of this.folders) other.folders.add(folder)
+    other.tearsRenames = this.tearsRenames
+    return other
+  }
+
+  #inodes(): ReadonlySet<Inode> {
+    const created = this.#pendingNames.flatMap((change) => (change.kind === 'create' ? [change.inode] : []))
+    return new Set([...this.#names.values(), ...this.#stableNames.values(), ...created])
+  }
+}
+
+export const folderOf = (path: string): string => path.slice(0, Math.max(0, path.lastIndexOf('/')))
+
+export const isIn = (path: string, folder: string): boolean => path === folder || path.startsWith(`${folder}/`)
+
+function applyName(names: Map<string, Inode>, change: NameChange): void {
+  if (change.kind === 'create') return void names.set(change.path, change.inode)
+  if (change.kind === 'unlink') return void names.delete(change.path)
+  // Nothing matches if a power loss dropped the change that created the source.
+  for (const [path, inode] of [...names].filter(([name]) => isIn(name, change.from))) {
+    names.delete(path)
+    names.set(change.to + path.slice(change.from.length), inode)
+  }
+}
