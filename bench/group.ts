@@ -1,9 +1,10 @@
 /** Runs workloads against a fresh three-node broker group. */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { FaultyCluster, type FaultyClusterRequest } from '../src/tools/experiments/faulty-cluster.ts'
-import type { FaultyNode } from '../src/tools/experiments/faulty-node.ts'
+import { ProcessCluster, type ProcessClusterOptions } from '../src/tools/launcher/process-cluster.ts'
+import type { NodeProcess } from '../src/tools/launcher/node-process.ts'
 import { systemClock } from '../src/lib/clock.ts'
+import { distDir } from '../testkit/paths.ts'
 import { type LoadRun, ownLoad, runLoad } from './load/load-process.ts'
 import { type LoadFigures, quickWorkload, type Workload } from './load/workload.ts'
 import type { Bench } from './scenario.ts'
@@ -13,12 +14,12 @@ export const TOPIC = 'RaftmqBench'
 /** Calls `use` with a running group, then kills it and removes its data. Defaults: sync flush, sync replication. */
 export async function withGroup<T>(
   bench: Bench,
-  options: Partial<FaultyClusterRequest>,
-  use: (cluster: FaultyCluster) => Promise<T>,
+  options: Partial<ProcessClusterOptions>,
+  use: (cluster: ProcessCluster) => Promise<T>,
 ): Promise<T> {
   const dir = mkdtempSync(join(bench.dir, 'group-'))
-  const defaults = { nodes: 3, dir, flush: 'sync', replication: 'sync', disk: 'plain' } as const
-  const cluster = await FaultyCluster.start({ ...defaults, ...options })
+  const defaults = { nodes: 3, dir, flush: 'sync', replication: 'sync', disk: 'plain', distDir } as const
+  const cluster = await ProcessCluster.start({ ...defaults, ...options })
   try {
     return await use(cluster)
   } finally {
@@ -30,7 +31,7 @@ export async function withGroup<T>(
 /** Runs workloads in order in one load generator process that uses the RaftMQ client. */
 export function runWorkloads(
   { children, isQuick }: Bench,
-  cluster: FaultyCluster,
+  cluster: ProcessCluster,
   run: Pick<LoadRun, 'workloads' | 'onBegin' | 'onEnd'> & { readonly topic?: string },
 ): Promise<ReadonlyMap<string, LoadFigures>> {
   return runLoad({
@@ -46,7 +47,7 @@ export function runWorkloads(
 /** Runs one workload. `rate` is acknowledged messages per second. */
 export async function runWorkload(
   bench: Bench,
-  cluster: FaultyCluster,
+  cluster: ProcessCluster,
   workload: Workload,
   topic = TOPIC,
 ): Promise<LoadFigures & { readonly rate: number }> {
@@ -58,7 +59,7 @@ export async function runWorkload(
 }
 
 /** The running nodes, named for plots. */
-export function processesOf({ nodes }: FaultyCluster): readonly { name: string; role: string; pid: number }[] {
+export function processesOf({ nodes }: ProcessCluster): readonly { name: string; role: string; pid: number }[] {
   return nodes.flatMap(({ id, status, pid }) => {
     const role = status?.role ?? 'starting'
     return pid === undefined ? [] : [{ name: `${id} (${role})`, role, pid }]
@@ -66,16 +67,16 @@ export function processesOf({ nodes }: FaultyCluster): readonly { name: string; 
 }
 
 /** The highest value of a per-process statistic; undefined if the platform does not report it. */
-export function maxOfNodes(cluster: FaultyCluster, read: (pid: number) => number | undefined): number | undefined {
+export function maxOfNodes(cluster: ProcessCluster, read: (pid: number) => number | undefined): number | undefined {
   const values = processesOf(cluster).flatMap(({ pid }) => read(pid) ?? [])
   return values.length === 0 ? undefined : Math.max(...values)
 }
 
 /** Restarts a node and returns the milliseconds from process start until the whole group is ready. */
-export async function timeRestart(cluster: FaultyCluster, node: FaultyNode, how: 'stop' | 'kill'): Promise<number> {
+export async function timeRestart(cluster: ProcessCluster, node: NodeProcess, how: 'stop' | 'kill'): Promise<number> {
   await node[how]()
   const startMs = systemClock.monotonicMs()
   node.start()
-  await cluster.serving()
+  await cluster.waitUntilServing()
   return systemClock.monotonicMs() - startMs
 }

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { errorMessage } from '../src/lib/errors.ts'
 import { Children } from './children.ts'
-import { root } from './command-line.ts'
+import { checkout } from '../testkit/paths.ts'
 import { environmentOf } from './environment.ts'
 import { readOptions, USAGE } from './options.ts'
 import { peerScenarios } from './peers/compare.ts'
@@ -44,7 +44,7 @@ async function main(available: readonly Scenario[], args: readonly string[]): Pr
     await children.close()
   }
   if (options.json !== undefined) writeFileSync(options.json, `${JSON.stringify(results)}\n`)
-  const report = join(root, 'bench/report.html')
+  const report = join(checkout, 'bench/report.html')
   writeFileSync(report, reportPage(results))
   console.log(`Report: ${report}`)
   return hasFailed ? 1 : 0
@@ -56,7 +56,7 @@ async function run(scenario: Scenario, bench: Bench): Promise<Result> {
   const { name, title } = scenario
   mkdirSync(bench.dir)
   console.error(`${name}: ${title}`)
-  const environment = environmentOf(root, bench.dir)
+  const environment = environmentOf(checkout, bench.dir)
   const takenAt = new Date().toISOString()
   const empty = { scenario: name, title, takenAt, isQuick: bench.isQuick, environment, metrics: [], notes: [] }
   const stolen = stolenFromNow()

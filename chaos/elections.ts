@@ -6,11 +6,11 @@ import type { Heal, Scene } from './scenario.ts'
 const SETTLED_AFTER_ACKS = 500
 
 interface Led {
-  led(): Promise<{ readonly status: { readonly term: number } | undefined }>
+  waitForLeader(): Promise<{ readonly status: { readonly term: number } | undefined }>
 }
 
 export async function termOf(cluster: Led): Promise<number> {
-  return present((await cluster.led()).status, 'a leader says its term').term
+  return present((await cluster.waitForLeader()).status, 'a leader says its term').term
 }
 
 /** The fault, and a failure where the term rises by more than `most` until it is healed and messages are acknowledged. */

@@ -7,7 +7,7 @@ import type { LossStatus } from '../src/client/admin/loss-status.ts'
 import { sleep, systemClock } from '../src/lib/clock.ts'
 import { errorMessage } from '../src/lib/errors.ts'
 import { seededRandom } from '../src/lib/prng.ts'
-import { FaultyCluster } from '../src/tools/experiments/faulty-cluster.ts'
+import { ProcessCluster } from '../src/tools/launcher/process-cluster.ts'
 import { busyShare } from './busy-share.ts'
 import { termOf } from './elections.ts'
 import { FeatureLoad } from './feature-load.ts'
@@ -156,13 +156,13 @@ function startCluster(
   dir: string,
   { scenario, workload, mode }: RunRequest,
   proxies: Proxies | undefined,
-): Promise<FaultyCluster> {
-  const { nodes = 3, keepsBack, environment, features: names = [] } = scenario
-  return FaultyCluster.start({
+): Promise<ProcessCluster> {
+  const { nodes = 3, discardUnsynced, environment, features: names = [] } = scenario
+  return ProcessCluster.start({
     nodes,
     dir,
     ...mode,
-    disk: keepsBack === true ? 'kept-back' : 'breakable',
+    disk: discardUnsynced === true ? 'write-back' : 'faulty',
     properties: (id, plans) => [
       ...(proxies === undefined ? [] : proxies.propertiesOf(id, plans)),
       ...(scenario.properties?.(id, plans) ?? []),
@@ -170,7 +170,7 @@ function startCluster(
       ...names.flatMap((name) => features[name].properties ?? []),
     ],
     ...(environment === undefined ? {} : { environment }),
-    ready: (plans) => proxies?.open(plans) ?? Promise.resolve(),
+    beforeStart: (plans) => proxies?.open(plans) ?? Promise.resolve(),
   })
 }
 
@@ -220,7 +220,7 @@ async function play(
     await load.stop(scenario.recoverWithinMs)
     reasons.push(...(await load.rolledBack()))
     await load.readAll(`${historyPath}.consumer`)
-    await load.converged(cluster.nodes.filter(({ isGone }) => !isGone).length, scenario.recoverWithinMs)
+    await load.converged(cluster.nodes.filter(({ isRemoved }) => !isRemoved).length, scenario.recoverWithinMs)
     played.declared = await load.losses()
     played.isRead = true
   } catch (error) {
@@ -261,7 +261,7 @@ async function round({ scenario, acks }: RunRequest, scene: Scene, { load, besid
   await load.more(Math.min(acks, FIRST_ACKS), scenario.recoverWithinMs)
   const recoveryMs = Math.round(systemClock.monotonicMs() - healedMs)
   await load.moreDelivered(Math.min(acks, FIRST_ACKS), scenario.recoverWithinMs)
-  await scene.cluster.serving(scenario.recoverWithinMs)
+  await scene.cluster.waitUntilServing(scenario.recoverWithinMs)
   await load.more(acks, withinMs)
   await beside.more(FEATURE_MESSAGES, withinMs)
   await topicsMade

@@ -1,7 +1,7 @@
 /** A scenario as data: what is believed, what is broken and how it is healed. The table is in `scenarios/`. */
 import type { Random } from '../src/lib/prng.ts'
 import type { NodePlan } from '../src/cluster/cluster-plan.ts'
-import type { FaultyCluster } from '../src/tools/experiments/faulty-cluster.ts'
+import type { ProcessCluster } from '../src/tools/launcher/process-cluster.ts'
 import type { FeatureName } from './features/index.ts'
 import type { Proxies } from './proxies.ts'
 
@@ -24,7 +24,7 @@ export interface Mode {
 
 /** What a fault has to work with. */
 export interface Scene {
-  readonly cluster: FaultyCluster
+  readonly cluster: ProcessCluster
   /** Between the nodes, and between clients and nodes; undefined unless the scenario asked for them. */
   readonly proxies: Proxies | undefined
   readonly random: Random
@@ -69,7 +69,7 @@ export interface Scenario {
   /** More nodes than three. */
   readonly nodes?: number
   /** Nodes keep back what was not synced: `kill -9` is a power cut. */
-  readonly keepsBack?: boolean
+  readonly discardUnsynced?: boolean
   readonly usesProxies?: boolean
   readonly properties?: (id: string, plans: readonly NodePlan[]) => readonly (readonly [key: string, value: string])[]
   /** What the process of a node finds in its environment, beside what the suite has. */

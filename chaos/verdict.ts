@@ -1,6 +1,6 @@
 /** What became of everything, from the history, what was read in the end, and the logs of the nodes. */
 import type { LossStatus } from '../src/client/admin/loss-status.ts'
-import type { FaultyCluster } from '../src/tools/experiments/faulty-cluster.ts'
+import type { ProcessCluster } from '../src/tools/launcher/process-cluster.ts'
 import { checkHistory, type FindingKind, type Report } from '../src/tools/load/checkers.ts'
 import { readHistory, type HistoryEvent } from '../src/tools/load/history.ts'
 import { wasOrdered } from '../src/tools/load/recorded-load.ts'
@@ -10,7 +10,7 @@ import type { Mode, Scenario } from './scenario.ts'
 import { LIVE_READER, type WorkloadName } from './traffic.ts'
 
 /** A kill takes what was not synced with it. */
-export const isPowerCut = ({ keepsBack = false }: Pick<Scenario, 'keepsBack'>): boolean => keepsBack
+export const isPowerCut = ({ discardUnsynced = false }: Pick<Scenario, 'discardUnsynced'>): boolean => discardUnsynced
 
 export interface Verdict {
   readonly reasons: readonly string[]
@@ -20,12 +20,12 @@ export interface Verdict {
 }
 
 export async function judge(deps: {
-  readonly scenario: Pick<Scenario, 'keepsBack' | 'skipsLogs' | 'dropsOld' | 'answersAll'>
+  readonly scenario: Pick<Scenario, 'discardUnsynced' | 'skipsLogs' | 'dropsOld' | 'answersAll'>
   readonly workload: WorkloadName
   readonly mode: Mode
   readonly historyPath: string
   readonly run: string
-  readonly cluster: Pick<FaultyCluster, 'nodes'>
+  readonly cluster: Pick<ProcessCluster, 'nodes'>
   readonly isRead: boolean
   readonly rounds: readonly RoundSeen[]
   /** What the group says itself. */
@@ -35,7 +35,7 @@ export async function judge(deps: {
   // Without everything that was read nothing can be called lost.
   if (!isRead) return { reasons: [], report: undefined, losses: [] }
   const logs = cluster.nodes
-    .filter(({ isGone }) => !isGone)
+    .filter(({ isRemoved }) => !isRemoved)
     .map((node): ReplicaLog => ({ id: node.id, broker: node.plan.broker, dir: node.plan.dir }))
   const compared = scenario.skipsLogs === true ? [] : logs
   // What was committed may be lost with the power then, and its place given again.

@@ -165,7 +165,7 @@ export async function buildDev() {
   await compile({
     out: 'dist-dev',
     config: 'tsconfig.dev.json',
-    sources: ['src', 'chaos', 'bench', 'sim', 'testkit', 'test/interop/support', 'test/interop/tools', 'test/support'],
+    sources: ['src', 'chaos', 'bench', 'sim', 'testkit'],
     entry: 'src/index.js',
   })
 }

@@ -13,5 +13,5 @@ await main(async (args) => {
   if (code !== 0) throw new Error('the interop harness does not compile')
   // The root package.json's "type" does not apply inside node_modules.
   writeFileSync(join(directory, 'package.json'), '{"type":"module"}\n')
-  return runNode(join(directory, 'main.js'), args)
+  return runNode(join(directory, 'test/interop/main.js'), args)
 })

@@ -36,7 +36,7 @@ const layers: Readonly<Record<string, readonly string[]>> = {
 }
 
 /** Modules that run as, or start, real processes. Everything else receives its I/O through injected interfaces. */
-const processModules = ['src/cli/', 'src/cluster/', 'src/host/', 'src/tools/experiments/']
+const processModules = ['src/cli/', 'src/cluster/', 'src/host/', 'src/tools/launcher/']
 
 /** Path prefixes outside `processModules` that may import an I/O module. */
 const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [
@@ -142,9 +142,10 @@ describe('src', () => {
   })
 })
 
-test('only tests import the simulator', () => {
-  const others = ['chaos', 'bench'].flatMap(filesIn).flatMap((path) => importsOf(path))
-  expect(others.filter(({ to }) => to.startsWith('sim/')).map(format)).toEqual([])
+test.each(['testkit', 'sim', 'chaos', 'bench'])('%s shares code only through src and testkit', (harness) => {
+  const isAllowed = (path: string): boolean => [harness, 'src', 'testkit'].some((dir) => path.startsWith(`${dir}/`))
+  const edges = filesIn(harness).flatMap((path) => importsOf(path))
+  expect(edges.filter(({ to }) => isOurs(to) && !isAllowed(to)).map(format)).toEqual([])
 })
 
 // Test files share a module cache, so such a hook would apply only to the first file that imports it.

@@ -3,7 +3,7 @@ import type { ChildProcess } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'
-import { classPath } from '../../test/interop/support/maven.ts'
+import { classPath } from '../../testkit/java/maven.ts'
 import { eventually } from '../children.ts'
 import type { Turn } from './contender.ts'
 

@@ -3,9 +3,9 @@ import { execFile } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { freePorts } from '../../test/interop/support/ports.ts'
+import { freePorts } from '../../testkit/ports.ts'
 import { eventually } from '../children.ts'
-import { root } from '../command-line.ts'
+import { checkout } from '../../testkit/paths.ts'
 import type { LoadCommand } from '../load/load-process.ts'
 import type { Contender, Turn } from './contender.ts'
 import { takesConnections } from './java-server.ts'
@@ -17,7 +17,7 @@ const NODES = 3
 const WITHIN_MS = 30_000
 const EVERY_MS = 50
 const LAST_WORDS = 8_192
-const bin = join(root, 'node_modules/.cache/raftmq/bench/nats')
+const bin = join(checkout, 'node_modules/.cache/raftmq/bench/nats')
 let built: Promise<{ readonly server: string; readonly load: string }> | undefined
 
 /** `syncInterval`: JetStream's option of that name; undefined leaves its default, two minutes. */
@@ -43,7 +43,7 @@ async function build(): Promise<{ readonly server: string; readonly load: string
   mkdirSync(bin, { recursive: true })
   await run('go', ['install', SERVER], { env: { ...process.env, GOBIN: bin } })
   const load = join(bin, 'load')
-  await run('go', ['build', '-o', load, '.'], { cwd: join(root, 'bench/nats') })
+  await run('go', ['build', '-o', load, '.'], { cwd: join(checkout, 'bench/nats') })
   return { server: join(bin, 'nats-server'), load }
 }
 

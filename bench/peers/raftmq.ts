@@ -1,36 +1,26 @@
-/** RaftMQ as a contender: `raftmq up` of the built package, three nodes. */
-import { LocalProcesses } from '../../chaos/local-processes.ts'
+/** RaftMQ as a contender: three nodes started by `raftmq up`. */
+import { raftmqUp } from '../../testkit/raftmq-up.ts'
 import { ownLoad } from '../load/load-process.ts'
 import type { Contender } from './contender.ts'
 import { javaLoad } from './java-load.ts'
 
 type Flush = 'sync' | 'async'
 
-const NODES = 3
+export const raftmqUnderJava = (flush: Flush): Contender => raftmq(flush, javaLoad)
 
-export const raftmqUnderJava = (flush: Flush): Contender => ({ ...raftmq(flush), load: javaLoad })
+export const raftmqUnderOwnClient = (flush: Flush): Contender => raftmq(flush, () => Promise.resolve(ownLoad))
 
-export const raftmqUnderOwnClient = (flush: Flush): Contender => ({
-  ...raftmq(flush),
-  load: () => Promise.resolve(ownLoad),
-})
-
-function raftmq(flush: Flush): Omit<Contender, 'load'> {
+function raftmq(flush: Flush, load: Contender['load']): Contender {
   return {
-    title: `RaftMQ, ${NODES} nodes, ${flush} flush, sync replication`,
+    title: `RaftMQ, 3 nodes, ${flush} flush, sync replication`,
+    load,
     async start({ dir, children }) {
-      const cluster = await LocalProcesses.start({
-        nodes: NODES,
-        dir,
-        flush,
-        replication: 'sync',
-        spawn: (command, args, options) => children.start(command, args, options),
-      })
-      await cluster.whole(0)
+      const cluster = await raftmqUp({ dir, flush, spawn: (...args) => children.start(...args) })
       return {
         address: cluster.namesrv,
-        nodes: () => cluster.nodes(),
-        said: () => '',
+        nodes: async () =>
+          (await cluster.status()).flatMap(({ pid, role = '' }) => (typeof pid === 'number' ? [{ pid, role }] : [])),
+        said: () => cluster.stderr(),
         close: () => cluster.stop(),
       }
     },

@@ -1,7 +1,7 @@
 /** RocketMQ 5.5 from Maven Central as contenders: alone, as a pair, with DLedger, with a controller. */
 import { join } from 'node:path'
-import { ask } from '../../test/interop/support/ask.ts'
-import { freePorts } from '../../test/interop/support/ports.ts'
+import { ask } from '../../testkit/raw-request.ts'
+import { freePorts } from '../../testkit/ports.ts'
 import type { Contender, Turn } from './contender.ts'
 import { javaLoad } from './java-load.ts'
 import { type JavaServer, startJavaServer, takesConnections, whenThere } from './java-server.ts'

@@ -1,5 +1,6 @@
 /** Catch-up throughput: `raftmq bench consume` reads a topic from the start, with a new group in each round. */
-import { numberAt, runRaftmq } from '../command-line.ts'
+import { runRaftmq } from '../../testkit/raftmq-up.ts'
+import { numberAt } from '../json-path.ts'
 import { withGroup } from '../group.ts'
 import { Samples, type Scenario } from '../scenario.ts'
 import { benchSend } from './send.ts'

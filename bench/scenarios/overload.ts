@@ -4,7 +4,7 @@
  * needs for it, and how soon everything is well again.
  */
 import { join } from 'node:path'
-import { FaultyCluster } from '../../src/tools/experiments/faulty-cluster.ts'
+import { ProcessCluster } from '../../src/tools/launcher/process-cluster.ts'
 import { HOST } from '../../src/cluster/cluster-plan.ts'
 import { Producer } from '../../src/client/index.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
@@ -34,7 +34,7 @@ const ownMessage = (): { topic: string; body: Buffer } => ({ topic: TOPIC, body:
 async function measure(bench: Bench): Promise<Measured> {
   const seconds = bench.isQuick ? 8 : SECONDS
   const dir = join(bench.dir, 'cluster')
-  const cluster = await FaultyCluster.start({ nodes: 3, dir, flush: 'sync', replication: 'sync' })
+  const cluster = await ProcessCluster.start({ nodes: 3, dir, flush: 'sync', replication: 'sync' })
   const producer = new Producer({ namesrv: cluster.namesrv, group: 'bench', sendTimeoutMs: 3_000 })
   try {
     await producer.start()

@@ -1,7 +1,7 @@
 /** Peak send throughput as a user measures it: `raftmq bench send` against `raftmq up`. */
 import { join } from 'node:path'
-import { LocalProcesses } from '../../chaos/local-processes.ts'
-import { numberAt, runRaftmq } from '../command-line.ts'
+import { raftmqUp, runRaftmq } from '../../testkit/raftmq-up.ts'
+import { numberAt } from '../json-path.ts'
 import { CpuPerMessage, meanOfRole } from '../load/cpu-per-message.ts'
 import { IN_FLIGHT } from '../load/loads.ts'
 import { Samples, type Scenario } from '../scenario.ts'
@@ -20,10 +20,10 @@ export const send: Scenario = {
     for (let round = 1; round <= bench.rounds; round++) {
       for (const flush of ['async', 'sync'] as const) {
         const dir = join(bench.dir, `${flush}-${round}`)
-        const cluster = await LocalProcesses.start({ nodes: 3, dir, flush, replication: 'sync' })
+        const cluster = await raftmqUp({ dir, flush, spawn: (...args) => bench.children.start(...args) })
         try {
           await benchSend(cluster.namesrv, bench.isQuick ? 1 : 3)
-          const cpu = new CpuPerMessage(await cluster.nodes())
+          const cpu = new CpuPerMessage(cluster.nodes)
           cpu.begin()
           const report = await benchSend(cluster.namesrv, bench.isQuick ? 2 : 10)
           const value = (...path: string[]): number => numberAt(report, ...path)

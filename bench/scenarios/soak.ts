@@ -1,7 +1,7 @@
 /** Leak detection: produces and consumes at half of peak throughput and reports resource trends. */
 import { PushConsumer } from '../../src/client/index.ts'
 import { HOST } from '../../src/cluster/cluster-plan.ts'
-import type { FaultyCluster } from '../../src/tools/experiments/faulty-cluster.ts'
+import type { ProcessCluster } from '../../src/tools/launcher/process-cluster.ts'
 import { type Plot, type Series } from '../../src/tools/report/chart.ts'
 import { slopeOf, thinned } from '../../src/tools/report/statistics.ts'
 import { processesOf, runWorkload, runWorkloads, TOPIC, withGroup } from '../group.ts'
@@ -28,7 +28,7 @@ export const soak: Scenario = {
   run: (bench) => withGroup(bench, { properties: () => RETENTION }, (cluster) => measure(bench, cluster)),
 }
 
-async function measure(bench: Bench, cluster: FaultyCluster): Promise<Measured> {
+async function measure(bench: Bench, cluster: ProcessCluster): Promise<Measured> {
   const offered = Math.round((await runWorkload(bench, cluster, saturating('peak'))).rate / 2)
   const intervals = bench.isQuick ? 4 : Math.ceil((bench.soakMinutes * 60) / INTERVAL_SECONDS)
   const samples = new Samples()

@@ -1,7 +1,7 @@
 /** Startup time: a new cluster, and a node with a large log. */
 import { statfsSync } from 'node:fs'
 import { join } from 'node:path'
-import { LocalProcesses } from '../../chaos/local-processes.ts'
+import { raftmqUp } from '../../testkit/raftmq-up.ts'
 import { Producer } from '../../src/client/index.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { runWorkload, timeRestart, TOPIC, withGroup } from '../group.ts'
@@ -16,11 +16,9 @@ export const start: Scenario = {
     const samples = new Samples()
     for (let round = 0; round < bench.rounds; round++) {
       const startMs = systemClock.monotonicMs()
-      const cluster = await LocalProcesses.start({
-        nodes: 3,
+      const cluster = await raftmqUp({
         dir: join(bench.dir, String(round)),
-        flush: 'sync',
-        replication: 'sync',
+        spawn: (...args) => bench.children.start(...args),
       })
       const producer = new Producer({ namesrv: cluster.namesrv, group: 'bench' })
       try {
@@ -28,7 +26,7 @@ export const start: Scenario = {
         await producer.send({ topic: TOPIC, body: 'first' })
         samples.add('first acknowledged send', 'ms', systemClock.monotonicMs() - startMs)
         await sleep(systemClock, bench.isQuick ? 500 : 5_000)
-        samples.add('RSS of an idle node', 'MB', ...(await cluster.nodes()).map(({ pid }) => rssMegabytesOf(pid)))
+        samples.add('RSS of an idle node', 'MB', ...cluster.nodes.map(({ pid }) => rssMegabytesOf(pid)))
       } finally {
         await producer.close()
         await cluster.stop()

@@ -10,10 +10,11 @@ import { requestSigner } from '../../src/remoting/signature.ts'
 import { costlyJson } from './mutations.ts'
 import { peerConversation } from './peer-frames.ts'
 import { frameOf, frameWithHeader, harmlessCodes, type RequestFuzzer } from './requests.ts'
-import { admin, type Target } from './target.ts'
+import type { ProcessCluster } from '../../src/tools/launcher/process-cluster.ts'
+import { admin } from './target.ts'
 
 export interface Scene {
-  readonly target: Target
+  readonly target: ProcessCluster
   readonly fuzzer: RequestFuzzer
   readonly seed: number
   readonly usesTls: boolean
@@ -36,10 +37,10 @@ const FRAMES_PER_CONNECTION = 20
 /** For the server to handle what it was sent, before the connection is closed. */
 const LINGER_MS = 30
 
-const clientPorts = ({ nodes }: Target): number[] => nodes.map(({ plan }) => plan.ports.client)
+const clientPorts = ({ nodes }: ProcessCluster): number[] => nodes.map(({ plan }) => plan.ports.client)
 
 /** The name server, the leader and one follower. */
-function floodedPorts({ nodes, namesrvPort }: Target): number[] {
+function floodedPorts({ nodes, namesrvPort }: ProcessCluster): number[] {
   const portOf = (role: string): number =>
     nodes.find(({ status }) => status?.role === role)?.plan.ports.client ?? namesrvPort
   return [namesrvPort, portOf('leader'), portOf('follower')]

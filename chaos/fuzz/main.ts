@@ -13,7 +13,7 @@ import { systemRandom } from '../../src/lib/prng.ts'
 import { type Attack, attacks, type Scene } from './attacks.ts'
 import { HonestClients } from './honest-clients.ts'
 import { RequestFuzzer } from './requests.ts'
-import { Target } from './target.ts'
+import { exitedProcesses, peakRssMb, startTarget, termOf } from './target.ts'
 
 const RSS_MB_MAX = 400
 const USAGE = `npm run fuzz -- [options]
@@ -66,7 +66,7 @@ async function step(name: string, run: () => Promise<string>): Promise<void> {
 
 async function withstand(attack: Attack, scene: Omit<Scene, 'signal'>, clients: HonestClients): Promise<string> {
   const { target } = scene
-  const { term } = target
+  const term = termOf(target)
   const { acknowledged, failedSends } = clients
   const durationMs = (seconds * 1_000 * attack.weight) / chosen.reduce((sum, { weight }) => sum + weight, 0)
   const end = new AbortController()
@@ -83,16 +83,16 @@ async function withstand(attack: Attack, scene: Omit<Scene, 'signal'>, clients: 
   end.abort()
   const connections = await attacking
   const checkAlive = (): void => {
-    if (target.crashed.length > 0) throw new Error(`exited: ${target.crashed.join(', ')}`)
+    if (exitedProcesses(target).length > 0) throw new Error(`exited: ${exitedProcesses(target).join(', ')}`)
   }
   checkAlive()
   const attempts = await served
   await clients.progress()
   checkAlive()
-  const peaks = [...target.peakRssMb]
+  const peaks = peakRssMb(target)
   const memory = `peak RSS ${peaks.map(([id, mb]) => `${id} ${mb}`).join(', ')} MB`
   if (attack.isAuthenticated !== true) {
-    if (target.term !== term) throw new Error(`the term rose from ${term} to ${target.term}`)
+    if (termOf(target) !== term) throw new Error(`the term rose from ${term} to ${termOf(target)}`)
     if (peaks.some(([, mb]) => mb > RSS_MB_MAX)) throw new Error(`${memory}, more than ${RSS_MB_MAX}`)
   }
   const sends = `${clients.acknowledged - acknowledged} sends acknowledged, ${clients.failedSends - failedSends} failed`
@@ -103,12 +103,12 @@ const dir = mkdtempSync(join(tmpdir(), 'raftmq-fuzz-'))
 console.log(`seed ${seed}`)
 await awake(systemClock, async () => {
   const fuzzer = await RequestFuzzer.load()
-  const target = await Target.start({ dir, isSecured: !values.open, hasTls: values.tls, electionTimeoutMs })
-  const clients = new HonestClients(`${HOST}:${target.namesrvPort}`)
+  const target = await startTarget({ dir, isSecured: !values.open, hasTls: values.tls, electionTimeoutMs })
+  const clients = new HonestClients(target.namesrv)
   try {
     await clients.start()
     for (const attack of chosen) {
-      if (target.crashed.length > 0) return
+      if (exitedProcesses(target).length > 0) return
       await step(attack.name, () => withstand(attack, { target, fuzzer, seed, usesTls: values.tls }, clients))
     }
     await step('no-loss', () =>
@@ -116,7 +116,7 @@ await awake(systemClock, async () => {
     )
   } finally {
     await clients.close()
-    await target.stop()
+    await target.kill()
   }
 })
 if (counts.failed > 0 || values.keep) console.log(`kept: ${dir}`)

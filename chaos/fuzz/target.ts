@@ -1,17 +1,10 @@
-/** The cluster under attack: a name server and three nodes, each a process, and what is observed of them from outside. */
-import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
+/** The cluster under attack: a name server and three nodes, each in its own process. */
+import { execFileSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
-import { once } from 'node:events'
-import { closeSync, openSync, readFileSync, writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
-import { HOST, planCluster } from '../../src/cluster/cluster-plan.ts'
-import { FaultyNode } from '../../src/tools/experiments/faulty-node.ts'
-import { unusedPorts } from '../../src/cluster/free-ports.ts'
-import { isServing } from '../../src/cluster/readiness.ts'
-import { sleep, systemClock } from '../../src/lib/clock.ts'
-import { systemRandom } from '../../src/lib/prng.ts'
-import { formatProperties } from '../../src/lib/properties.ts'
+import { ProcessCluster } from '../../src/tools/launcher/process-cluster.ts'
+import { distDir } from '../../testkit/paths.ts'
 
 export const admin = { accessKey: 'admin', secretKey: 'the password of the fuzzed cluster' } as const
 
@@ -23,91 +16,41 @@ export interface TargetOptions {
   readonly electionTimeoutMs: number
 }
 
-const cli = fileURLToPath(new URL('../../../dist/cli/main.js', import.meta.url))
-const READY_WITHIN_MS = 120_000
-
-export class Target {
-  readonly nodes: readonly FaultyNode[]
-  readonly namesrvPort: number
-  readonly #namesrv: ChildProcess
-
-  private constructor(nodes: readonly FaultyNode[], namesrv: ChildProcess, namesrvPort: number) {
-    this.nodes = nodes
-    this.#namesrv = namesrv
-    this.namesrvPort = namesrvPort
+export function startTarget({ dir, isSecured, hasTls, electionTimeoutMs }: TargetOptions): Promise<ProcessCluster> {
+  const common = { ...(isSecured ? security(dir) : {}), ...(hasTls ? tls(dir) : {}) }
+  const broker = {
+    ...common,
+    authorizationEnabled: `${isSecured}`,
+    raftElectionTimeoutMinMs: `${electionTimeoutMs}`,
+    raftElectionTimeoutMaxMs: `${2 * electionTimeoutMs}`,
   }
+  return ProcessCluster.start({
+    nodes: 3,
+    dir,
+    distDir,
+    disk: 'plain',
+    flush: 'sync',
+    replication: 'sync',
+    properties: () => Object.entries(broker),
+    namesrvProperties: Object.entries(common),
+    startTimeoutMs: 120_000,
+  })
+}
 
-  static async start({ dir, isSecured, hasTls, electionTimeoutMs }: TargetOptions): Promise<Target> {
-    const [namesrvPort = 0, ...ports] = await unusedPorts(7, systemRandom)
-    const common = { ...(isSecured ? security(dir) : {}), ...(hasTls ? tls(dir) : {}) }
-    const config = join(dir, 'namesrv.properties')
-    const own = { listenPort: `${namesrvPort}`, bindAddress: HOST, kvConfigPath: join(dir, 'kv.json') }
-    writeFileSync(config, formatProperties(Object.entries({ ...common, ...own })))
-    const log = openSync(join(dir, 'namesrv.log'), 'a')
-    const namesrv = spawn(process.execPath, [cli, 'namesrv', '-c', config], { stdio: ['ignore', log, log] })
-    closeSync(log)
-    process.once('exit', () => namesrv.kill('SIGKILL'))
-    const plans = planCluster({
-      nodes: 3,
-      brokers: 1,
-      dir,
-      flush: 'sync',
-      replication: 'sync',
-      clusterName: 'DefaultCluster',
-      ports: (_, node) => ({ client: ports[node * 2] ?? 0, peer: ports[node * 2 + 1] ?? 0 }),
-    })
-    const settings = {
-      ...common,
-      authorizationEnabled: `${isSecured}`,
-      raftElectionTimeoutMinMs: `${electionTimeoutMs}`,
-      raftElectionTimeoutMaxMs: `${2 * electionTimeoutMs}`,
-    }
-    const nodes = plans.map((plan) => {
-      const properties = new Map([...plan.properties, ...Object.entries(settings)])
-      return new FaultyNode({ ...plan, properties }, { namesrv: `${HOST}:${namesrvPort}`, disk: 'breakable' })
-    })
-    for (const node of nodes) node.start()
-    const target = new Target(nodes, namesrv, namesrvPort)
-    const endMs = systemClock.monotonicMs() + READY_WITHIN_MS
-    while (!isServing(nodes)) {
-      if (systemClock.monotonicMs() > endMs || target.crashed.length > 0) {
-        await target.stop()
-        throw new Error(`the cluster did not start: see the logs in ${dir}`)
-      }
-      await sleep(systemClock, 50)
-    }
-    return target
-  }
+export const termOf = ({ nodes }: ProcessCluster): number => Math.max(...nodes.map(({ status }) => status?.term ?? 0))
 
-  get term(): number {
-    return Math.max(...this.nodes.map(({ status }) => status?.term ?? 0))
-  }
+/** The names of the processes that have exited. */
+export function exitedProcesses({ processes }: ProcessCluster): readonly string[] {
+  return processes.filter(({ pid }) => pid === undefined).map(({ id }) => id)
+}
 
-  /** Names of the processes that have exited. */
-  get crashed(): readonly string[] {
-    return this.#processes.filter(({ pid }) => pid === undefined).map(({ id }) => id)
-  }
-
-  /** The highest resident set size of each process so far, in MB. Empty where there is no /proc. */
-  get peakRssMb(): ReadonlyMap<string, number> {
-    const peaks = new Map<string, number>()
-    if (process.platform !== 'linux') return peaks
-    for (const { id, pid } of this.#processes) {
-      const status = pid === undefined ? '' : readFileSync(`/proc/${pid}/status`, 'utf8')
-      peaks.set(id, Math.round((Number(/VmHWM:\s*(\d+)/.exec(status)?.[1] ?? 0) * 1024) / 1e6))
-    }
-    return peaks
-  }
-
-  async stop(): Promise<void> {
-    await Promise.all(this.nodes.map((node) => node.kill()))
-    if (this.#namesrv.kill('SIGKILL')) await once(this.#namesrv, 'exit')
-  }
-
-  get #processes(): readonly { readonly id: string; readonly pid: number | undefined }[] {
-    const { exitCode, signalCode, pid } = this.#namesrv
-    return [{ id: 'namesrv', pid: exitCode === null && signalCode === null ? pid : undefined }, ...this.nodes]
-  }
+/** The peak resident set size of each process, in MB. Empty without /proc. */
+export function peakRssMb({ processes }: ProcessCluster): readonly (readonly [id: string, mb: number])[] {
+  if (process.platform !== 'linux') return []
+  return processes.map(({ id, pid }) => {
+    const status = pid === undefined ? '' : readFileSync(`/proc/${pid}/status`, 'utf8')
+    return [id, Math.round((Number(/VmHWM:\s*(\d+)/.exec(status)?.[1] ?? 0) * 1024) / 1e6)]
+  })
 }
 
 function security(dir: string): Record<string, string> {

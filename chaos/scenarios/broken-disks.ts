@@ -1,12 +1,12 @@
 /** Disks that fail, fill or slow down. */
 import { present } from '../../src/lib/assert.ts'
-import type { FaultyNode } from '../../src/tools/experiments/faulty-node.ts'
+import type { NodeProcess } from '../../src/tools/launcher/node-process.ts'
 import type { DiskFault } from '../../src/tools/faults/faulty-disk.ts'
 import { electing } from '../elections.ts'
 import type { Heal, Scenario, Scene } from '../scenario.ts'
 
 /** A fault of the disk for as long as it is held. */
-async function breakDisk(scene: Scene, node: FaultyNode, faults: readonly DiskFault[]): Promise<Heal> {
+async function breakDisk(scene: Scene, node: NodeProcess, faults: readonly DiskFault[]): Promise<Heal> {
   scene.note(`${node.id}: ${JSON.stringify(faults)}`)
   await node.setFaults(faults)
   return async () => {
@@ -18,7 +18,7 @@ async function breakDisk(scene: Scene, node: FaultyNode, faults: readonly DiskFa
 /** `slowDiskForMs` by default, and 1 s. */
 const SLOW_LEADER_GONE_WITHIN_MS = 3_000
 
-const follower = (scene: Scene): FaultyNode => present(scene.cluster.followers[0], 'a follower')
+const follower = (scene: Scene): NodeProcess => present(scene.cluster.followers[0], 'a follower')
 
 export const diskScenarios: readonly Scenario[] = [
   {
@@ -27,7 +27,7 @@ export const diskScenarios: readonly Scenario[] = [
     number: '8',
     hypothesis: 'A leader whose fsync fails once ends, acknowledges nothing by it, and another one leads.',
     fault: async (scene) => {
-      const leader = await scene.cluster.led()
+      const leader = await scene.cluster.waitForLeader()
       await breakDisk(scene, leader, [{ on: 'sync', path: 'commitlog', code: 'EIO', times: 1 }])
       await leader.ended
       return () => {
@@ -55,7 +55,7 @@ export const diskScenarios: readonly Scenario[] = [
     number: '24',
     hypothesis: 'A leader whose fsync takes 2 s has handed leadership over within 3 s.',
     fault: async (scene) => {
-      const leader = await scene.cluster.led()
+      const leader = await scene.cluster.waitForLeader()
       const heal = await breakDisk(scene, leader, [{ on: 'sync', delayMs: 2_000 }])
       for (let waitedMs = 0; scene.cluster.leader === leader || scene.cluster.leader === undefined; waitedMs += 50) {
         if (waitedMs > SLOW_LEADER_GONE_WITHIN_MS) throw new Error(`${leader.id} leads on, ${waitedMs} ms later`)
@@ -103,7 +103,7 @@ export const diskScenarios: readonly Scenario[] = [
     number: '23',
     hypothesis: 'A leader whose disk is full hands leadership over and goes on as a follower when there is room.',
     fault: async (scene) =>
-      breakDisk(scene, await scene.cluster.led(), [{ on: 'write', path: 'commitlog', code: 'ENOSPC' }]),
+      breakDisk(scene, await scene.cluster.waitForLeader(), [{ on: 'write', path: 'commitlog', code: 'ENOSPC' }]),
     holdMs: 3_000,
     recoverWithinMs: 30_000,
     maxGapMs: 5_000,
@@ -114,7 +114,7 @@ export const diskScenarios: readonly Scenario[] = [
     number: '23',
     hypothesis: 'A group of which two disks of three are full loses nothing, and goes on by itself when there is room.',
     fault: async (scene) => {
-      const nodes = [await scene.cluster.led(), follower(scene)]
+      const nodes = [await scene.cluster.waitForLeader(), follower(scene)]
       const heals = nodes.map((node) => breakDisk(scene, node, [{ on: 'write', path: 'commitlog', code: 'ENOSPC' }]))
       const all = await Promise.all(heals)
       return async () => {
@@ -130,7 +130,7 @@ export const diskScenarios: readonly Scenario[] = [
     number: '25',
     hypothesis: 'A leader whose file system became read-only acknowledges nothing any more, and another one leads.',
     fault: async (scene) =>
-      breakDisk(scene, await scene.cluster.led(), [
+      breakDisk(scene, await scene.cluster.waitForLeader(), [
         { on: 'write', code: 'EROFS' },
         { on: 'name', code: 'EROFS' },
       ]),

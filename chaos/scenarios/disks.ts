@@ -15,13 +15,13 @@ import { join } from 'node:path'
 import { Admin } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import { frameFault, frameLength } from '../../src/message/entry-frame.ts'
-import type { FaultyNode } from '../../src/tools/experiments/faulty-node.ts'
+import type { NodeProcess } from '../../src/tools/launcher/node-process.ts'
 import type { Heal, Scenario, Scene } from '../scenario.ts'
 
 /** Kills a node, does something to its folder, and starts it again when healed. */
 async function tamper(
   scene: Scene,
-  nodes: readonly FaultyNode[],
+  nodes: readonly NodeProcess[],
   what: string,
   work: (store: string) => void,
 ): Promise<Heal> {
@@ -36,7 +36,7 @@ async function tamper(
 
 const MOST_HAND_OVERS = 5
 
-const follower = (scene: Scene): FaultyNode => present(scene.cluster.followers[0], 'a follower')
+const follower = (scene: Scene): NodeProcess => present(scene.cluster.followers[0], 'a follower')
 
 function segments(store: string): readonly string[] {
   const folder = join(store, 'commitlog')
@@ -159,12 +159,12 @@ export const damageScenarios: readonly Scenario[] = [
       const next = follower(scene)
       const heal = await tamper(scene, [next], 'a bit turns in its log', flipBit)
       await heal()
-      await scene.cluster.serving()
+      await scene.cluster.waitUntilServing()
       const admin = new Admin({ namesrv: scene.cluster.namesrv })
       scene.note(`leadership moves to ${next.id}`)
       try {
         // One that has just come back may be too slow for the first.
-        for (let asked = 0; (await scene.cluster.led()) !== next; asked++) {
+        for (let asked = 0; (await scene.cluster.waitForLeader()) !== next; asked++) {
           if (asked === MOST_HAND_OVERS) throw new Error(`${next.id} was asked ${asked} times and does not lead`)
           await admin.transferLeader({ broker: next.plan.broker, to: next.id }).catch(() => scene.sleep(500))
         }
@@ -234,7 +234,7 @@ export const damageScenarios: readonly Scenario[] = [
       scene.note(`kill -9 ${behind.id}, and write until what it needs is dropped`)
       await behind.kill()
       const had = segments(`${behind.plan.dir}/store`).length
-      const leader = await scene.cluster.led()
+      const leader = await scene.cluster.waitForLeader()
       const firstOf = (): string => present(segments(`${leader.plan.dir}/store`)[0], 'a segment').slice(-20)
       const before = firstOf()
       while (

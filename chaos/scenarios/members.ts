@@ -2,7 +2,7 @@
 import { Admin } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import type { GroupChange } from '../../src/client/index.ts'
-import type { FaultyNode } from '../../src/tools/experiments/faulty-node.ts'
+import type { NodeProcess } from '../../src/tools/launcher/node-process.ts'
 import type { Scenario, Scene } from '../scenario.ts'
 
 const BROKER = 'broker-a'
@@ -17,22 +17,22 @@ async function change(scene: Scene, what: GroupChange): Promise<void> {
   }
 }
 
-async function grow(scene: Scene): Promise<FaultyNode> {
+async function grow(scene: Scene): Promise<NodeProcess> {
   const node = await scene.cluster.add()
   await change(scene, { change: 'add', id: node.id, peerAddress: `127.0.0.1:${node.plan.ports.peer}` })
   await change(scene, { change: 'promote', id: node.id })
   return node
 }
 
-async function shrink(scene: Scene, node: FaultyNode): Promise<void> {
+async function shrink(scene: Scene, node: NodeProcess): Promise<void> {
   await change(scene, { change: 'remove', id: node.id })
-  node.isGone = true
+  node.isRemoved = true
   await node.ended
 }
 
 /** Kills the leader a moment after `work` began, and starts it again. */
 async function whileLeaderDies(scene: Scene, work: () => Promise<unknown>): Promise<void> {
-  const leader = await scene.cluster.led()
+  const leader = await scene.cluster.waitForLeader()
   const done = work()
   await scene.sleep(scene.random.integer(0, 60))
   scene.note(`kill -9 ${leader.id} meanwhile`)
@@ -52,8 +52,8 @@ export const memberScenarios: readonly Scenario[] = [
     fault: async (scene) => {
       await grow(scene)
       await grow(scene)
-      await shrink(scene, await scene.cluster.led())
-      await shrink(scene, await scene.cluster.led())
+      await shrink(scene, await scene.cluster.waitForLeader())
+      await shrink(scene, await scene.cluster.waitForLeader())
       return nothing
     },
     holdMs: 0,
@@ -73,7 +73,7 @@ export const memberScenarios: readonly Scenario[] = [
       const node = await scene.cluster.add()
       await change(scene, { change: 'add', id: node.id, peerAddress: `127.0.0.1:${node.plan.ports.peer}` })
       await change(scene, { change: 'replace', id: dead.id, by: node.id })
-      dead.isGone = true
+      dead.isRemoved = true
       dead.start()
       await dead.ended
       return nothing
@@ -92,14 +92,16 @@ export const memberScenarios: readonly Scenario[] = [
       const node = await scene.cluster.add()
       const peerAddress = `127.0.0.1:${node.plan.ports.peer}`
       await whileLeaderDies(scene, () => change(scene, { change: 'add', id: node.id, peerAddress }))
-      await scene.cluster.led()
+      await scene.cluster.waitForLeader()
       await whileLeaderDies(scene, () => change(scene, { change: 'promote', id: node.id }))
       const old = present(
-        scene.cluster.nodes.find(({ isGone, id, status }) => !isGone && id !== node.id && status?.role === 'follower'),
+        scene.cluster.nodes.find(
+          ({ isRemoved, id, status }) => !isRemoved && id !== node.id && status?.role === 'follower',
+        ),
         'a follower',
       )
       await whileLeaderDies(scene, () => change(scene, { change: 'remove', id: old.id }))
-      old.isGone = true
+      old.isRemoved = true
       await old.ended
       return nothing
     },

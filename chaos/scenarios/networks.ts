@@ -2,7 +2,7 @@
 import { Admin } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import { systemClock } from '../../src/lib/clock.ts'
-import type { FaultyNode } from '../../src/tools/experiments/faulty-node.ts'
+import type { NodeProcess } from '../../src/tools/launcher/node-process.ts'
 import { electing } from '../elections.ts'
 import type { Proxies, Toxic } from '../proxies.ts'
 import type { Heal, Scenario, Scene } from '../scenario.ts'
@@ -35,8 +35,8 @@ async function poisonAll(scene: Scene, toxic: Toxic): Promise<Heal> {
 }
 
 /** A leader that took messages nobody else has, and its links whole again: it is about to cut them off its log. */
-async function leadAlone(scene: Scene): Promise<FaultyNode> {
-  const old = await scene.cluster.led()
+async function leadAlone(scene: Scene): Promise<NodeProcess> {
+  const old = await scene.cluster.waitForLeader()
   scene.note(`cut off ${old.id}`)
   await cutOff(scene, old.id)
   await nextAfter(scene, old, leads)
@@ -45,7 +45,7 @@ async function leadAlone(scene: Scene): Promise<FaultyNode> {
 }
 
 /** The first node other than `old` of which `isNext` is true. */
-async function nextAfter(scene: Scene, old: FaultyNode, isNext: (node: FaultyNode) => boolean): Promise<FaultyNode> {
+async function nextAfter(scene: Scene, old: NodeProcess, isNext: (node: NodeProcess) => boolean): Promise<NodeProcess> {
   const endMs = systemClock.monotonicMs() + 10_000
   for (;;) {
     const next = scene.cluster.nodes.find((node) => node !== old && isNext(node))
@@ -55,7 +55,7 @@ async function nextAfter(scene: Scene, old: FaultyNode, isNext: (node: FaultyNod
   }
 }
 
-const leads = ({ status }: FaultyNode): boolean => status?.role === 'leader' && status.isReady
+const leads = ({ status }: NodeProcess): boolean => status?.role === 'leader' && status.isReady
 
 const isolated = (
   name: string,
@@ -83,7 +83,7 @@ const flapping = (
   holdMs: 0,
   fault: async (scene) => {
     for (let goneMs = 0; goneMs < forMs; ) {
-      const leader = await scene.cluster.led()
+      const leader = await scene.cluster.waitForLeader()
       const other = present(scene.cluster.followers[0], 'a follower')
       scene.note(`cut ${leader.id} from ${other.id}`)
       await proxiesOf(scene).cut(leader.id, other.id)
@@ -130,7 +130,7 @@ export const networkScenarios: readonly Scenario[] = [
     number: '7',
     hypothesis: 'A leader cut off from its group, with clients on its side, acknowledges nothing; the others elect.',
     fault: async (scene) => {
-      const leader = await scene.cluster.led()
+      const leader = await scene.cluster.waitForLeader()
       scene.note(`cut off ${leader.id}`)
       await cutOff(scene, leader.id)
       return heal(scene)
@@ -145,7 +145,7 @@ export const networkScenarios: readonly Scenario[] = [
       'Leaders that are cut off a moment after their election, each with a tail that nobody else has, commit nothing that a later one takes back (figure 8 of Raft’s paper).',
     fault: async (scene) => {
       const proxies = proxiesOf(scene)
-      let old = await scene.cluster.led()
+      let old = await scene.cluster.waitForLeader()
       let { term } = present(old.status, 'a leader says its term')
       await cutOff(scene, old.id)
       for (let reigns = 0; reigns < 8; reigns++) {
@@ -253,7 +253,7 @@ export const networkScenarios: readonly Scenario[] = [
     number: '19',
     hypothesis: 'A follower behind 10 KB/s, sliced, holds nobody up.',
     fault: async (scene) => {
-      const leader = await scene.cluster.led()
+      const leader = await scene.cluster.waitForLeader()
       const follower = present(scene.cluster.followers[0], 'a follower')
       scene.note(`10 KB/s between ${leader.id} and ${follower.id}`)
       for (const [from, to] of [
@@ -276,7 +276,7 @@ export const networkScenarios: readonly Scenario[] = [
     number: '19',
     hypothesis: 'Connections to the leader that pass nothing and do not end are noticed, and another one leads.',
     fault: async (scene) => {
-      const leader = await scene.cluster.led()
+      const leader = await scene.cluster.waitForLeader()
       scene.note(`links of ${leader.id} pass nothing`)
       for (const other of scene.cluster.nodes) {
         if (other.id === leader.id) continue
@@ -295,7 +295,7 @@ export const networkScenarios: readonly Scenario[] = [
     hypothesis:
       'Clients that do not reach the leader lose nothing: what was undecided is the only thing that lies twice.',
     fault: async (scene) => {
-      const leader = await scene.cluster.led()
+      const leader = await scene.cluster.waitForLeader()
       scene.note(`clients do not reach ${leader.id}`)
       await proxiesOf(scene).cutClients(leader.id)
       return heal(scene)
@@ -308,7 +308,7 @@ export const networkScenarios: readonly Scenario[] = [
     number: '35',
     hypothesis: 'Connections of clients that are reset in the middle of answers leave sends undecided, never wrong.',
     fault: async (scene) => {
-      const leader = await scene.cluster.led()
+      const leader = await scene.cluster.waitForLeader()
       for (let times = 0; times < 6; times++) {
         for (const toxic of endings[times % endings.length] ?? []) {
           scene.note(`connections of clients to ${leader.id}: ${toxic.type}`)

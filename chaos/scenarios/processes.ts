@@ -1,37 +1,37 @@
 /** Processes that die, stand still, restart, or lose their power. */
 import { Admin } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
-import type { FaultyNode } from '../../src/tools/experiments/faulty-node.ts'
+import type { NodeProcess } from '../../src/tools/launcher/node-process.ts'
 import { electing } from '../elections.ts'
 import type { Heal, Scenario, Scene } from '../scenario.ts'
 import { setWallClock, wallClockEnvironment, whyNoWrongClocks } from '../wall-clocks.ts'
 
-const restart = (nodes: readonly FaultyNode[]): Heal => {
+const restart = (nodes: readonly NodeProcess[]): Heal => {
   return () => {
     for (const node of nodes) node.start()
     return Promise.resolve()
   }
 }
 
-async function kill(scene: Scene, nodes: readonly FaultyNode[]): Promise<Heal> {
+async function kill(scene: Scene, nodes: readonly NodeProcess[]): Promise<Heal> {
   scene.note(`kill -9 ${nodes.map(({ id }) => id).join(' ')}`)
   await Promise.all(nodes.map((node) => node.kill()))
   return restart(nodes)
 }
 
-export const killLeader = async (scene: Scene): Promise<Heal> => kill(scene, [await scene.cluster.led()])
+export const killLeader = async (scene: Scene): Promise<Heal> => kill(scene, [await scene.cluster.waitForLeader()])
 
 /** The next one dies within 300 ms of its election, while the first is on its way back. */
 export async function killTwoLeaders(scene: Scene): Promise<Heal> {
-  const first = await scene.cluster.led()
+  const first = await scene.cluster.waitForLeader()
   await kill(scene, [first])
-  const second = await scene.cluster.led(10_000)
+  const second = await scene.cluster.waitForLeader(10_000)
   first.start()
   await scene.sleep(scene.random.integer(0, 300))
   return kill(scene, [second])
 }
 
-async function pause(scene: Scene, node: FaultyNode, ms: number): Promise<Heal> {
+async function pause(scene: Scene, node: NodeProcess, ms: number): Promise<Heal> {
   const pid = present(node.pid, 'a node that runs')
   scene.note(`SIGSTOP ${node.id} for ${ms} ms`)
   process.kill(pid, 'SIGSTOP')
@@ -50,7 +50,7 @@ const paused = (ms: number): Scenario => ({
   family: 'pause',
   number: '20',
   hypothesis: `A leader that stood still for ${ms / 1000} s acknowledges nothing that the group does not hold, and steps down when it wakes.`,
-  fault: async (scene) => pause(scene, await scene.cluster.led(), ms),
+  fault: async (scene) => pause(scene, await scene.cluster.waitForLeader(), ms),
   holdMs: 0,
   recoverWithinMs: 20_000,
   maxGapMs: 3_000,
@@ -82,7 +82,7 @@ export const processScenarios: readonly Scenario[] = [
     family: 'kill',
     number: '5',
     hypothesis: 'With the majority killed nothing is acknowledged; once it is back everything acknowledged is there.',
-    fault: async (scene) => kill(scene, [await scene.cluster.led(), pick(scene, scene.cluster.followers)]),
+    fault: async (scene) => kill(scene, [await scene.cluster.waitForLeader(), pick(scene, scene.cluster.followers)]),
     holdMs: 1_500,
     recoverWithinMs: 30_000,
   },
@@ -128,7 +128,7 @@ export const processScenarios: readonly Scenario[] = [
         scene.note(`stop ${node.id}`)
         await node.stop()
         node.start()
-        await scene.cluster.serving()
+        await scene.cluster.waitUntilServing()
       }
       return () => Promise.resolve()
     },
@@ -182,7 +182,7 @@ export const processScenarios: readonly Scenario[] = [
     family: 'power',
     number: '1, 4',
     hypothesis: 'With sync flush a power cut of all nodes under load loses nothing acknowledged.',
-    keepsBack: true,
+    discardUnsynced: true,
     fault: (scene) => kill(scene, scene.cluster.nodes),
     holdMs: 300,
     recoverWithinMs: 30_000,
@@ -193,10 +193,10 @@ export const processScenarios: readonly Scenario[] = [
     number: '2',
     hypothesis:
       'A node that lost its power and comes back into the next quorum loses nothing acknowledged (NATS 7567).',
-    keepsBack: true,
+    discardUnsynced: true,
     fault: async (scene) => {
       const [first, second] = scene.cluster.followers
-      const leader = await scene.cluster.led()
+      const leader = await scene.cluster.waitForLeader()
       if (first === undefined || second === undefined) return kill(scene, [leader])
       // The quorum that decided lately is not the one that decides next.
       scene.note(`SIGSTOP ${second.id}; ${first.id} and then the leader ${leader.id} lose their power`)
@@ -219,7 +219,7 @@ export const processScenarios: readonly Scenario[] = [
     hypothesis:
       'A power cut of all nodes in async flush loses at most what the declared window allows, and the group says so.',
     mode: { flush: 'async', replication: 'sync' },
-    keepsBack: true,
+    discardUnsynced: true,
     fault: (scene) => kill(scene, scene.cluster.nodes),
     holdMs: 300,
     recoverWithinMs: 30_000,
@@ -233,7 +233,7 @@ export const processScenarios: readonly Scenario[] = [
     mode: { flush: 'sync', replication: 'async' },
     usesProxies: true,
     fault: async (scene) => {
-      const leader = await scene.cluster.led()
+      const leader = await scene.cluster.waitForLeader()
       const proxies = present(scene.proxies, 'proxies')
       scene.note(`200 ms between ${leader.id} and the others`)
       for (const { id } of scene.cluster.followers) {

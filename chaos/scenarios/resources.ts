@@ -68,13 +68,13 @@ export const resourceScenarios: readonly Scenario[] = [
       run('mount', ['--bind', aside, store])
       node.start()
       // A node that finds its disk full when it starts ends, and says so: this is about one that runs.
-      await scene.cluster.serving(30_000)
+      await scene.cluster.waitUntilServing(30_000)
       await scene.acknowledged(200)
       run('sh', ['-c', `head -c 60m /dev/zero > '${aside}/ballast' 2>/dev/null || true`])
       return async () => {
         run('rm', ['-f', `${aside}/ballast`])
         await scene.acknowledged(200)
-        await scene.cluster.serving(30_000)
+        await scene.cluster.waitUntilServing(30_000)
         await node.stop()
         run('umount', [store])
         run('cp', ['-a', `${aside}/.`, store])
@@ -93,7 +93,7 @@ export const resourceScenarios: readonly Scenario[] = [
     hypothesis: 'A leader whose file descriptors are used up by idle connections goes on serving those it has.',
     cannot: () => (process.platform === 'linux' ? undefined : 'it needs prlimit'),
     fault: async (scene) => {
-      const leader = await scene.cluster.led()
+      const leader = await scene.cluster.waitForLeader()
       const pid = present(leader.pid, 'a node that runs')
       run('prlimit', ['--pid', String(pid), '--nofile=200:'])
       scene.note(`${leader.id} may have 200 files, and gets 400 connections`)

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { numberAt } from '../../bench/command-line.ts'
+import { numberAt } from '../../bench/json-path.ts'
 import { readOptions } from '../../bench/options.ts'
 import { cpuTicks, memory, rssMegabytes } from '../../bench/process-usage.ts'
 import { readReport } from '../../bench/scenarios/failover.ts'

@@ -4,7 +4,7 @@ import { electing } from '../../chaos/elections.ts'
 /** Heals a fault by which the term rises from 4 to `term`, where it may rise by `most`. */
 async function healed(most: number, term: number): Promise<void> {
   const status = { term: 4 }
-  const scene = { cluster: { led: () => Promise.resolve({ status }) }, acknowledged: () => Promise.resolve() }
+  const scene = { cluster: { waitForLeader: () => Promise.resolve({ status }) }, acknowledged: () => Promise.resolve() }
   const fault = electing(most, () => Promise.resolve(() => Promise.resolve()))
   const heal = await fault(scene)
   status.term = term

@@ -4,7 +4,7 @@ import { readdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
-import { freePorts } from '../interop/support/ports.ts'
+import { freePorts } from '../../testkit/ports.ts'
 import { buildPackage, main, PackageProcesses } from '../support/package-processes.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 

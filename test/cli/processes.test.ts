@@ -18,7 +18,7 @@ import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { RemotingClient } from '../../src/remoting/client.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
-import { freePorts } from '../interop/support/ports.ts'
+import { freePorts } from '../../testkit/ports.ts'
 import { buildPackage, main, PackageProcesses, type Run } from '../support/package-processes.ts'
 
 const processes = new PackageProcesses()

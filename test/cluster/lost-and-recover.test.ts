@@ -1,13 +1,17 @@
 /** Tests `raftmq lost` and `raftmq recover` from the built package against real processes. */
+import { join } from 'node:path'
 import { afterEach, beforeAll, beforeEach, expect, test } from 'vitest'
 import { Producer } from '../../src/client/index.ts'
-import { PackageGroup, type PackageNode } from '../support/package-group.ts'
+import type { NodeProcess } from '../../src/tools/launcher/node-process.ts'
+import { ProcessCluster, type ProcessClusterOptions } from '../../src/tools/launcher/process-cluster.ts'
+import { distDir } from '../../testkit/paths.ts'
 import { buildPackage, PackageProcesses } from '../support/package-processes.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { until } from '../support/until.ts'
 
 const processes = new PackageProcesses()
 let dir = ''
+let cluster: ProcessCluster | undefined
 let producer: Producer | undefined
 
 beforeAll(buildPackage, 120_000)
@@ -20,26 +24,43 @@ afterEach(async () => {
   await producer?.close()
   producer = undefined
   await processes.end()
+  await cluster?.kill()
+  cluster = undefined
 })
 
+async function startGroup(
+  options: Pick<ProcessClusterOptions, 'flush' | 'replication' | 'disk'>,
+): Promise<ProcessCluster> {
+  cluster = await ProcessCluster.start({ nodes: 3, dir, distDir, ...options })
+  return cluster
+}
+
+/** The standard output of a command, which must succeed. `status` may also report a group without a leader. */
+async function output(group: ProcessCluster, ...args: string[]): Promise<string> {
+  const run = processes.raftmq(dir, [...args, '-n', group.namesrv])
+  const code = await run.exit
+  if (code === 0 || (args[0] === 'status' && run.output() !== '')) return run.output()
+  throw new Error(`raftmq ${args.join(' ')} exited with ${code}: ${run.errors()}`)
+}
+
 /** Resolves with the leader once `status` shows `mode` and `nodes` running nodes. */
-function led(group: PackageGroup, mode: string, nodes: number): Promise<PackageNode> {
+function led(group: ProcessCluster, mode: string, nodes: number): Promise<NodeProcess> {
   return until(`${nodes} nodes are up with a leader in ${mode}`, async () => {
-    const status = await group.says('status').catch(() => '')
+    const status = await output(group, 'status').catch(() => '')
     const leader = /^ {2}(n\d) .* leader\b/m.exec(status)?.[1]
     const up = status.match(/^ {2}n\d .* (leader|follower)\b/gm) ?? []
     return status.includes(mode) && up.length === nodes ? group.nodes.find(({ id }) => id === leader) : undefined
   })
 }
 
-async function sending(group: PackageGroup): Promise<Producer> {
+async function sending(group: ProcessCluster): Promise<Producer> {
   producer = new Producer({ namesrv: group.namesrv, group: 'p' })
   await producer.start()
   return producer
 }
 
 test('messages lost in an async failover are listed, resent and marked individually', async () => {
-  const group = await PackageGroup.start(processes, { dir, flush: 'sync', replication: 'async', keepsBack: false })
+  const group = await startGroup({ flush: 'sync', replication: 'async', disk: 'plain' })
   const old = await led(group, 'flush sync, replication async', 3)
   const sends = await sending(group)
   await sends.send({ topic: 'demo', body: 'kept', keys: 'k0' })
@@ -47,7 +68,7 @@ test('messages lost in an async failover are listed, resent and marked individua
   for (let sent = 0; sent < 100; sent++) await sends.send({ topic: 'deleted', body: 'kept' })
   // The last sends were acknowledged before they were replicated.
   await until('all entries are committed on all nodes', async () => {
-    const rows = (await group.says('status')).matchAll(/ (?:leader|follower) +(\d+) +(\d+) /g)
+    const rows = (await output(group, 'status')).matchAll(/ (?:leader|follower) +(\d+) +(\d+) /g)
     return new Set([...rows].flatMap(([, last, committed]) => [last, committed])).size === 1
   })
   const others = group.nodes.filter(({ id }) => id !== old.id)
@@ -63,20 +84,20 @@ test('messages lost in an async failover are listed, resent and marked individua
   for (const node of others) node.start()
   const next = await led(group, 'replication async', 2)
   expect(next.id).not.toBe(old.id)
-  expect(await group.says('status')).toMatch(
+  expect(await output(group, 'status')).toMatch(
     /the election in term \d+ may have lost up to 67 MB of acknowledged messages/,
   )
   old.start()
   const counted = await until('the loss is counted', async () =>
-    (await group.says('status')).split('\n').find((line) => /the election in term \d+ lost/.test(line)),
+    (await output(group, 'status')).split('\n').find((line) => /the election in term \d+ lost/.test(line)),
   )
   expect(counted).toContain(`lost 3 messages (15 B): saved on ${old.id} (see raftmq lost)`)
 
-  const lost = (...args: string[]) => processes.raftmq(dir, ['lost', ...args, '--dir', old.store])
+  const lost = (...args: string[]) => processes.raftmq(dir, ['lost', ...args, '--dir', join(old.plan.dir, 'store')])
   const listed = lost('list')
   expect(await listed.exit, listed.errors()).toBe(0)
   expect(listed.output()).toMatch(/^topic +queue +offset +keys +stored +state\n(.* k\d .* lost\n){3}$/)
-  await group.says('topic', 'delete', 'deleted')
+  await output(group, 'topic', 'delete', 'deleted')
   const resent = lost('resend', '-n', group.namesrv)
   expect(await resent.exit).toBe(1)
   expect(resent.errors()).toBe('resent 2 messages\nraftmq: 1 message not sent: topic deleted does not exist\n')
@@ -94,12 +115,12 @@ test('messages lost in an async failover are listed, resent and marked individua
       expect.objectContaining({ topic: 'demo', keys: 'k3', isResent: true }),
     ]),
   )
-  const consumed = await group.says('consume', '-t', 'demo', '-g', 'g', '--from', 'first', '--count', '3')
+  const consumed = await output(group, 'consume', '-t', 'demo', '-g', 'g', '--from', 'first', '--count', '3')
   expect(consumed.trim().split('\n').toSorted()).toEqual(['kept', 'lost', 'waiting'])
 }, 120_000)
 
 test('`recover` lets two nodes with in-doubt logs elect a leader without the third', async () => {
-  const group = await PackageGroup.start(processes, { dir, flush: 'async', replication: 'sync', keepsBack: true })
+  const group = await startGroup({ flush: 'async', replication: 'sync', disk: 'write-back' })
   await led(group, 'flush async, replication sync', 3)
   const sends = await sending(group)
   for (let n = 0; n < 20; n++) await sends.send({ topic: 'demo', body: `message ${n}` })
@@ -109,10 +130,11 @@ test('`recover` lets two nodes with in-doubt logs elect a leader without the thi
   second?.start()
   await until(
     'both nodes report an in-doubt log',
-    async () => ((await group.says('status').catch(() => '')).match(/log possibly incomplete/g) ?? []).length === 2,
+    async () => ((await output(group, 'status').catch(() => '')).match(/log possibly incomplete/g) ?? []).length === 2,
   )
 
-  const recover = (...args: string[]) => group.runs('recover', '--broker', 'broker-a', ...args)
+  const recover = (...args: string[]) =>
+    processes.raftmq(dir, ['recover', '--broker', 'broker-a', ...args, '-n', group.namesrv])
   const careless = recover()
   expect(await careless.exit).toBe(2)
   expect(careless.errors()).toContain('error: recovery may lose acknowledged messages; add --unsafe')
@@ -122,13 +144,13 @@ test('`recover` lets two nodes with in-doubt logs elect a leader without the thi
     /^n0 +possibly incomplete .*\nn1 +possibly incomplete .*\nMissing voters: n2 \(of n0, n1, n2\)\.$/m,
   )
   expect(asked.errors()).toContain('Nothing was changed. To recover and accept the data loss, add --confirm')
-  expect(await group.says('status')).toContain('broker-a: no leader')
+  expect(await output(group, 'status')).toContain('broker-a: no leader')
 
   const done = recover('--unsafe', '--confirm')
   expect(await done.exit, done.errors()).toBe(0)
   expect(done.errors()).toContain('n0, n1 will now elect the node with the most complete log')
   await led(group, 'flush async, replication sync', 2)
-  expect(await group.says('status')).toMatch(
+  expect(await output(group, 'status')).toMatch(
     /may have lost up to 67 MB of acknowledged messages \(the voters had possibly incomplete logs\)/,
   )
   const late = recover('--unsafe', '--confirm')

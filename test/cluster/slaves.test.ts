@@ -118,7 +118,7 @@ async function run(of: Node): Promise<void> {
   })
 }
 
-const keptBack = (): FaultyDisk => machineDisk({ clock: systemClock, keepsBack: true })
+const keptBack = (): FaultyDisk => machineDisk({ clock: systemClock, discardUnsynced: true })
 
 /** Stops the node abruptly, like `kill -9`. */
 async function kill(of: Node): Promise<void> {

@@ -18,12 +18,12 @@ import { runtime, withRemoting } from './admin-calls.ts'
 
 let dir = ''
 let address = ''
-let disk = machineDisk({ clock: systemClock, keepsBack: false })
+let disk = machineDisk({ clock: systemClock, discardUnsynced: false })
 let running: RunningBroker | undefined
 
 beforeEach(() => {
   dir = temporaryFolder()
-  disk = machineDisk({ clock: systemClock, keepsBack: false })
+  disk = machineDisk({ clock: systemClock, discardUnsynced: false })
 })
 
 afterEach(async () => {

@@ -1,6 +1,6 @@
 import { type Options, readOptions, type RunOptions, type ServeOptions, type TargetName, USAGE } from './options.ts'
 import { all, alone, measured, together } from './scenarios/index.ts'
-import { missingTool } from './support/maven.ts'
+import { missingTool } from '../../testkit/java/maven.ts'
 import { startDledger } from './support/dledger.ts'
 import { startMixed } from './support/mixed.ts'
 import { startRaftmq } from './support/raftmq.ts'

@@ -6,8 +6,6 @@ import { fileURLToPath } from 'node:url'
 
 const root = fileURLToPath(new URL('../../', import.meta.url))
 export const main = join(root, 'dist/cli/main.js')
-/** `raftmq broker` on a disk that can be broken. */
-export const faultyBroker = join(root, 'dist/tools/experiments/faulty-broker.js')
 
 /** Builds the package where its sources changed. */
 export function buildPackage(): void {

@@ -8,7 +8,7 @@ import { ALL_IS_WELL, middle, speedRows, troubles } from '../../tools/compare/ta
 import { folderArgument, integerArgument } from '../support/arguments.ts'
 import { MAX_NODES } from '../../cluster/cluster-plan.ts'
 import { comparisonWriter, readComparison } from '../support/compare-directory.ts'
-import { ComparedGroups } from '../../tools/experiments/compared-groups.ts'
+import { ComparedGroups } from '../../tools/launcher/compared-groups.ts'
 import { nodeFileSystem } from '../../store/index.ts'
 import { machineFacts } from '../../host/machine-facts.ts'
 import { makeFolder } from '../../host/make-directory.ts'

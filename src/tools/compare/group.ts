@@ -1,4 +1,4 @@
-/** The broker group interface that the comparison drives. `src/tools/experiments` implements it with processes. */
+/** The broker group interface that the comparison drives. `src/tools/launcher` implements it with processes. */
 import type { DeclaredLoss } from './results.ts'
 import type { Fault, Setup } from './setups.ts'
 
@@ -28,5 +28,5 @@ export interface Groups {
    * Resolves when the group is ready. With `discardUnsynced`, the nodes buffer unsynced writes in memory, so that
    * killing them simulates a power loss.
    */
-  start(setup: Setup, how: { readonly keepsBack: boolean }): Promise<Group>
+  start(setup: Setup, how: { readonly discardUnsynced: boolean }): Promise<Group>
 }

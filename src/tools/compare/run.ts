@@ -58,7 +58,7 @@ async function runStep(
 ): Promise<StepResult> {
   const { setup, kind } = step
   say('starting')
-  const group = await groups.start(setup, { keepsBack: kind === 'power' })
+  const group = await groups.start(setup, { discardUnsynced: kind === 'power' })
   const shared = { clock, group, parameters, signal, say }
   try {
     if (kind === 'speed') return { ...step, kind, ...(await measureSpeed(shared)) }

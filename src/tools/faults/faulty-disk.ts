@@ -1,6 +1,6 @@
 /**
- * A disk with faults in front of it: operations that take longer, go through a bottleneck, or fail. What is to happen is a
- * list of faults, replaced as a whole while the node runs; every operation meets all faults of its kind and path.
+ * A `FileSystem` wrapper that delays, throttles or fails operations. The list of faults can be replaced while the node
+ * runs, and every fault that matches an operation's kind and path applies to it.
  *
  *     a disk 50 times slower      { on: 'sync', delayMs: 5 }
  *     a disk of 2 MB/s            { on: 'write', bytesPerSecond: 2_000_000 }
@@ -11,31 +11,31 @@
 import { type Clock, sleep } from '../../lib/clock.ts'
 import type { FileSystem, FolderLock, OpenFile, OpenMode } from '../../store/index.ts'
 
-/** `name`: names that are made, changed or removed. */
+/** `name`: creating, renaming or removing a file or directory. */
 export type DiskOperation = 'read' | 'write' | 'sync' | 'name'
 
 export interface DiskFault {
   readonly on: DiskOperation
-  /** Met only by paths that contain this. Default: every path. */
+  /** Applies only to paths that contain this string. Default: all paths. */
   readonly path?: string
-  /** How many operations meet it; after that it is over. Default: all. */
+  /** The number of operations it applies to. Default: unlimited. */
   readonly times?: number
-  /** How much longer the operation takes. */
+  /** Added latency. */
   readonly delayMs?: number
-  /** Operations go one behind the other through a bottleneck of this width. */
+  /** Throughput limit shared by all matching operations. */
   readonly bytesPerSecond?: number
-  /** The operation is not done and fails with this code of the system. */
+  /** Fails the operation with this system error code, without performing it. */
   readonly code?: string
 }
 
 interface Active {
   readonly fault: DiskFault
   left: number
-  /** When the bottleneck is free again. */
+  /** When the operations queued by `bytesPerSecond` will have finished. */
   freeAtMs: number
 }
 
-/** Over the IPC channel of `faulty-broker.ts`, and back once the faults hold. */
+/** IPC message to `faulty-broker.ts`, which echoes it once the faults are in effect. */
 export interface DiskMessage {
   readonly type: 'disk'
   readonly faults: readonly DiskFault[]
@@ -55,7 +55,7 @@ export class FaultyDisk implements FileSystem {
     this.#clock = clock
   }
 
-  /** From now on these faults, and no others. What waits already waits on. */
+  /** Replaces the faults. Delays already in progress continue. */
   set(faults: readonly DiskFault[]): void {
     this.#active = faults.map((fault) => ({ fault, left: fault.times ?? Infinity, freeAtMs: 0 }))
   }
@@ -65,17 +65,17 @@ export class FaultyDisk implements FileSystem {
   }
 
   async open(path: string, mode: OpenMode): Promise<OpenFile> {
-    if (mode === 'create' || mode === 'createNew') await this.#meet('name', path, 0)
+    if (mode === 'create' || mode === 'createNew') await this.#inject('name', path, 0)
     return this.#wrap(await this.#disk.open(path, mode), path)
   }
 
   async mkdir(path: string): Promise<void> {
-    await this.#meet('name', path, 0)
+    await this.#inject('name', path, 0)
     await this.#disk.mkdir(path)
   }
 
   readSync(path: string, target: Uint8Array, position: number): number {
-    this.#failIfTold('read', path)
+    this.#throwInjectedError('read', path)
     return this.#disk.readSync(path, target, position)
   }
 
@@ -88,22 +88,22 @@ export class FaultyDisk implements FileSystem {
   }
 
   async rename(from: string, to: string): Promise<void> {
-    await this.#meet('name', from, 0)
+    await this.#inject('name', from, 0)
     await this.#disk.rename(from, to)
   }
 
   async unlink(path: string): Promise<void> {
-    await this.#meet('name', path, 0)
+    await this.#inject('name', path, 0)
     await this.#disk.unlink(path)
   }
 
   async removeFolder(path: string): Promise<void> {
-    await this.#meet('name', path, 0)
+    await this.#inject('name', path, 0)
     await this.#disk.removeFolder(path)
   }
 
   async fsyncFolder(path: string): Promise<void> {
-    await this.#meet('sync', path, 0)
+    await this.#inject('sync', path, 0)
     await this.#disk.fsyncFolder(path)
   }
 
@@ -118,30 +118,30 @@ export class FaultyDisk implements FileSystem {
   #wrap(file: OpenFile, path: string): OpenFile {
     return {
       pread: async (target, position) => {
-        await this.#meet('read', path, target.length)
+        await this.#inject('read', path, target.length)
         return file.pread(target, position)
       },
       writev: async (buffers, position) => {
-        await this.#meet('write', path, lengthOf(buffers))
+        await this.#inject('write', path, lengthOf(buffers))
         await file.writev(buffers, position)
       },
       writevDurable: async (buffers, position) => {
-        await this.#meet('write', path, lengthOf(buffers))
+        await this.#inject('write', path, lengthOf(buffers))
         try {
-          await this.#meet('sync', path, 0)
+          await this.#inject('sync', path, 0)
         } catch (error) {
-          // A sync fails after the write: the bytes are there to be seen, and nobody may believe them.
+          // The sync fails after the write, so the bytes are readable but not durable.
           await file.writev(buffers, position)
           throw error
         }
         await file.writevDurable(buffers, position)
       },
       fdatasync: async () => {
-        await this.#meet('sync', path, 0)
+        await this.#inject('sync', path, 0)
         await file.fdatasync()
       },
       truncate: async (length) => {
-        await this.#meet('write', path, 0)
+        await this.#inject('write', path, 0)
         await file.truncate(length)
       },
       size: () => file.size(),
@@ -149,10 +149,10 @@ export class FaultyDisk implements FileSystem {
     }
   }
 
-  async #meet(on: DiskOperation, path: string, bytes: number): Promise<void> {
+  async #inject(on: DiskOperation, path: string, bytes: number): Promise<void> {
     const waitMs = this.#waitMs(on, path, bytes)
     if (waitMs > 0) await sleep(this.#clock, waitMs)
-    this.#failIfTold(on, path)
+    this.#throwInjectedError(on, path)
   }
 
   #waitMs(on: DiskOperation, path: string, bytes: number): number {
@@ -160,7 +160,7 @@ export class FaultyDisk implements FileSystem {
     let waitMs = 0
     for (const active of this.#active) {
       const { fault } = active
-      if (fault.code !== undefined || !meets(active, on, path)) continue
+      if (fault.code !== undefined || !matches(active, on, path)) continue
       active.left--
       waitMs = Math.max(waitMs, fault.delayMs ?? 0)
       if (fault.bytesPerSecond === undefined) continue
@@ -170,8 +170,8 @@ export class FaultyDisk implements FileSystem {
     return waitMs
   }
 
-  #failIfTold(on: DiskOperation, path: string): void {
-    const active = this.#active.find((one) => one.fault.code !== undefined && meets(one, on, path))
+  #throwInjectedError(on: DiskOperation, path: string): void {
+    const active = this.#active.find((one) => one.fault.code !== undefined && matches(one, on, path))
     if (active === undefined) return
     active.left--
     const { code = '' } = active.fault
@@ -179,7 +179,7 @@ export class FaultyDisk implements FileSystem {
   }
 }
 
-function meets({ fault, left }: Active, on: DiskOperation, path: string): boolean {
+function matches({ fault, left }: Active, on: DiskOperation, path: string): boolean {
   return left > 0 && fault.on === on && (fault.path === undefined || path.includes(fault.path))
 }
 

@@ -3,7 +3,13 @@ import { nodeFileSystem } from '../../store/index.ts'
 import { FaultyDisk } from './faulty-disk.ts'
 import { WriteBackDisk } from './write-back-disk.ts'
 
-/** This machine's disk behind one that can be broken; with `keepsBack`, what was not synced stays in this process. */
-export function machineDisk({ clock, keepsBack }: { readonly clock: Clock; readonly keepsBack: boolean }): FaultyDisk {
-  return new FaultyDisk(keepsBack ? new WriteBackDisk(nodeFileSystem) : nodeFileSystem, clock)
+/** The real disk with injectable faults. With `discardUnsynced`, unsynced writes stay in this process and die with it. */
+export function machineDisk({
+  clock,
+  discardUnsynced,
+}: {
+  readonly clock: Clock
+  readonly discardUnsynced: boolean
+}): FaultyDisk {
+  return new FaultyDisk(discardUnsynced ? new WriteBackDisk(nodeFileSystem) : nodeFileSystem, clock)
 }

@@ -1,19 +1,18 @@
 /**
- * A disk that keeps back what was not synced: writes stay in this process's memory until the file's `fdatasync`, so that
- * `kill -9` loses them as a power cut does. The process itself reads them as if they were there.
+ * A `FileSystem` wrapper that holds unsynced writes in memory until `fdatasync`, so that `kill -9` loses them like a
+ * power loss. The process itself reads its own writes.
  *
- * What it proves: nothing that was claimed depended on bytes that were not synced. What it does not: names are made,
- * changed and removed at once, and a write is lost whole, never torn (the simulator does both).
+ * Name changes take effect at once and writes are never torn; the simulator covers those cases.
  */
 import type { FileSystem, FolderLock, OpenFile, OpenMode } from '../../store/index.ts'
 
-type Held =
+type Change =
   | { readonly kind: 'write'; readonly position: number; readonly bytes: Buffer }
-  | { readonly kind: 'cut'; readonly length: number }
+  | { readonly kind: 'truncate'; readonly length: number }
 
-/** What one file is to become, in order. */
+/** The unsynced changes to one file, oldest first. */
 interface Overlay {
-  held: Held[]
+  held: Change[]
   syncing: Promise<void>
 }
 
@@ -40,7 +39,7 @@ export class WriteBackDisk implements FileSystem {
 
   readSync(path: string, target: Uint8Array, position: number): number {
     const got = this.#disk.readSync(path, target, position)
-    return laidOver(this.#overlays.get(path)?.held ?? [], target, position, got)
+    return applyOverlay(this.#overlays.get(path)?.held ?? [], target, position, got)
   }
 
   readdir(path: string): Promise<string[]> {
@@ -92,26 +91,26 @@ export class WriteBackDisk implements FileSystem {
     return {
       pread: async (target, position) => {
         const got = await file.pread(target, position)
-        return laidOver(overlay().held, target, position, got)
+        return applyOverlay(overlay().held, target, position, got)
       },
       writev: (buffers, position) => {
-        // The caller may use its buffers again once this resolves.
+        // The caller may reuse its buffers once this resolves.
         overlay().held.push({ kind: 'write', position, bytes: Buffer.concat(buffers) })
         return Promise.resolve()
       },
       writevDurable: async (buffers, position) => {
         const { held } = overlay()
-        // Laid over what was held before, which these bytes come after.
+        // Older unsynced changes must not hide this write.
         if (held.length > 0) held.push({ kind: 'write', position, bytes: Buffer.concat(buffers) })
         await file.writevDurable(buffers, position)
       },
       fdatasync: () => {
         const on = overlay()
-        on.syncing = on.syncing.then(() => letGo(on, file))
+        on.syncing = on.syncing.then(() => flush(on, file))
         return on.syncing
       },
       truncate: (length) => {
-        overlay().held.push({ kind: 'cut', length })
+        overlay().held.push({ kind: 'truncate', length })
         return Promise.resolve()
       },
       size: async () => sizeWith(overlay().held, await file.size()),
@@ -120,30 +119,30 @@ export class WriteBackDisk implements FileSystem {
   }
 }
 
-async function letGo(overlay: Overlay, file: OpenFile): Promise<void> {
-  const going = [...overlay.held]
-  for (const held of going) {
-    if (held.kind === 'cut') await file.truncate(held.length)
+async function flush(overlay: Overlay, file: OpenFile): Promise<void> {
+  const flushing = [...overlay.held]
+  for (const held of flushing) {
+    if (held.kind === 'truncate') await file.truncate(held.length)
     else await file.writev([held.bytes], held.position)
   }
   await file.fdatasync()
-  overlay.held = overlay.held.slice(going.length)
+  overlay.held = overlay.held.slice(flushing.length)
 }
 
-/** Lays what is held over `got` bytes that were read at `position`; returns how many there are then. */
-function laidOver(all: readonly Held[], target: Uint8Array, position: number, got: number): number {
+/** Applies unsynced changes to the `got` bytes read at `position` and returns the resulting length. */
+function applyOverlay(all: readonly Change[], target: Uint8Array, position: number, got: number): number {
   let end = got
   for (const held of all) {
-    if (held.kind === 'cut') {
-      const cutAt = Math.min(target.length, Math.max(0, held.length - position))
-      if (cutAt > end) target.fill(0, end, cutAt)
-      end = cutAt
+    if (held.kind === 'truncate') {
+      const truncateAt = Math.min(target.length, Math.max(0, held.length - position))
+      if (truncateAt > end) target.fill(0, end, truncateAt)
+      end = truncateAt
       continue
     }
     const from = Math.max(held.position, position)
     const to = Math.min(held.position + held.bytes.length, position + target.length)
     if (from >= to) continue
-    // What lies between the end of the file and a write beyond it reads as zeros.
+    // A hole before a write beyond the end of the file reads as zeros.
     if (from - position > end) target.fill(0, end, from - position)
     target.set(held.bytes.subarray(from - held.position, to - held.position), from - position)
     end = Math.max(end, to - position)
@@ -151,8 +150,8 @@ function laidOver(all: readonly Held[], target: Uint8Array, position: number, go
   return end
 }
 
-function sizeWith(all: readonly Held[], size: number): number {
+function sizeWith(all: readonly Change[], size: number): number {
   let end = size
-  for (const held of all) end = held.kind === 'cut' ? held.length : Math.max(end, held.position + held.bytes.length)
+  for (const held of all) end = held.kind === 'truncate' ? held.length : Math.max(end, held.position + held.bytes.length)
   return end
 }

@@ -1,8 +1,8 @@
 /** Broker-side queue assignment, message request modes and long-polling POP requests. */
-import { ask } from '../support/ask.ts'
-import { parseJson } from '../support/json.ts'
+import { ask } from '../../../testkit/raw-request.ts'
+import { parseJson } from '../../../testkit/json.ts'
 import { pause } from '../support/scenario.ts'
-import type { SeenFrame } from '../tools/frames.ts'
+import type { SeenFrame } from '../../../testkit/frames.ts'
 import { asking, type Asking, type Place, type Step, variants } from './steps.ts'
 
 interface Assigned {

@@ -1,5 +1,5 @@
 /** Topic and group attributes, and message type checks. */
-import { ask } from '../support/ask.ts'
+import { ask } from '../../../testkit/raw-request.ts'
 import { sendFields } from './sends.ts'
 import { asking, type Asking, type Place, type Step, variants } from './steps.ts'
 

@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { ClientError, type Received, type Sent } from '../support/driver.ts'
-import { checkout } from '../support/places.ts'
+import { checkout } from '../../../testkit/paths.ts'
 import type { Place, Step } from './steps.ts'
 
 const execute = promisify(execFile)

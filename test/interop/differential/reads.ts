@@ -1,5 +1,5 @@
 /** Pull, offset and query requests for the messages that `sends.ts` stored. */
-import type { SeenFrame } from '../tools/frames.ts'
+import type { SeenFrame } from '../../../testkit/frames.ts'
 import { pullFields } from './pulls.ts'
 import { recordsIn, told } from './records.ts'
 import { asking, type Asking, type Step, variants } from './steps.ts'

@@ -1,6 +1,6 @@
 /** Raw SEND_REPLY_MESSAGE requests for connected and unknown requesters. */
-import { ask } from '../support/ask.ts'
-import { parseJson } from '../support/json.ts'
+import { ask } from '../../../testkit/raw-request.ts'
+import { parseJson } from '../../../testkit/json.ts'
 import { sendFields, shortened } from './sends.ts'
 import { type Asking, type Step, variants } from './steps.ts'
 

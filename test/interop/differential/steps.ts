@@ -1,7 +1,7 @@
 /** Building blocks of a script that runs against two brokers. The outputs are compared step by step. */
-import { ask } from '../support/ask.ts'
+import { ask } from '../../../testkit/raw-request.ts'
 import type { Driver } from '../support/driver.ts'
-import type { SeenFrame } from '../tools/frames.ts'
+import type { SeenFrame } from '../../../testkit/frames.ts'
 
 export interface Place {
   /** `host:port` of the leader. */

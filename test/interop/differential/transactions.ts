@@ -1,5 +1,5 @@
 /** Half messages and valid and invalid END_TRANSACTION requests. */
-import type { SeenFrame } from '../tools/frames.ts'
+import type { SeenFrame } from '../../../testkit/frames.ts'
 import { pullFields } from './pulls.ts'
 import { recordsIn } from './records.ts'
 import { sendFields } from './sends.ts'

@@ -1,8 +1,8 @@
 /** mqadmin commands that run until they are stopped. */
 import assert from 'node:assert/strict'
-import { ask } from '../support/ask.ts'
-import { linesOf, startJava, stop } from '../support/java.ts'
-import { classPath } from '../support/maven.ts'
+import { ask } from '../../../testkit/raw-request.ts'
+import { linesOf, startJava, stop } from '../../../testkit/java/jvm.ts'
+import { classPath } from '../../../testkit/java/maven.ts'
 import { leaderAddress } from '../support/raftmq.ts'
 import { type Scenario, until } from '../support/scenario.ts'
 

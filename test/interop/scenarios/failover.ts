@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import type { LoadEvent, Received } from '../support/driver.ts'
-import type { Release } from '../support/maven.ts'
+import type { Release } from '../../../testkit/java/maven.ts'
 import { mqadmin } from '../support/stock.ts'
 import { type Context, longestGap, pause, type Scenario, until } from '../support/scenario.ts'
 import type { Target } from '../support/target.ts'

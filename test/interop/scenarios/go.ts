@@ -1,7 +1,7 @@
 /** RocketMQ's Go client, over the remoting protocol. */
 import assert from 'node:assert/strict'
 import { runGoClient, whyNoGo } from '../support/go-client.ts'
-import { parseJson } from '../support/json.ts'
+import { parseJson } from '../../../testkit/json.ts'
 import type { Scenario } from '../support/scenario.ts'
 
 const COUNT = 30

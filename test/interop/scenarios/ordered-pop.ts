@@ -3,7 +3,7 @@
  * these requests.
  */
 import assert from 'node:assert/strict'
-import { ask } from '../support/ask.ts'
+import { ask } from '../../../testkit/raw-request.ts'
 import { OrderedPopper } from '../support/ordered-popper.ts'
 import { leaderAddress } from '../support/raftmq.ts'
 import { type Context, type Scenario, pause } from '../support/scenario.ts'

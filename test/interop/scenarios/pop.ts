@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { ask } from '../support/ask.ts'
+import { ask } from '../../../testkit/raw-request.ts'
 import type { Driver, Received } from '../support/driver.ts'
 import { leaderAddress } from '../support/raftmq.ts'
 import { type Context, pause, type Scenario, until } from '../support/scenario.ts'

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { rmSync } from 'node:fs'
-import { linesOf, runJava, startJava, stop } from '../support/java.ts'
-import { classPath } from '../support/maven.ts'
+import { linesOf, runJava, startJava, stop } from '../../../testkit/java/jvm.ts'
+import { classPath } from '../../../testkit/java/maven.ts'
 import { runNpmClient } from '../support/npm-client.ts'
-import { temporaryFolder } from '../support/places.ts'
+import { temporaryFolder } from '../../../testkit/paths.ts'
 import { pause, type Scenario, until } from '../support/scenario.ts'
-import { parseJson } from '../support/json.ts'
+import { parseJson } from '../../../testkit/json.ts'
 
 const example = 'org.apache.rocketmq.example'
 

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { ask } from '../support/ask.ts'
+import { ask } from '../../../testkit/raw-request.ts'
 import type { Sent } from '../support/driver.ts'
 import { type Context, pause, type Scenario } from '../support/scenario.ts'
 import { makePair, type MasterRole, PAIR, type Pair } from '../support/slaves.ts'

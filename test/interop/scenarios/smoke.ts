@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import type { Release } from '../support/maven.ts'
+import type { Release } from '../../../testkit/java/maven.ts'
 import { type Scenario, until } from '../support/scenario.ts'
 
 function smoke(release: Release, serializer: 'JSON' | 'ROCKETMQ'): Scenario {

@@ -1,9 +1,9 @@
 /** A Spring Boot application that uses rocketmq-spring-boot-starter (`java/SpringApp.java`). */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
-import { runJava } from '../support/java.ts'
-import { programClassPath } from '../support/maven.ts'
-import { javaSources } from '../support/places.ts'
+import { runJava } from '../../../testkit/java/jvm.ts'
+import { programClassPath } from '../../../testkit/java/maven.ts'
+import { javaSources } from '../../../testkit/paths.ts'
 import type { Scenario } from '../support/scenario.ts'
 import { makeTopic } from '../support/topics.ts'
 

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict'
 import { rmSync } from 'node:fs'
 import type { Driver, Received, Sent } from '../support/driver.ts'
-import { linesOf, startJava, stop } from '../support/java.ts'
-import { classPath } from '../support/maven.ts'
-import { temporaryFolder } from '../support/places.ts'
+import { linesOf, startJava, stop } from '../../../testkit/java/jvm.ts'
+import { classPath } from '../../../testkit/java/maven.ts'
+import { temporaryFolder } from '../../../testkit/paths.ts'
 import { type Context, pause, type Scenario, until } from '../support/scenario.ts'
 
 const release = 'client-5.5'

@@ -3,8 +3,8 @@ import { execFile } from 'node:child_process'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { mqadminAll } from '../support/admin.ts'
-import { parseJson } from '../support/json.ts'
-import { checkout } from '../support/places.ts'
+import { parseJson } from '../../../testkit/json.ts'
+import { checkout } from '../../../testkit/paths.ts'
 import type { Scenario } from '../support/scenario.ts'
 
 const run = promisify(execFile)

@@ -1,8 +1,8 @@
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { linesOf, startJava, stop } from './java.ts'
-import { classPath, driverClassPath, type Release } from './maven.ts'
-import { cacheFolder } from './places.ts'
+import { linesOf, startJava, stop } from '../../../testkit/java/jvm.ts'
+import { classPath, driverClassPath, type Release } from '../../../testkit/java/maven.ts'
+import { cacheFolder } from '../../../testkit/paths.ts'
 
 /** Credentials for signing requests. */
 export interface Signer {

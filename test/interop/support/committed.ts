@@ -1,4 +1,4 @@
-import { ask } from './ask.ts'
+import { ask } from '../../../testkit/raw-request.ts'
 import { pause } from './scenario.ts'
 
 const QUEUES = 4

@@ -1,7 +1,7 @@
 import type { ChildProcess } from 'node:child_process'
-import { linesOf, startJava, stop } from './java.ts'
-import { driverClassPath, type Release } from './maven.ts'
-import { parseJson, shaped } from './json.ts'
+import { linesOf, startJava, stop } from '../../../testkit/java/jvm.ts'
+import { driverClassPath, type Release } from '../../../testkit/java/maven.ts'
+import { parseJson, shaped } from '../../../testkit/json.ts'
 
 export interface Failure {
   readonly class: string

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { cacheFolder, checkout } from './places.ts'
+import { cacheFolder, checkout } from '../../../testkit/paths.ts'
 
 const run = promisify(execFile)
 const sources = join(checkout, 'test/interop/go')

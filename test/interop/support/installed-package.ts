@@ -3,8 +3,8 @@ import { execFile } from 'node:child_process'
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { parseJson } from './json.ts'
-import { checkout, temporaryFolder } from './places.ts'
+import { parseJson } from '../../../testkit/json.ts'
+import { checkout, temporaryFolder } from '../../../testkit/paths.ts'
 
 const run = promisify(execFile)
 

@@ -1,8 +1,8 @@
 /** A name server proxy that advertises a follower as the leader, so that its clients connect to that follower. */
 import { connect, createServer, type Socket } from 'node:net'
-import { frameCutter } from '../tools/frames.ts'
-import { parseJson } from './json.ts'
-import { freePorts } from './ports.ts'
+import { frameCutter } from '../../../testkit/frames.ts'
+import { parseJson } from '../../../testkit/json.ts'
+import { freePorts } from '../../../testkit/ports.ts'
 
 interface Route {
   readonly brokerDatas?: readonly { brokerAddrs: Record<string, string> }[]

@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process'
 import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { cacheFolder, checkout } from './places.ts'
+import { cacheFolder, checkout } from '../../../testkit/paths.ts'
 
 const run = promisify(execFile)
 

@@ -1,9 +1,9 @@
 /** Controls a JVM that issues ordered POP requests through the stock client (java/OrderedPop.java). */
 import type { ChildProcess } from 'node:child_process'
 import { join } from 'node:path'
-import { linesOf, startJava, stop } from './java.ts'
-import { programClassPath } from './maven.ts'
-import { javaSources } from './places.ts'
+import { linesOf, startJava, stop } from '../../../testkit/java/jvm.ts'
+import { programClassPath } from '../../../testkit/java/maven.ts'
+import { javaSources } from '../../../testkit/paths.ts'
 import { leaderAddress } from './raftmq.ts'
 import { pause } from './scenario.ts'
 

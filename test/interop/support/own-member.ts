@@ -1,8 +1,8 @@
 import { spawn } from 'node:child_process'
 import { join } from 'node:path'
-import { linesOf, stop } from './java.ts'
-import { parseJson } from './json.ts'
-import { checkout } from './places.ts'
+import { linesOf, stop } from '../../../testkit/java/jvm.ts'
+import { parseJson } from '../../../testkit/json.ts'
+import { checkout } from '../../../testkit/paths.ts'
 
 export interface Handled {
   readonly t: number

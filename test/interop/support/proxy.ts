@@ -1,10 +1,10 @@
 /** Runs RocketMQ's proxy in front of a target, for gRPC clients. */
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { startJava, stop } from './java.ts'
-import { classPath } from './maven.ts'
-import { temporaryFolder } from './places.ts'
-import { freePorts } from './ports.ts'
+import { startJava, stop } from '../../../testkit/java/jvm.ts'
+import { classPath } from '../../../testkit/java/maven.ts'
+import { temporaryFolder } from '../../../testkit/paths.ts'
+import { freePorts } from '../../../testkit/ports.ts'
 import type { Target } from './target.ts'
 
 const START_WITHIN_MS = 60_000

@@ -1,9 +1,9 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { stop } from './java.ts'
-import { temporaryFolder } from './places.ts'
-import { freePorts } from './ports.ts'
+import { stop } from '../../../testkit/java/jvm.ts'
+import { temporaryFolder } from '../../../testkit/paths.ts'
+import { freePorts } from '../../../testkit/ports.ts'
 import { raftmqProgram } from './raftmq.ts'
 
 export const PAIR = 'broker-b'

@@ -1,9 +1,9 @@
 import { spawn } from 'node:child_process'
 import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { stop } from './java.ts'
-import { checkout, temporaryFolder } from './places.ts'
-import { freePorts } from './ports.ts'
+import { stop } from '../../../testkit/java/jvm.ts'
+import { checkout, temporaryFolder } from '../../../testkit/paths.ts'
+import { freePorts } from '../../../testkit/ports.ts'
 import { raftmqProgram } from './raftmq.ts'
 import { makePair, type Pair } from './slaves.ts'
 

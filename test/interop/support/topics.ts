@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { ask } from './ask.ts'
+import { ask } from '../../../testkit/raw-request.ts'
 import { leaderAddress } from './raftmq.ts'
 import type { Context } from './scenario.ts'
 

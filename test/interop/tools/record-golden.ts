@@ -1,8 +1,8 @@
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Driver } from '../support/driver.ts'
-import { checkout } from '../support/places.ts'
-import { freePorts } from '../support/ports.ts'
+import { checkout } from '../../../testkit/paths.ts'
+import { freePorts } from '../../../testkit/ports.ts'
 import { mqadmin, startStock } from '../support/stock.ts'
 import { type Recorded, type Recorder, startRecorder } from './recorder.ts'
 

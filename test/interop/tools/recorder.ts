@@ -1,5 +1,5 @@
 import { connect, createServer, type Server, type Socket } from 'node:net'
-import { decodeFrame, frameCutter, type SeenFrame } from './frames.ts'
+import { decodeFrame, frameCutter, type SeenFrame } from '../../../testkit/frames.ts'
 
 export interface Recorded {
   /** The client that was active when the frame was captured. */

@@ -31,8 +31,8 @@ function fakeGroups(onKill: (fake: FakeCluster) => void = () => {}): Groups & { 
   const started: string[] = []
   return {
     started,
-    async start(setup, { keepsBack }): Promise<Group> {
-      started.push(`${setupName(setup)}${keepsBack ? ', discarding unsynced writes' : ''}`)
+    async start(setup, { discardUnsynced }): Promise<Group> {
+      started.push(`${setupName(setup)}${discardUnsynced ? ', discarding unsynced writes' : ''}`)
       const fake = await FakeCluster.start()
       open.add(fake)
       let bytes = 0

@@ -1,6 +1,6 @@
 /** Consumers that keep running across a leader kill. */
 import assert from 'node:assert/strict'
-import { ask } from '../../support/ask.ts'
+import { ask } from '../../../../testkit/raw-request.ts'
 import { areCommitted } from '../../support/committed.ts'
 import type { Driver, Received } from '../../support/driver.ts'
 import { leaderAddress } from '../../support/raftmq.ts'

@@ -1,4 +1,4 @@
-/** The groups that `raftmq compare` measures and breaks: processes of this package, each group in a folder of its own. */
+/** The broker groups that `raftmq compare` measures, as real processes with one directory per group. */
 import { readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { Admin } from '../../client/index.ts'
@@ -7,17 +7,17 @@ import type { DeclaredLoss } from '../compare/results.ts'
 import type { Setup } from '../compare/setups.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { lossesOf } from '../../client/admin/loss-status.ts'
-import { FaultyCluster } from './faulty-cluster.ts'
+import { ProcessCluster } from './process-cluster.ts'
 
 export interface ComparedGroupsDeps {
-  /** Made and removed by this; nothing else is in it. */
+  /** A directory that this class owns and removes. */
   readonly dir: string
   readonly clock: Clock
   readonly signal: AbortSignal
 }
 
-const ANSWER_WITHIN_MS = 30_000
-const LOOK_EVERY_MS = 20
+const TIMEOUT_MS = 30_000
+const POLL_MS = 20
 
 export class ComparedGroups implements Groups {
   readonly #deps: ComparedGroupsDeps
@@ -29,21 +29,21 @@ export class ComparedGroups implements Groups {
     this.#clear()
   }
 
-  async start(setup: Setup, { keepsBack }: { readonly keepsBack: boolean }): Promise<Group> {
+  async start(setup: Setup, { discardUnsynced }: { readonly discardUnsynced: boolean }): Promise<Group> {
     const { dir, clock, signal } = this.#deps
     this.#count += 1
     const folder = join(dir, String(this.#count))
-    const disk = keepsBack ? 'kept-back' : 'plain'
-    const starting = FaultyCluster.start({ ...setup, dir: folder, disk, signal }).then(
+    const disk = discardUnsynced ? 'write-back' : 'plain'
+    const starting = ProcessCluster.start({ ...setup, dir: folder, disk, signal }).then(
       (cluster) => new ComparedGroup(cluster, { folder, clock, signal }),
     )
     this.#open.add(starting)
     const group = await starting
-    await group.hasMode(setup)
+    await group.waitForMode(setup)
     return group
   }
 
-  /** Ends whatever still runs, and removes the folder. */
+  /** Kills the remaining groups and removes the directory. */
   async close(): Promise<void> {
     await Promise.all([...this.#open].map((starting) => starting.then((group) => group.close()).catch(() => undefined)))
     this.#clear()
@@ -62,21 +62,21 @@ interface GroupDeps {
 
 class ComparedGroup implements Group {
   readonly namesrv: string
-  readonly #cluster: FaultyCluster
-  readonly #how: GroupDeps
+  readonly #cluster: ProcessCluster
+  readonly #deps: GroupDeps
   readonly #admin: Admin
   #closed: Promise<void> | undefined
 
-  constructor(cluster: FaultyCluster, how: GroupDeps) {
+  constructor(cluster: ProcessCluster, deps: GroupDeps) {
     this.#cluster = cluster
-    this.#how = how
+    this.#deps = deps
     this.namesrv = cluster.namesrv
-    this.#admin = new Admin({ namesrv: cluster.namesrv, clock: how.clock })
+    this.#admin = new Admin({ namesrv: cluster.namesrv, clock: deps.clock })
   }
 
-  /** A group is strict until its log says the mode: resolves when it does. */
-  async hasMode({ flush, replication }: Setup): Promise<void> {
-    await this.#leaderSays((runtime) => {
+  /** Resolves when the mode is committed. Until then a group uses sync flush and sync replication. */
+  async waitForMode({ flush, replication }: Setup): Promise<void> {
+    await this.#pollLeader((runtime) => {
       const isSet = runtime.get('raftmq.mode.flush') === flush && runtime.get('raftmq.mode.replication') === replication
       return isSet ? true : undefined
     })
@@ -85,7 +85,7 @@ class ComparedGroup implements Group {
   async bytesWritten(): Promise<{ readonly bytes: number; readonly from: 'system' | 'logs' }> {
     const counted = this.#cluster.nodes.map(({ pid }) => (pid === undefined ? undefined : writtenBy(pid)))
     const bytes = counted.reduce<number>((sum, one) => sum + (one ?? 0), 0)
-    // A file system in memory is not counted, nor is anything on most systems.
+    // The counter needs Linux and stays at zero on tmpfs; fall back to the log sizes.
     if (bytes > 0 && !counted.includes(undefined)) return { bytes, from: 'system' }
     const nodes = await this.#admin.nodes()
     const ends = nodes.map(({ runtime }) => Number(runtime?.get('raftmq.endOffset') ?? 0))
@@ -93,7 +93,7 @@ class ComparedGroup implements Group {
   }
 
   async victims(fault: 'kill' | 'power'): Promise<{ kill(): Promise<void>; revive(): void }> {
-    const nodes = fault === 'kill' ? [await this.#cluster.led()] : this.#cluster.nodes
+    const nodes = fault === 'kill' ? [await this.#cluster.waitForLeader()] : this.#cluster.nodes
     return {
       async kill() {
         await Promise.all(nodes.map((node) => node.kill()))
@@ -105,11 +105,11 @@ class ComparedGroup implements Group {
   }
 
   serving(): Promise<void> {
-    return this.#cluster.serving()
+    return this.#cluster.waitUntilServing()
   }
 
   losses(): Promise<readonly DeclaredLoss[]> {
-    return this.#leaderSays((runtime) =>
+    return this.#pollLeader((runtime) =>
       lossesOf(runtime.get('raftmq.losses') ?? null).map(({ term, maxBytes, inDoubt, found }) => ({
         term,
         maxBytes,
@@ -119,7 +119,7 @@ class ComparedGroup implements Group {
     )
   }
 
-  /** Repeated calls join the first. */
+  /** Idempotent. */
   close(): Promise<void> {
     this.#closed ??= this.#end()
     return this.#closed
@@ -128,25 +128,25 @@ class ComparedGroup implements Group {
   async #end(): Promise<void> {
     this.#admin.close()
     await this.#cluster.kill()
-    removeFolder(this.#how.folder)
+    removeFolder(this.#deps.folder)
   }
 
-  /** What `read` finds in the runtime information of the leader, once it finds something. */
-  async #leaderSays<T>(read: (runtime: ReadonlyMap<string, string>) => T | undefined): Promise<T> {
-    const { clock, signal } = this.#how
-    const endMs = clock.monotonicMs() + ANSWER_WITHIN_MS
+  /** Polls the leader's runtime information until `read` returns a value. */
+  async #pollLeader<T>(read: (runtime: ReadonlyMap<string, string>) => T | undefined): Promise<T> {
+    const { clock, signal } = this.#deps
+    const endMs = clock.monotonicMs() + TIMEOUT_MS
     while (clock.monotonicMs() < endMs) {
       const nodes = await this.#admin.nodes().catch(() => [])
       const leader = nodes.find(({ runtime }) => runtime?.get('raftmq.role') === 'leader')
       const found = leader?.runtime === undefined ? undefined : read(leader.runtime)
       if (found !== undefined) return found
-      await sleep(clock, LOOK_EVERY_MS, signal)
+      await sleep(clock, POLL_MS, signal)
     }
-    throw new Error(`no leader of the group answers within ${ANSWER_WITHIN_MS / 1_000} s`)
+    throw new Error(`no leader responded within ${TIMEOUT_MS / 1_000} s`)
   }
 }
 
-/** Bytes that the process caused to be written to storage; undefined where the system does not say it (not Linux). */
+/** Bytes that the process has written to storage. Linux only. */
 function writtenBy(pid: number): number | undefined {
   try {
     const line = /^write_bytes: (\d+)$/m.exec(readFileSync(`/proc/${pid}/io`, 'utf8'))

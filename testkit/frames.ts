@@ -1,4 +1,4 @@
-import { parseJson } from '../support/json.ts'
+import { parseJson } from './json.ts'
 
 /** A captured frame. It is decoded independently, so that the golden files do not depend on the code they test. */
 export interface SeenFrame {

@@ -1,5 +1,5 @@
 import { connect } from 'node:net'
-import { decodeFrame, frameCutter, type SeenFrame } from '../tools/frames.ts'
+import { decodeFrame, frameCutter, type SeenFrame } from './frames.ts'
 
 /** Sends one raw request on a new connection, for cases that no stock client covers. Times out after five seconds. */
 export async function ask(

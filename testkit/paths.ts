@@ -5,6 +5,8 @@ import { fileURLToPath } from 'node:url'
 
 /** The repository root: the nearest ancestor directory with a package-lock.json. */
 export const checkout = checkoutAbove(dirname(fileURLToPath(import.meta.url)))
+/** The built package. */
+export const distDir = join(checkout, 'dist')
 export const javaSources = join(checkout, 'test/interop/java')
 const cache = join(checkout, 'node_modules/.cache/raftmq/interop')
 

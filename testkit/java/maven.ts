@@ -3,9 +3,9 @@ import { createHash } from 'node:crypto'
 import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs'
 import { basename, delimiter, join } from 'node:path'
 import { promisify } from 'node:util'
-import { SHORT_LIVED } from './java.ts'
-import { cacheFolder, javaSources } from './places.ts'
-import { shaped } from './json.ts'
+import { SHORT_LIVED } from './jvm.ts'
+import { cacheFolder, javaSources } from '../paths.ts'
+import { shaped } from '../json.ts'
 
 const run = promisify(execFile)
 const windows = process.platform === 'win32'

@@ -1,6 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { createInterface } from 'node:readline'
-import { cacheFolder } from './places.ts'
+import { cacheFolder } from '../paths.ts'
 
 /** Java 17 encapsulates these packages; RocketMQ's launch scripts open them in the same way. */
 const opens = ['java.base/java.nio', 'java.base/sun.nio.ch', 'java.base/java.lang', 'java.base/java.util'].flatMap(

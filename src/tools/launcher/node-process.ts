@@ -1,0 +1,118 @@
+/** One broker process of a `ProcessCluster`. After it exits, it stays down until `start` is called again. */
+import { type ChildProcess, fork } from 'node:child_process'
+import { closeSync, openSync } from 'node:fs'
+import { join } from 'node:path'
+import { writeNodeProperties } from '../../cluster/cluster-directory.ts'
+import type { NodePlan } from '../../cluster/cluster-plan.ts'
+import { nodeSurroundings } from '../../cluster/node-environment.ts'
+import { readFromChild, type ToChild } from '../../host/child-channel.ts'
+import { assert, present } from '../../lib/assert.ts'
+import type { BrokerStatus } from '../../server/running-broker.ts'
+import { type DiskFault, type DiskMessage, isDiskMessage } from '../faults/faulty-disk.ts'
+
+/**
+ * - `plain`: the real disk, through `raftmq broker`
+ * - `faulty`: the real disk with injectable faults
+ * - `write-back`: like `faulty`, but unsynced writes stay in the process, so a kill acts as a power loss
+ */
+export type NodeDisk = 'plain' | 'faulty' | 'write-back'
+
+export interface NodeProcessOptions {
+  readonly namesrv: string
+  readonly disk: NodeDisk
+  /** The compiled package whose programs are run. */
+  readonly distDir: string
+  /** Additional environment variables. */
+  readonly environment?: Readonly<Record<string, string>> | undefined
+}
+
+export class NodeProcess {
+  readonly plan: NodePlan
+  /** Set by the caller once the node has left its group, so that the cluster no longer waits for it. */
+  isRemoved = false
+  readonly #options: NodeProcessOptions
+  #child: ChildProcess | undefined
+  #exit: Promise<void> = Promise.resolve()
+  #status: BrokerStatus | undefined
+
+  constructor(plan: NodePlan, options: NodeProcessOptions) {
+    this.plan = plan
+    this.#options = options
+  }
+
+  get id(): string {
+    return this.plan.id
+  }
+
+  /** Undefined while the node is down. */
+  get pid(): number | undefined {
+    return this.#child?.pid
+  }
+
+  /** The last status that the running process reported. */
+  get status(): BrokerStatus | undefined {
+    return this.#status
+  }
+
+  /** Resolves when the current process has exited. */
+  get ended(): Promise<void> {
+    return this.#exit
+  }
+
+  /** Starts the process, with output in `node.log`. `faults` apply from its first disk access. */
+  start(faults: readonly DiskFault[] = []): void {
+    const { namesrv, disk, distDir, environment } = this.#options
+    const config = ['-c', writeNodeProperties(this.plan, namesrv)]
+    const [program, args] =
+      disk === 'plain'
+        ? ['cli/main.js', ['broker', ...config]]
+        : ['tools/launcher/faulty-broker.js', [...config, '--disk', disk, '--faults', JSON.stringify(faults)]]
+    const log = openSync(join(this.plan.dir, 'node.log'), 'a')
+    const child = fork(join(distDir, program), args, {
+      stdio: ['ignore', log, log, 'ipc'],
+      ...nodeSurroundings({ env: { ...process.env, ...environment }, execArgv: [] }),
+    })
+    closeSync(log)
+    this.#child = child
+    child.on('message', (raw) => {
+      const message = readFromChild(raw)
+      if (message?.type === 'status') this.#status = message.status
+    })
+    this.#exit = new Promise((resolve) => {
+      child.once('exit', () => {
+        this.#child = undefined
+        this.#status = undefined
+        resolve()
+      })
+    })
+  }
+
+  /** Replaces the disk faults. Resolves when they are in effect or the process has exited. */
+  async setFaults(faults: readonly DiskFault[]): Promise<void> {
+    assert(this.#options.disk !== 'plain', 'faults cannot be injected into a plain disk')
+    const child = present(this.#child, 'faults can only be injected into a running node')
+    const applied = new Promise<void>((resolve) => {
+      const onMessage = (raw: unknown): void => {
+        if (!isDiskMessage(raw)) return
+        child.off('message', onMessage)
+        resolve()
+      }
+      child.on('message', onMessage)
+    })
+    const message: DiskMessage = { type: 'disk', faults }
+    child.send(message)
+    await Promise.race([applied, this.#exit])
+  }
+
+  /** Shuts the node down cleanly. */
+  async stop(): Promise<void> {
+    const stop: ToChild = { type: 'stop' }
+    this.#child?.send(stop, () => {})
+    await this.#exit
+  }
+
+  async kill(): Promise<void> {
+    this.#child?.kill('SIGKILL')
+    await this.#exit
+  }
+}

@@ -1,0 +1,195 @@
+/**
+ * Launches a name server and one broker group as real processes on free ports. The caller stops, kills and restarts
+ * nodes and injects disk faults. Used by `raftmq compare`, the chaos suite, the fuzzer, benchmarks and tests.
+ */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { closeSync, openSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { HOST, type NodePlan, planCluster, planJoining } from '../../cluster/cluster-plan.ts'
+import { unusedPorts } from '../../cluster/free-ports.ts'
+import { isServing } from '../../cluster/readiness.ts'
+import { localNamesrvOptions, startNamesrv } from '../../host/start-namesrv.ts'
+import { sleep, systemClock } from '../../lib/clock.ts'
+import { silentLog } from '../../lib/log.ts'
+import { systemRandom } from '../../lib/prng.ts'
+import { formatProperties } from '../../lib/properties.ts'
+import { type NodeDisk, NodeProcess } from './node-process.ts'
+
+type Properties = readonly (readonly [key: string, value: string])[]
+
+export interface ProcessClusterOptions {
+  readonly nodes: number
+  readonly dir: string
+  readonly flush: 'sync' | 'async'
+  readonly replication: 'sync' | 'async'
+  /** Default: `faulty`. */
+  readonly disk?: NodeDisk
+  /** Additional entries of one node's `broker.properties`. */
+  readonly properties?: (id: string, plans: readonly NodePlan[]) => Properties
+  /** Additional environment variables of one node. */
+  readonly environment?: (plan: NodePlan) => Readonly<Record<string, string>>
+  /** Runs the name server as a separate process with these settings. By default it runs in this process. */
+  readonly namesrvProperties?: Properties
+  /** The compiled package whose programs are run. Default: the build that contains this module. */
+  readonly distDir?: string
+  /** Aborts waiting; during `start`, the processes started so far are killed. */
+  readonly signal?: AbortSignal
+  /** Called when the ports are chosen, before any process starts. */
+  readonly beforeStart?: (plans: readonly NodePlan[]) => Promise<void>
+  /** Default: 60 s. */
+  readonly startTimeoutMs?: number
+}
+
+interface NameServer {
+  readonly port: number
+  /** Undefined once it has exited. */
+  readonly pid: () => number | undefined
+  readonly close: () => Promise<unknown>
+}
+
+const TIMEOUT_MS = 60_000
+const POLL_MS = 10
+const OWN_DIST_DIR = fileURLToPath(new URL('../../', import.meta.url))
+
+export class ProcessCluster {
+  readonly #options: ProcessClusterOptions
+  readonly #namesrv: NameServer
+  #nodes: readonly NodeProcess[] = []
+
+  private constructor(options: ProcessClusterOptions, namesrv: NameServer) {
+    this.#options = options
+    this.#namesrv = namesrv
+  }
+
+  /** Resolves when the group accepts traffic. Rejects, with everything killed, on a timeout or if a process exits. */
+  static async start(options: ProcessClusterOptions): Promise<ProcessCluster> {
+    const { nodes, dir, flush, replication, properties, startTimeoutMs = TIMEOUT_MS } = options
+    const ports = await unusedPorts(nodes * 2, systemRandom)
+    const plans = planCluster({
+      nodes,
+      brokers: 1,
+      dir,
+      flush,
+      replication,
+      clusterName: 'DefaultCluster',
+      ports: (_, node) => ({ client: ports[node * 2] ?? 0, peer: ports[node * 2 + 1] ?? 0 }),
+    })
+    await options.beforeStart?.(plans)
+    const cluster = new ProcessCluster(options, await startNameServer(options))
+    try {
+      for (const plan of plans) {
+        cluster.#launch({ ...plan, properties: new Map([...plan.properties, ...(properties?.(plan.id, plans) ?? [])]) })
+      }
+      await cluster.#poll('the group to start', startTimeoutMs, () => {
+        const exited = cluster.processes.find(({ pid }) => pid === undefined)
+        if (exited !== undefined) throw new Error(`${exited.id} exited during startup; see its log in ${dir}`)
+        return isServing(cluster.nodes) || undefined
+      })
+    } catch (error) {
+      await cluster.kill()
+      throw error
+    }
+    return cluster
+  }
+
+  /** Includes removed nodes. */
+  get nodes(): readonly NodeProcess[] {
+    return this.#nodes
+  }
+
+  /** The name server and the nodes. `pid` is undefined for a process that has exited. */
+  get processes(): readonly { readonly id: string; readonly pid: number | undefined }[] {
+    return [{ id: 'namesrv', pid: this.#namesrv.pid() }, ...this.#nodes]
+  }
+
+  get namesrvPort(): number {
+    return this.#namesrv.port
+  }
+
+  /** `host:port` of the name server. */
+  get namesrv(): string {
+    return `${HOST}:${this.namesrvPort}`
+  }
+
+  /** The node that reports being a ready leader, if any. */
+  get leader(): NodeProcess | undefined {
+    return this.nodes.find(({ status }) => status?.role === 'leader' && status.isReady)
+  }
+
+  get followers(): readonly NodeProcess[] {
+    return this.nodes.filter(({ status }) => status?.role === 'follower')
+  }
+
+  /** Resolves when the group has a leader and every node that is not removed is ready. */
+  async waitUntilServing(timeoutMs = TIMEOUT_MS): Promise<void> {
+    await this.#poll('the group to serve', timeoutMs, () => isServing(this.nodes) || undefined)
+  }
+
+  waitForLeader(timeoutMs = TIMEOUT_MS): Promise<NodeProcess> {
+    return this.#poll('a leader', timeoutMs, () => this.leader)
+  }
+
+  /** Starts an empty node that knows the group's addresses. The caller must still add it as a member. */
+  async add(): Promise<NodeProcess> {
+    const members = this.nodes.filter(({ isRemoved }) => !isRemoved).map(({ plan }) => plan)
+    const [client = 0, peer = 0] = await unusedPorts(2, systemRandom)
+    return this.#launch(planJoining(members, `n${this.nodes.length}`, { client, peer }))
+  }
+
+  /** Shuts the nodes down cleanly. */
+  async stop(): Promise<void> {
+    await Promise.all(this.nodes.map((node) => node.stop()))
+    await this.#namesrv.close()
+  }
+
+  async kill(): Promise<void> {
+    await Promise.all(this.nodes.map((node) => node.kill()))
+    await this.#namesrv.close()
+  }
+
+  #launch(plan: NodePlan): NodeProcess {
+    const { disk = 'faulty', distDir = OWN_DIST_DIR, environment } = this.#options
+    const node = new NodeProcess(plan, { namesrv: this.namesrv, disk, distDir, environment: environment?.(plan) })
+    this.#nodes = [...this.#nodes, node]
+    node.start()
+    return node
+  }
+
+  async #poll<T>(what: string, timeoutMs: number, read: () => T | undefined): Promise<T> {
+    const deadlineMs = systemClock.monotonicMs() + timeoutMs
+    for (;;) {
+      const value = read()
+      if (value !== undefined) return value
+      if (systemClock.monotonicMs() > deadlineMs) throw new Error(`timed out after ${timeoutMs} ms waiting for ${what}`)
+      await sleep(systemClock, POLL_MS, this.#options.signal)
+    }
+  }
+}
+
+async function startNameServer(options: ProcessClusterOptions): Promise<NameServer> {
+  const { dir, namesrvProperties, distDir = OWN_DIST_DIR } = options
+  if (namesrvProperties === undefined) {
+    const server = await startNamesrv(localNamesrvOptions(dir, 0), silentLog)
+    return { port: server.port, pid: () => process.pid, close: () => server.close() }
+  }
+  const [port = 0] = await unusedPorts(1, systemRandom)
+  const config = join(dir, 'namesrv.properties')
+  const address = { listenPort: String(port), bindAddress: HOST, kvConfigPath: join(dir, 'kv.json') }
+  writeFileSync(config, formatProperties([...namesrvProperties, ...Object.entries(address)]))
+  const log = openSync(join(dir, 'namesrv.log'), 'a')
+  const child = spawn(process.execPath, [join(distDir, 'cli/main.js'), 'namesrv', '-c', config], {
+    stdio: ['ignore', log, log],
+  })
+  closeSync(log)
+  // Unlike the nodes, it has no IPC channel that would tell it when this process exits.
+  const kill = (): boolean => child.kill('SIGKILL')
+  process.once('exit', kill)
+  child.once('exit', () => process.off('exit', kill))
+  return {
+    port,
+    pid: () => (child.exitCode === null && child.signalCode === null ? child.pid : undefined),
+    close: async () => kill() && once(child, 'exit'),
+  }
+}

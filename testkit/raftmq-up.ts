@@ -1,0 +1,100 @@
+/**
+ * A thin wrapper around `raftmq up` of the built package, whose supervisor restarts nodes that die. To control nodes
+ * individually or inject faults, use `ProcessCluster`.
+ */
+import { type ChildProcess, execFile, spawn, type SpawnOptions } from 'node:child_process'
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { createInterface } from 'node:readline'
+import { promisify } from 'node:util'
+import { stop } from './java/jvm.ts'
+import { parseJson } from './json.ts'
+import { distDir } from './paths.ts'
+import { freePorts } from './ports.ts'
+
+const TIMEOUT_MS = 120_000
+const STDERR_CHARS = 16_384
+
+/** The built CLI. The environment variable `RAFTMQ_PROGRAM` selects another build. */
+export function raftmqProgram(): string {
+  const program = process.env['RAFTMQ_PROGRAM'] ?? join(distDir, 'cli/main.js')
+  if (!existsSync(program)) throw new Error(`${program} does not exist; run npm run build`)
+  return program
+}
+
+/** Runs `raftmq ARGS` and returns its standard output. Rejects on a non-zero exit code. */
+export async function runRaftmq(args: readonly string[]): Promise<string> {
+  return (await promisify(execFile)(process.execPath, [raftmqProgram(), ...args], { timeout: TIMEOUT_MS })).stdout
+}
+
+export interface UpOptions {
+  readonly dir: string
+  /** Default: sync. Replication is always sync. */
+  readonly flush?: 'sync' | 'async'
+  /** Additional lines of every node's `broker.properties`. */
+  readonly settings?: readonly string[]
+  /** Replaces `child_process.spawn`, for callers that track their child processes. */
+  readonly spawn?: (command: string, args: readonly string[], options: SpawnOptions) => ChildProcess
+}
+
+export interface UpNode {
+  readonly broker: string
+  readonly id: string
+  readonly pid: number
+  readonly address: string
+  readonly role: string
+}
+
+/** A row of `raftmq status --json`. A node that does not respond has no `pid`. */
+export interface NodeStatus extends Partial<UpNode> {
+  readonly bytesOnDisk: number | null
+}
+
+export interface UpCluster {
+  readonly namesrv: string
+  /** The nodes at startup. A restarted node has a new `pid`; see `status`. */
+  readonly nodes: readonly UpNode[]
+  status(): Promise<readonly NodeStatus[]>
+  /** The end of the supervisor's standard error. */
+  stderr(): string
+  stop(): Promise<void>
+}
+
+/** Starts a name server and three nodes on free ports. Resolves when they accept traffic. */
+export async function raftmqUp({ dir, flush, settings = [], spawn: start = spawn }: UpOptions): Promise<UpCluster> {
+  for (const id of settings.length === 0 ? [] : ['n0', 'n1', 'n2']) {
+    mkdirSync(join(dir, 'broker-a', id), { recursive: true })
+    writeFileSync(join(dir, 'broker-a', id, 'broker.properties'), `${settings.join('\n')}\n`)
+  }
+  const ports = ['--namesrv-port', String(await freePorts(1)), '--port', String(await freePorts(40))]
+  const args = [
+    raftmqProgram(),
+    'up',
+    '--json',
+    '--dir',
+    dir,
+    ...ports,
+    ...(flush === undefined ? [] : ['--flush', flush]),
+  ]
+  const child = start(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] })
+  let stderr = ''
+  child.stderr?.on('data', (chunk: Buffer) => (stderr = (stderr + chunk.toString()).slice(-STDERR_CHARS)))
+  const timer = setTimeout(() => void stop(child), TIMEOUT_MS)
+  const line = await new Promise<string>((resolve, reject) => {
+    if (child.stdout !== null) createInterface({ input: child.stdout }).once('line', resolve)
+    child.once('exit', (code) =>
+      reject(new Error(`raftmq up exited with code ${code} before it was ready:\n${stderr}`)),
+    )
+  }).finally(() => clearTimeout(timer))
+  const { namesrv, nodes } = parseJson<Pick<UpCluster, 'namesrv' | 'nodes'>>(line)
+  return { namesrv, nodes, status: () => status(namesrv), stderr: () => stderr, stop: () => stop(child) }
+}
+
+async function status(namesrv: string): Promise<readonly NodeStatus[]> {
+  const stdout = await runRaftmq(['status', '-n', namesrv, '--json']).catch((error: unknown) => {
+    // Without a leader the exit code is 1, but the nodes are still listed.
+    if (error instanceof Error && 'stdout' in error && error.stdout !== '') return String(error.stdout)
+    throw error
+  })
+  return parseJson<{ nodes: NodeStatus[] }>(stdout).nodes
+}
