@@ -21,7 +21,7 @@ const step = fc.oneof(
   { weight: 5, arbitrary: fc.record({ kind: fc.constant('burst' as const), of: sent, count: fc.nat(400) }) },
   { weight: 3, arbitrary: fc.record({ kind: fc.constant('checkpoint' as const) }) },
   { weight: 3, arbitrary: fc.record({ kind: fc.constant('begin' as const) }) },
-  { weight: 3, arbitrary: fc.record({ kind: fc.constant('crash' as const), ticks: fc.nat(60) }) },
+  { weight: 3, arbitrary: fc.record({ kind: fc.constant('crash' as const), ticks: fc.nat(150) }) },
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('restart' as const) }) },
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('rebuild' as const) }) },
   { weight: 2, arbitrary: fc.record({ kind: fc.constant('delete' as const), topic }) },
@@ -89,7 +89,6 @@ describe('the message store', () => {
     'matches a naive model across checkpoints, crashes, retention and topic deletion',
     async (steps, seed) => {
       const world = await World.create(seed)
-      const begun: Promise<unknown>[] = []
       for (const each of steps) {
         switch (each.kind) {
           case 'send':
@@ -102,7 +101,7 @@ describe('the message store', () => {
             await world.store.checkpoint()
             break
           case 'begin':
-            begun.push(world.store.checkpoint().catch(() => undefined))
+            void world.store.checkpoint().catch(() => undefined)
             break
           case 'crash':
             await expectNothingRepaired(world)
@@ -135,7 +134,6 @@ describe('the message store', () => {
       await expectEqualToModel(world)
       await expectKey(world, 'a', 'k1')
       await expectNothingRepaired(world)
-      await Promise.all(begun)
       expect(world.fatals).toEqual([])
       expect(world.disk.maxOpenFiles).toBeLessThanOrEqual(2 * 2 + 8 + 2)
     },
@@ -164,12 +162,12 @@ describe('the message store', () => {
     await expectNothingRepaired(world)
   })
 
-  test.each([1, 2, 3, 5, 8])('recovers from a crash %i turns into a checkpoint', async (ticks) => {
+  test.each([1, 2, 3, 5, 8, 13, 21])('recovers from a crash %i turns into a checkpoint', async (ticks) => {
     const world = await World.create(0)
     world.send(of('c', 0), of('b', 2))
     for (let count = 0; count < 254; count++) world.send(of('a', 0))
     world.send(of('a', 1), of('a', 0))
-    const begun = world.store.checkpoint().catch(() => undefined)
+    void world.store.checkpoint().catch(() => undefined)
     world.send(of('b', 1), of('b', 0))
     world.send(of('c', 1), of('a', 2))
     await world.crash(ticks)
@@ -177,7 +175,6 @@ describe('the message store', () => {
     await world.crash(0)
     await expectEqualToModel(world)
     await expectNothingRepaired(world)
-    await begun
   })
 
   test('considers a queue young by its distance from the log end, cached or not', async () => {
