@@ -1,0 +1,93 @@
+import { cpSync, readFileSync } from 'node:fs'
+import { basename, join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { defineConfig } from 'vitepress'
+
+// The site is built from the repository root, so the same relative links work here, on GitHub and in an editor.
+const root = fileURLToPath(new URL('../../', import.meta.url))
+
+const section = (text, pages) => ({ text, items: Object.entries(pages).map(([text, link]) => ({ text, link })) })
+
+const guides = [
+  section('Getting started', { Introduction: '/README', 'Quick start': '/docs/getting-started' }),
+  section('Concepts', {
+    Overview: '/docs/concepts/overview',
+    Durability: '/docs/concepts/durability',
+    Failover: '/docs/concepts/failover',
+  }),
+  section('Clients', {
+    'Node.js client guide': '/docs/client/guide',
+    Examples: '/examples/README',
+    'RocketMQ compatibility': '/docs/compatibility',
+  }),
+  section('Operations', {
+    Deployment: '/docs/operations/deployment',
+    Security: '/docs/operations/security',
+    TLS: '/docs/operations/tls',
+    'Name server security': '/docs/operations/name-servers',
+    'Membership and recovery': '/docs/operations/membership',
+    'Resource limits': '/docs/operations/limits',
+  }),
+  section('Reference', {
+    Options: '/docs/reference/options',
+    Metrics: '/docs/reference/metrics',
+    Errors: '/docs/reference/errors',
+    'Request codes': '/docs/reference/request-codes',
+    API: '/docs/api/',
+    Benchmarks: '/bench/README',
+  }),
+  section('Internals', {
+    Architecture: '/docs/architecture',
+    Raft: '/src/raft/README',
+    'CommitLog storage': '/docs/internals/store',
+    Indexes: '/docs/internals/indexes',
+    Testing: '/docs/internals/testing',
+    'Design decisions': '/docs/internals/decisions/README',
+  }),
+  section('Project', { Contributing: '/CONTRIBUTING', 'Security policy': '/SECURITY', Changelog: '/CHANGELOG' }),
+]
+
+export default defineConfig({
+  title: 'RaftMQ',
+  description: 'A RocketMQ-compatible message broker, replicated with Raft',
+  srcDir: root,
+  srcExclude: ['coverage/**', 'dist*/**', '**/target/**'],
+  rewrites: { 'docs/index.md': 'index.md' },
+  markdown: {
+    anchor: {
+      // GitHub's heading ids.
+      slugify: (heading) =>
+        heading
+          .toLowerCase()
+          .replaceAll(/[^\p{L}\p{N} _-]/gu, '')
+          .replaceAll(' ', '-'),
+    },
+  },
+  themeConfig: {
+    nav: [
+      { text: 'Guide', link: '/docs/getting-started' },
+      { text: 'Operations', link: '/docs/operations/deployment' },
+      { text: 'Reference', link: '/docs/reference/options' },
+      { text: 'API', link: '/docs/api/' },
+      { text: '简体中文', link: '/README.zh-CN' },
+    ],
+    sidebar: {
+      '/docs/api/': JSON.parse(readFileSync(join(root, 'docs/api/typedoc-sidebar.json'), 'utf8')),
+      '/': guides,
+    },
+    outline: [2, 3],
+    search: { provider: 'local' },
+  },
+  vite: {
+    // Pages outside docs/ cannot resolve its dependencies.
+    resolve: { alias: { 'vue/server-renderer': fileURLToPath(import.meta.resolve('vue/server-renderer')) } },
+    build: { chunkSizeWarningLimit: 2_000 },
+  },
+  // Copies the linked files that are not pages.
+  buildEnd({ outDir }) {
+    for (const path of ['examples', 'docs/operations/alerts.yml']) {
+      const filter = (file) => basename(file) !== 'node_modules'
+      cpSync(join(root, path), join(outDir, path), { recursive: true, filter })
+    }
+  },
+})
