@@ -12,6 +12,14 @@ updates:
       # The types must match the oldest supported Node.js version.
       - dependency-name: "@types/node"
         update-types: [version-update:semver-major]
+  - package-ecosystem: npm
+    directory: /docs
+    schedule:
+      interval: monthly
+    ignore:
+      # TypeDoc supports TypeScript 6 at most.
+      - dependency-name: typescript
+        update-types: [version-update:semver-major]
   - package-ecosystem: github-actions
     directories: [/, /.github/actions/setup]
     schedule:

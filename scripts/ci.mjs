@@ -22,6 +22,7 @@ const inRealTime = [
   { name: 'Toxiproxy', minutes: 10, command: () => script('toxiproxy') },
   { name: 'test', minutes: 20, command: () => script('test') },
   { name: 'check', minutes: 10, command: () => script('check') },
+  { name: 'docs', minutes: 15, command: () => script('docs') },
   { name: 'workflows', minutes: 10, command: () => script('check-workflows') },
   { name: 'integration', minutes: 35, command: () => script('test', '--project=integration') },
   { name: 'interop', minutes: 45, command: () => script('test-interop', '--quick') },

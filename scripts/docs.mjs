@@ -6,7 +6,8 @@ const USAGE = 'npm run docs: builds the documentation site in docs/.vitepress/di
 await main(async () => {
   await install()
   const npmInDocs = (...args) => runNode(npm(), ['--prefix', join(root, 'docs'), '--loglevel=error', ...args])
-  const code = (await npmInDocs('ci', '--ignore-scripts', '--no-audit', '--no-fund')) || (await npmInDocs('run', 'build'))
+  const code =
+    (await npmInDocs('ci', '--ignore-scripts', '--no-audit', '--no-fund')) || (await npmInDocs('run', 'build'))
   if (code === 0) console.log('View the site with: npm --prefix docs run preview')
   console.log(summary({ passed: code === 0 ? 1 : 0, failed: code === 0 ? 0 : 1, skipped: 0 }))
   return code

@@ -42,6 +42,23 @@ jobs:
       - uses: ./.github/actions/setup
       - run: .ci/run
 
+  docs:
+    name: Documentation site
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/setup-node@v6
+        with:
+          node-version: "24"
+          cache: npm
+      - run: npm run docs
+      - uses: actions/upload-artifact@v6
+        with:
+          name: docs
+          path: docs/.vitepress/dist/
+          include-hidden-files: true
+
   coverage:
     name: Coverage
     runs-on: ubuntu-latest

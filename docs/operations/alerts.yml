@@ -1,5 +1,6 @@
-# What is worth an alarm, as rules for Prometheus: rule_files: ['alerts.yml']. docs/reference/metrics.md has the figures.
-# The job is called raftmq. Nodes are not asked at once: "for" is longer than two scrapes are apart.
+# Prometheus alerting rules. Load them with rule_files: ['alerts.yml']. The scrape job must be named "raftmq".
+# Keep each "for" longer than two scrape intervals, because nodes are scraped at different times.
+# The metrics are described in docs/reference/metrics.md.
 groups:
   - name: raftmq
     rules:
@@ -7,65 +8,65 @@ groups:
         expr: sum by (cluster, node_id) (raftmq_is_leader) != 1
         for: 1m
         annotations:
-          summary: "{{ $labels.node_id }} has no leader: nobody can send"
-          todo: A majority of its voters has to be there. Their logs say who is missing; start those again.
+          summary: "Broker group {{ $labels.node_id }} has no leader and cannot accept sends"
+          description: A majority of voters must be running. Check the logs for unreachable nodes and restart them.
       - alert: RaftmqRegistrationRejected
         expr: raftmq_namesrvs_rejecting > 0
         for: 1m
         annotations:
-          summary: "A name server rejects {{ $labels.instance }}: clients that use it cannot find this node"
-          todo: The node's log and raftmq status give the reason, such as a wrong cluster secret or a rival master (docs/operations/name-servers.md).
-      - alert: RaftmqNodeAway
+          summary: "A name server rejects the registration of {{ $labels.instance }}"
+          description: Run "raftmq status" for the reason, such as a wrong cluster secret or a conflicting master (docs/operations/name-servers.md).
+      - alert: RaftmqNodeDown
         expr: up{job="raftmq"} == 0
         for: 1m
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          todo: Start it again, or put another in its place (docs/operations/membership.md). One of three may be away, and no more.
-      - alert: RaftmqMemberAway
+          summary: "{{ $labels.instance }} is down"
+          description: Restart or replace the node (docs/operations/membership.md). A group of three tolerates only one failure.
+      - alert: RaftmqFollowerUnreachable
         expr: raftmq_follower_silence_ms > 10000
         for: 1m
         annotations:
-          summary: "{{ $labels.follower }} of {{ $labels.node_id }} is not heard by its leader"
-          todo: Where the node runs, look at the way between the two, and for "a peer refuses this node" in its log.
-      - alert: RaftmqMemberBehind
+          summary: "The leader of {{ $labels.node_id }} has no contact with {{ $labels.follower }}"
+          description: If the node is running, check the network between them and its log for rejected peer connections.
+      - alert: RaftmqFollowerLagging
         expr: raftmq_follower_lag_bytes > 256e6 or raftmq_filled == 0 or raftmq_trusted == 0
         for: 10m
         annotations:
-          summary: A member of {{ $labels.node_id }} has not what the others have, and would not help if one more were lost
-          todo: It catches up by itself. Restart no other node meanwhile; look at its disk and its network where it does not.
-      - alert: RaftmqDiskFills
+          summary: A member of {{ $labels.node_id }} has an incomplete log, so the group has less redundancy
+          description: Do not restart other nodes until it catches up. If it makes no progress, check its disk and network.
+      - alert: RaftmqDiskSpaceLow
         expr: raftmq_disk_used_ratio > 0.8
         for: 5m
         annotations:
           summary: The disk of {{ $labels.node_id }} {{ $labels.node }} is {{ $value | humanizePercentage }} full
-          todo: Make room, or lower fileReservedTime. From diskSpaceCleanForciblyRatio on messages go that nobody may have read.
+          description: Add space or lower fileReservedTime. Above diskSpaceCleanForciblyRatio, unconsumed messages are deleted.
       - alert: RaftmqDiskFull
         expr: raftmq_disk_full == 1
         annotations:
-          summary: "{{ $labels.node_id }} {{ $labels.node }} takes no writes: its disk is full"
-          todo: Make room. It goes on by itself.
+          summary: "{{ $labels.node_id }} {{ $labels.node }} cannot write because its disk is full"
+          description: Free disk space. Writes resume automatically.
       - alert: RaftmqMessagesLost
         expr: max by (cluster, node_id) (delta(raftmq_loss_term[1h])) > 0
         for: 5m
         annotations:
-          summary: An election of {{ $labels.node_id }} may have lost acknowledged messages
-          todo: raftmq status says how much, and raftmq lost sends what was set aside again (docs/concepts/durability.md).
-      - alert: RaftmqMessagesRotten
+          summary: A failover of {{ $labels.node_id }} may have lost acknowledged messages
+          description: Run "raftmq status" for the amount and "raftmq lost resend" to resend saved messages (docs/concepts/durability.md).
+      - alert: RaftmqLogCorrupt
         expr: raftmq_bad_ranges > 0 or raftmq_rotten_messages_total > 0
         for: 10m
         annotations:
-          summary: The log of {{ $labels.node_id }} {{ $labels.node }} is damaged, and no other node has what was there
-          todo: Replace the disk. Start a member of a group with an empty one; of a node by itself keep what it has first.
-      - alert: RocketmqConsumersBehind
+          summary: The log of {{ $labels.node_id }} {{ $labels.node }} has corruption that has not been repaired
+          description: Replace the disk. A group member can restart with an empty disk; back up a standalone node first.
+      - alert: RocketmqConsumerLag
         expr: rocketmq_consumer_lag_latency{is_system="false"} > 600e3
         for: 5m
         annotations:
-          summary: "{{ $labels.consumer_group }} is {{ $value | humanize }} ms behind in {{ $labels.topic }}"
-          todo: raftmq group show says in which queues, raftmq group clients what its consumers do.
+          summary: "{{ $labels.consumer_group }} is {{ $value | humanize }} ms behind on {{ $labels.topic }}"
+          description: Run "raftmq group show" for the lag per queue and "raftmq group clients" for the state of the consumers.
       - alert: RocketmqDeadLetters
         expr: >-
           increase(rocketmq_send_to_dlq_messages_total[10m]) > 0
           or (rocketmq_send_to_dlq_messages_total unless rocketmq_send_to_dlq_messages_total offset 10m)
         annotations:
-          summary: A group has given up messages, which are in {{ $labels.topic }}
-          todo: raftmq dlq list shows them, and raftmq dlq resend sends them to the group again.
+          summary: Messages were moved to the dead-letter topic {{ $labels.topic }}
+          description: Inspect them with "raftmq dlq list" and redeliver them with "raftmq dlq resend".

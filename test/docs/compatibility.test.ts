@@ -1,49 +1,82 @@
-import { readFile, writeFile } from 'node:fs/promises'
-import { expect, test } from 'vitest'
-import { placedCodes } from '../../src/gateway/remoting/routing-policy.ts'
+import { beforeAll, expect, test } from 'vitest'
 import { buildProgram } from '../../src/cli/program.ts'
-import { RequestCode } from '../../src/remoting/codes.ts'
-import { answeredCodes } from './answered-codes.ts'
-import { partial, requestCodeRows } from './compatibility-page.ts'
+import { placedCodes } from '../../src/gateway/remoting/routing-policy.ts'
+import { refusedBecause } from '../../src/gateway/remoting/unsupported-requests.ts'
+import { startCluster } from '../../src/index.ts'
+import { RaftmqCode, RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
+import { withRemoting } from '../cluster/admin-calls.ts'
+import { expectReferencePage, readPage } from './pages.ts'
 
-const BEGIN = '<!-- request codes: begin -->'
-const END = '<!-- request codes: end -->'
-const page = new URL('../../docs/compatibility.md', import.meta.url)
+const sentToClients = new Set<number>([
+  RequestCode.CHECK_TRANSACTION_STATE,
+  RequestCode.NOTIFY_CONSUMER_IDS_CHANGED,
+  RequestCode.RESET_CONSUMER_CLIENT_OFFSET,
+  RequestCode.GET_CONSUMER_STATUS_FROM_CLIENT,
+  RequestCode.PUSH_REPLY_MESSAGE_TO_CLIENT,
+])
 
-// RAFTMQ_WRITE_DOCS=1 writes the table as it should be.
-test('the table of request codes in docs/compatibility.md is that of the routing tables', async () => {
-  const routed = await answeredCodes()
-  const head = '| code | name | answered by | state |\n| --- | --- | --- | --- |'
-  const table = [BEGIN, head, ...requestCodeRows(routed), END].join('\n')
-  const text = await readFile(page, 'utf8')
-  const from = text.indexOf(BEGIN)
-  const to = text.indexOf(END) + END.length
-  if (process.env['RAFTMQ_WRITE_DOCS'] === '1') await writeFile(page, text.slice(0, from) + table + text.slice(to))
-  else expect(text.slice(from, to)).toBe(table)
+let brokerCodes: readonly number[] = []
+let namesrvCodes: readonly number[] = []
+
+beforeAll(async () => {
+  const cluster = await startCluster({ nodes: 1 })
+  try {
+    brokerCodes = await supportedCodes(cluster.nodes[0]?.address ?? '')
+    namesrvCodes = await supportedCodes(cluster.namesrv)
+  } finally {
+    await cluster.close()
+  }
 })
 
-test('every code that is called partial is answered, and every place in routing-policy.ts has its route', async () => {
-  const routed = await answeredCodes()
-  const all = new Set([...routed.broker, ...routed.namesrv])
-  const codes = new Map<string, number>(Object.entries(RequestCode))
-  for (const name of Object.keys(partial)) expect(all.has(codes.get(name) ?? -1), name).toBe(true)
-  expect(placedCodes().filter((code) => !routed.broker.has(code))).toEqual([])
+/** Sends an empty request for every code. Any outcome other than REQUEST_CODE_NOT_SUPPORTED means that it has a handler. */
+function supportedCodes(address: string): Promise<number[]> {
+  const codes = [...Object.values(RequestCode), ...Object.values(RaftmqCode)]
+  return withRemoting(async (client) => {
+    const responses = await Promise.all(
+      codes.map((code) => client.invoke(address, { code }, 10_000).catch(() => undefined)),
+    )
+    return codes.filter((_, i) => responses[i]?.code !== ResponseCode.REQUEST_CODE_NOT_SUPPORTED)
+  })
+}
+
+function statusOf(code: number): string {
+  if (code === RequestCode.UPDATE_BROKER_CONFIG) {
+    return 'Broker: [live options](options.md) on the receiving node, and the durability mode for the group'
+  }
+  if (sentToClients.has(code)) return 'Sent by the broker to clients'
+  if (brokerCodes.includes(code)) return namesrvCodes.includes(code) ? 'Broker and name server' : 'Broker'
+  if (namesrvCodes.includes(code)) return 'Name server'
+  return `Not supported: ${refusedBecause(code) ?? 'not implemented'}`
+}
+
+test('the request codes page matches a running broker and name server', async () => {
+  await expectReferencePage('request-codes', [
+    '# Request codes',
+    '',
+    'The server that handles each RocketMQ request. Unsupported requests return `REQUEST_CODE_NOT_SUPPORTED` with the reason.',
+    'Codes from 700000 are RaftMQ extensions and are not listed. See also [compatibility](../compatibility.md).',
+    '',
+    '| Code | Name | Handled by |',
+    '| --- | --- | --- |',
+    ...Object.entries(RequestCode)
+      .sort(([, a], [, b]) => a - b)
+      .map(([name, code]) => `| ${code} | \`${name}\` | ${statusOf(code)} |`),
+  ])
 })
 
-test('every command of ours that the page names beside one of mqadmin is there', async () => {
-  const text = await readFile(page, 'utf8')
-  const from = text.indexOf('| mqadmin | raftmq |')
-  const cells = text
-    .slice(from, text.indexOf('\n\n', from))
-    .split('\n')
-    .map((row) => row.split(' | ')[1] ?? '')
-  const named = cells.flatMap((cell) => [...cell.matchAll(/`([^`]+)`/g)].map(([, words = '']) => words))
-  expect(named.length).toBeGreaterThan(40)
-  for (const words of new Set(named)) {
-    const [name = '', leaf] = words.replace(/ -.*/, '').split(' ')
+test('every request code with a routing policy has a handler', () => {
+  expect(placedCodes().filter((code) => !brokerCodes.includes(code))).toEqual([])
+})
+
+test('every command listed as an mqadmin equivalent exists', async () => {
+  const [table = ''] = /^\| mqadmin \| raftmq \|.*?\n$/ms.exec(readPage('docs/compatibility.md')) ?? []
+  const commands = [...table.matchAll(/`([^`]+)`/g)].map(([, command = '']) => command)
+  expect(commands.length).toBeGreaterThan(40)
+  for (const line of new Set(commands)) {
+    const [name = '', subcommand] = line.replace(/ -.*/, '').split(' ')
     const program = await buildProgram([name], '1')
     const command = program.commands.find((one) => one.name() === name)
-    const isThere = leaf === undefined ? command : command?.commands.find((one) => one.name() === leaf)
-    expect(isThere, words).toBeDefined()
+    const found = subcommand === undefined ? command : command?.commands.find((one) => one.name() === subcommand)
+    expect(found, line).toBeDefined()
   }
 })

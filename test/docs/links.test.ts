@@ -1,29 +1,17 @@
-import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { posix } from 'node:path'
 import { expect, test } from 'vitest'
+import { filesIn, readPage, root } from './pages.ts'
 
-const root = new URL('../../', import.meta.url)
-const folders = ['', 'bench/', 'chaos/', 'docs/', 'docs/internals/decisions/', 'src/raft/', 'test/interop/']
-const pages = folders.flatMap((folder) =>
-  readdirSync(new URL(folder, root))
-    .filter((name) => name.endsWith('.md'))
-    .map((name) => folder + name),
-)
+const pages = filesIn('').filter((path) => path.endsWith('.md'))
 
-/** A page without its samples, in which `#` and brackets mean something else. */
-function proseOf(page: string): string {
-  return readFileSync(new URL(page, root), 'utf8').replaceAll(/^```.*?^```$/gms, '')
-}
+const withoutCode = (page: string): string => readPage(page).replaceAll(/^ *```.*?^ *```$/gms, '')
 
-/** What a page links to of the project itself. */
-function linksOf(page: string): readonly string[] {
-  const links = [...proseOf(page).matchAll(/\]\(([^()\s]+)\)/g)].map(([, link = '']) => link)
-  return links.filter((link) => !/^https?:/.test(link))
-}
+const matches = (text: string, pattern: RegExp): string[] => [...text.matchAll(pattern)].map(([, match = '']) => match)
 
-/** The headings of a page, as links to them are written on GitHub. */
-function anchorsOf(page: string): readonly string[] {
-  return [...proseOf(page).matchAll(/^#+ (.+)$/gm)].map(([, heading = '']) =>
+/** Heading ids as GitHub and the documentation site generate them. */
+function anchorsOf(page: string): string[] {
+  return matches(withoutCode(page), /^#+ (.+)$/gm).map((heading) =>
     heading
       .toLowerCase()
       .replaceAll(/[^\p{L}\p{N} _-]/gu, '')
@@ -31,25 +19,39 @@ function anchorsOf(page: string): readonly string[] {
   )
 }
 
-function leadsSomewhere(page: string, link: string): boolean {
+function resolves(page: string, link: string): boolean {
   const [path = '', anchor] = link.split('#')
   const target = path === '' ? page : posix.join(posix.dirname(page), path)
   return existsSync(new URL(target, root)) && (anchor === undefined || anchorsOf(target).includes(anchor))
 }
 
-test('every link of a page leads to a file, and to a heading, that is there', () => {
-  expect(pages.flatMap(linksOf).length).toBeGreaterThan(100)
-  const dead = pages.flatMap((page) =>
-    linksOf(page)
-      .filter((link) => !leadsSomewhere(page, link))
-      .map((link) => `${page}: ${link}`),
+test('relative links point to existing files and headings', () => {
+  const links = pages.flatMap((page) =>
+    matches(withoutCode(page), /\]\((?!https?:)([^()\s]+)\)/g).map((link) => ({ page, link })),
   )
-  expect(dead).toEqual([])
+  expect(links.length).toBeGreaterThan(100)
+  expect(links.filter(({ page, link }) => !resolves(page, link))).toEqual([])
 })
 
-test('a link to a heading that is not there, or to another file, is found', () => {
-  expect(leadsSomewhere('README.md', 'docs/concepts/durability.md#a-master-and-its-slaves')).toBe(true)
-  expect(leadsSomewhere('README.md', 'docs/concepts/durability.md#a-master-and-his-slaves')).toBe(false)
-  expect(leadsSomewhere('docs/concepts/durability.md', 'store.md')).toBe(true)
-  expect(leadsSomewhere('docs/concepts/durability.md', 'docs/internals/store.md')).toBe(false)
+test('the link check detects a missing file or heading', () => {
+  expect(resolves('README.md', 'docs/operations/security.md#acl-10')).toBe(true)
+  expect(resolves('README.md', 'docs/operations/security.md#missing')).toBe(false)
+  expect(resolves('docs/operations/tls.md', 'docs/operations/security.md')).toBe(false)
+})
+
+test('source paths mentioned in pages exist', () => {
+  const paths = pages.flatMap((page) =>
+    matches(readPage(page), /`((?:src|test|testkit|sim|scripts)\/[\w./-]+)`/g).map((path) => ({ page, path })),
+  )
+  expect(paths.filter(({ path }) => !existsSync(new URL(path, root)))).toEqual([])
+})
+
+test('pages cited by the source exist and ship in the npm package', () => {
+  const { files }: { files: string[] } = JSON.parse(readPage('package.json'))
+  const isShipped = (link: string): boolean => files.some((entry) => link.startsWith(entry))
+  const cited = new Set(
+    filesIn('src/').flatMap((path) => matches(readPage(path), /\b(docs\/[\w/-]+\.md(?:#[\w-]+)?)/g)),
+  )
+  expect(cited.size).toBeGreaterThan(5)
+  expect([...cited].filter((link) => !resolves('README.md', link) || !isShipped(link))).toEqual([])
 })

@@ -1,0 +1,167 @@
+/** Generates docs/reference from the source. Update the pages with `npm test -- test/docs -u`. */
+import { readdirSync, readFileSync } from 'node:fs'
+import { expect, test } from 'vitest'
+import { brokerOptionTable } from '../../src/broker/config/options-table.ts'
+import { brokerKeys } from '../../src/broker/config/options.ts'
+import { families } from '../../src/broker/metrics/broker-metrics.ts'
+import type { ErrorSpec } from '../../src/lib/errors.ts'
+import { documentOptions } from '../../src/lib/options.ts'
+import type { KeyKnowledge, ServerKeys } from '../../src/lib/server-keys.ts'
+import { namesrvKeys, namesrvOptionTable } from '../../src/namesrv/options.ts'
+import { expectReferencePage, readPage, root } from './pages.ts'
+
+test('the options page matches the option tables', async () => {
+  await expectReferencePage('options', [
+    '# Options',
+    '',
+    'Set options in the properties file passed to `raftmq broker -c` or `raftmq namesrv -c`. Add `-p` to print the effective',
+    'values. RocketMQ keys keep their meaning and units. Invalid safety settings stop startup, and other invalid RocketMQ',
+    'settings fall back with a warning; see [configuration files](../compatibility.md#configuration-files).',
+    '',
+    '- *group*: must be the same on all nodes of a broker group. The leader warns about differences.',
+    '- *process*: can differ between nodes.',
+    '- *live*: can be changed at runtime with `raftmq config set --broker NAME KEY=VALUE`. Omit `--broker` for name servers.',
+    '',
+    '## Broker options',
+    '',
+    documentOptions(brokerOptionTable),
+    '',
+    ...ignoredKeys('broker', brokerKeys),
+    '## Name server options',
+    '',
+    documentOptions(namesrvOptionTable),
+    '',
+    ...ignoredKeys('name server', namesrvKeys),
+  ])
+})
+
+function ignoredKeys(server: string, { others }: ServerKeys): string[] {
+  const table = (matches: (kind: KeyKnowledge['class']) => boolean): string[] => {
+    const keysByReason = new Map<string, string[]>()
+    for (const [key, { class: kind, why }] of others) {
+      if (matches(kind)) keysByReason.set(why, [...(keysByReason.get(why) ?? []), `\`${key}\``])
+    }
+    const rows = [...keysByReason].map(([reason, keys]) => `| ${reason} | ${keys.join(' ')} |`)
+    return ['| Reason | Keys |', '| --- | --- |', ...rows]
+  }
+  return [
+    `## Unsupported ${server} keys`,
+    '',
+    'These features are not implemented. A non-default value logs a warning, or stops startup if ignoring it would be unsafe.',
+    '',
+    ...table((kind) => kind === 'unsupported'),
+    '',
+    `## Inapplicable ${server} keys`,
+    '',
+    'These keys tune RocketMQ components that RaftMQ does not have. They are ignored.',
+    '',
+    ...table((kind) => kind !== 'unsupported'),
+    '',
+  ]
+}
+
+test('the metrics page matches the metric definitions', async () => {
+  await expectReferencePage('metrics', [
+    '# Metrics',
+    '',
+    'With `metricsExporterType=PROM`, a node serves Prometheus metrics at `http://brokerIP1:5557/metrics`. Change the address',
+    'with `metricsPromExporterHost` and `metricsPromExporterPort`. If the port is in use, the node logs a warning and runs',
+    'without metrics. The port [uses TLS](../operations/tls.md#prometheus) if the client port does.',
+    '',
+    '```yaml',
+    'scrape_configs:',
+    '  - job_name: raftmq',
+    '    static_configs:',
+    "      - targets: ['10.0.0.1:5557', '10.0.0.2:5557', '10.0.0.3:5557']",
+    '```',
+    '',
+    '[alerts.yml](../operations/alerts.yml) has recommended alerting rules.',
+    '',
+    '## Broker metrics',
+    '',
+    'Metrics that RocketMQ also exports have the same names and labels, except for `message_type` and `version`. Each event is',
+    'counted on one node, so you can sum over a group. Every series has the labels `cluster`, `node_type`, `node_id` (the',
+    'broker name, as in RocketMQ), `node` (such as `n0`) and those in `metricsLabel`.',
+    '',
+    '| Name | Type | Description |',
+    '| --- | --- | --- |',
+    ...families.map(({ name, type, help }) => `| \`${name}\` | ${type} | ${help} |`),
+    '',
+    '## Readiness',
+    '',
+    '`GET /ready` on the metrics port returns 200 when the node has caught up with its group, and otherwise 503 with a reason.',
+    'Wait for it between the steps of a rolling restart. An open client port does not indicate readiness.',
+    '',
+    'Do not configure a liveness probe: a node exits by itself on a fatal error, and recovering a large log can take a long',
+    'time. If the port requires client certificates, give it [its own TLS mode](../operations/tls.md#prometheus) for probes.',
+  ])
+})
+
+test('the alerting rules use only existing metrics', () => {
+  const used = [...new Set(readPage('docs/operations/alerts.yml').match(/\b(?:raftmq|rocketmq)_\w+/g))]
+  expect(used.length).toBeGreaterThan(10)
+  expect(used.filter((name) => !families.some((family) => family.name === name))).toEqual([])
+})
+
+test('the errors page matches the error tables', async () => {
+  const errors = await allErrors()
+  await expectReferencePage('errors', [
+    '# Errors',
+    '',
+    'Every RaftMQ error has a stable `code`. Match on the code, not on the message or class. *Retriable* means that the same',
+    'request may succeed later or on another node.',
+    ...[...new Set(errors.map(({ module }) => module))].flatMap((name) => [
+      '',
+      `## ${name}`,
+      '',
+      '| Code | Retriable | Description |',
+      '| --- | --- | --- |',
+      ...errors
+        .filter(({ module }) => module === name)
+        .sort((a, b) => (a.code < b.code ? -1 : 1))
+        .map(({ code, retriable, doc }) => `| \`${code}\` | ${retriable ? 'yes' : 'no'} | ${doc} |`),
+    ]),
+  ])
+})
+
+test('error codes are unique', async () => {
+  // The store repeats the codes that Raft's log interface requires it to throw.
+  const codes = (await allErrors())
+    .filter(({ module, code }) => module !== 'store' || !code.startsWith('RAFT_'))
+    .map(({ code }) => code)
+  expect(codes.filter((code, i) => codes.indexOf(code) !== i)).toEqual([])
+})
+
+test('every error code is used', async () => {
+  const unused = (await allErrors()).filter(({ code }) => !sources.some(({ text }) => text.includes(`'${code}'`)))
+  expect(unused).toEqual([])
+})
+
+const sourceDirectory = new URL('src/', root)
+const sources = readdirSync(sourceDirectory, { recursive: true, encoding: 'utf8' })
+  .filter((path) => path.endsWith('.ts'))
+  .map((path) => path.replaceAll('\\', '/'))
+  .sort()
+  .map((path) => ({ path, text: readFileSync(new URL(path, sourceDirectory), 'utf8') }))
+
+interface DeclaredError extends ErrorSpec {
+  /** The top-level directory of `src`. */
+  readonly module: string
+  readonly code: string
+}
+
+/** The errors of every `defineErrors` table under `src`. Fails if a table is not exported. */
+async function allErrors(): Promise<DeclaredError[]> {
+  const errors: DeclaredError[] = []
+  for (const { path, text } of sources) {
+    for (const [, name = ''] of text.matchAll(/(\w+) = defineErrors\(/g)) {
+      const exports: Record<string, { specs: Record<string, ErrorSpec> }> = await import(
+        new URL(path, sourceDirectory).href
+      )
+      expect(exports[name], `src/${path} must export ${name}`).toBeDefined()
+      const [module = ''] = path.split('/')
+      errors.push(...Object.entries(exports[name]?.specs ?? {}).map(([code, spec]) => ({ ...spec, module, code })))
+    }
+  }
+  return errors
+}

@@ -1,0 +1,88 @@
+/** Compiles the TypeScript samples of the documentation in a new project with the defaults of `tsc --init`. */
+import { spawnSync } from 'node:child_process'
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { codeBlocks, readPage, root } from './pages.ts'
+
+const inRepository = (path: string): string => fileURLToPath(new URL(path, root))
+
+let project = ''
+
+function tsc(...args: string[]): string {
+  const compiler = inRepository('node_modules/typescript/bin/tsc')
+  const { stdout, stderr } = spawnSync(process.execPath, [compiler, ...args], { cwd: project, encoding: 'utf8' })
+  return stdout + stderr
+}
+
+/** Returns the compiler's diagnostics for `sources`. */
+function compile(sources: readonly string[], ...flags: string[]): string {
+  const directory = join(project, 'src')
+  rmSync(directory, { recursive: true, force: true })
+  mkdirSync(directory)
+  for (const [i, source] of sources.entries()) writeFileSync(join(directory, `sample-${i}.ts`), source)
+  return tsc('--noEmit', ...flags)
+}
+
+beforeAll(() => {
+  project = mkdtempSync(join(tmpdir(), 'raftmq-test-'))
+  writeFileSync(join(project, 'package.json'), '{"type":"module"}')
+  // Install the package's manifest and fresh declarations, so that the test does not depend on a previous build.
+  const installed = join(project, 'node_modules/raftmq')
+  expect(tsc('-p', inRepository('tsconfig.build.json'), '--emitDeclarationOnly', '--outDir', `${installed}/dist`)).toBe(
+    '',
+  )
+  writeFileSync(join(installed, 'package.json'), readPage('package.json'))
+  symlinkSync(inRepository('node_modules'), join(installed, 'node_modules'), 'junction')
+  for (const name of ['@types', 'pino']) {
+    symlinkSync(inRepository(`node_modules/${name}`), join(project, 'node_modules', name), 'junction')
+  }
+  tsc('--init')
+}, 180_000)
+
+afterAll(() => rmSync(project, { recursive: true }))
+
+test('the README sample compiles with an unmodified tsconfig.json', () => {
+  const samples = codeBlocks('README.md', 'ts')
+  expect(samples).toHaveLength(1)
+  expect(codeBlocks('README.zh-CN.md', 'ts')).toEqual(samples)
+  expect(compile(samples)).toBe('')
+})
+
+test('the samples in the guides compile', () => {
+  const samples = ['docs/client/guide.md', 'docs/operations/security.md'].flatMap((page) => codeBlocks(page, 'ts'))
+  expect(samples.length).toBeGreaterThan(5)
+  expect(compile(samples, '--types', 'node')).toBe('')
+})
+
+test('a sample with a type error does not compile', () => {
+  const sample = "import { startCluster } from 'raftmq'\nconst c = await startCluster()\nc.kill(c.leader())\n"
+  expect(compile([sample], '--types', 'node')).toContain('sample-0.ts(3,8): error TS2345')
+})
+
+test('optional options accept undefined under exactOptionalPropertyTypes', () => {
+  const sample = `
+    import type { StartClusterOptions } from 'raftmq'
+    import type * as client from 'raftmq/client'
+    interface All {
+      producer: client.ProducerOptions
+      batch: client.BatchOptions
+      message: client.OutgoingMessage
+      send: client.SendOptions
+      request: client.RequestOptions
+      push: client.PushConsumerOptions
+      pop: client.PopConsumerOptions
+      pull: client.PullConsumerOptions
+      poll: client.PollOptions
+      run: client.RunOptions
+      resend: client.ResendOptions
+      topic: client.CreateTopicOptions
+      cluster: StartClusterOptions
+    }
+    type WithUndefined<T> = { [Key in keyof T]: {} extends Pick<T, Key> ? T[Key] | undefined : T[Key] }
+    declare const options: { [Name in keyof All]: WithUndefined<All[Name]> }
+    export const all: All = options`
+  expect(compile([sample], '--types', 'node', '--exactOptionalPropertyTypes')).toBe('')
+})
