@@ -3,9 +3,10 @@ import { install, main, npm, root, runNode, summary } from './steps.mjs'
 
 const USAGE = 'npm run docs: builds the documentation site in docs/.vitepress/dist; fails on dead links'
 
+const npmInDocs = (...args) => runNode(npm(), ['--prefix', join(root, 'docs'), '--loglevel=error', ...args])
+
 await main(async () => {
   await install()
-  const npmInDocs = (...args) => runNode(npm(), ['--prefix', join(root, 'docs'), '--loglevel=error', ...args])
   const code =
     (await npmInDocs('ci', '--ignore-scripts', '--no-audit', '--no-fund')) || (await npmInDocs('run', 'build'))
   if (code === 0) console.log('View the site with: npm --prefix docs run preview')

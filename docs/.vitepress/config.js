@@ -1,5 +1,5 @@
 import { cpSync, readFileSync } from 'node:fs'
-import { basename, join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { defineConfig } from 'vitepress'
 
@@ -47,6 +47,19 @@ const guides = [
   section('Project', { Contributing: '/CONTRIBUTING', 'Security policy': '/SECURITY', Changelog: '/CHANGELOG' }),
 ]
 
+/** Linked files that are not pages, such as the examples, relative to the repository root. */
+const linkedFiles = new Set()
+
+function collectLinkedFiles({ tokens, env }) {
+  for (const link of tokens.flatMap(({ children }) => children ?? []).filter(({ type }) => type === 'link_open')) {
+    const href = link.attrGet('href')
+    if (!/^[^:#]+\.(?!md$)\w+$/.test(href)) continue
+    linkedFiles.add(join(dirname(env.relativePath), href))
+    // Bypasses the client-side router, which serves only pages.
+    link.attrSet('target', '_self')
+  }
+}
+
 export default defineConfig({
   title: 'RaftMQ',
   description: 'A RocketMQ-compatible message broker, replicated with Raft',
@@ -54,6 +67,7 @@ export default defineConfig({
   srcExclude: ['coverage/**', 'dist*/**', '**/target/**'],
   rewrites: { 'docs/index.md': 'index.md' },
   markdown: {
+    config: (markdown) => markdown.core.ruler.push('linked-files', collectLinkedFiles),
     anchor: {
       // GitHub's heading ids.
       slugify: (heading) =>
@@ -83,11 +97,8 @@ export default defineConfig({
     resolve: { alias: { 'vue/server-renderer': fileURLToPath(import.meta.resolve('vue/server-renderer')) } },
     build: { chunkSizeWarningLimit: 2_000 },
   },
-  // Copies the linked files that are not pages.
   buildEnd({ outDir }) {
-    for (const path of ['examples', 'docs/operations/alerts.yml']) {
-      const filter = (file) => basename(file) !== 'node_modules'
-      cpSync(join(root, path), join(outDir, path), { recursive: true, filter })
-    }
+    // Throws if a linked file does not exist.
+    for (const path of linkedFiles) cpSync(join(root, path), join(outDir, path))
   },
 })

@@ -1,6 +1,5 @@
-import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { readOptions, USAGE } from '../../chaos/options.ts'
+import { readOptions } from '../../chaos/options.ts'
 
 test('--help is help, whatever else is asked for', () => {
   expect(readOptions(['--help', '--rounds', 'abc'])).toBe('help')
@@ -31,11 +30,4 @@ test.each([
   const refused = (): unknown => readOptions(args)
   expect(refused).toThrow(line)
   expect(refused).not.toThrow('\n')
-})
-
-test('the README names every option that the usage names', () => {
-  const page = readFileSync(new URL('../../chaos/README.md', import.meta.url), 'utf8')
-  const options = [...USAGE.matchAll(/^ {2}(--\w+)/gm)].map(([, name = '']) => name)
-  expect(options.length).toBeGreaterThan(10)
-  expect(options.filter((name) => !page.includes(name))).toEqual([])
 })

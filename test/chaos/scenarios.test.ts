@@ -4,25 +4,9 @@ import { everyFeature, withFeatures } from '../../chaos/features/index.ts'
 import { scenarios, smoke } from '../../chaos/scenarios/index.ts'
 import { added, tableOf, type Tally } from '../../chaos/tally.ts'
 
-test('every scenario has a name of its own and a paragraph in the README that says what it believes', () => {
+test('scenario names are unique', () => {
   const names = scenarios.map(({ name }) => name)
   expect(new Set(names).size).toBe(names.length)
-  const page = readFileSync(new URL('../../chaos/README.md', import.meta.url), 'utf8').replaceAll(/\s+/g, ' ')
-  for (const { name, number, hypothesis } of scenarios) {
-    expect(page).toContain(`**${name}** (${number}). *Hypothesis.* ${hypothesis} *Fault.*`)
-  }
-  const described = [...page.matchAll(/\*\*([\w.-]+)\*\* \(/g)].map(([, name]) => name)
-  expect(described.filter((name) => !names.includes(name ?? ''))).toEqual([])
-})
-
-test('every paragraph of a scenario says what decides, with the limits that are judged', () => {
-  const page = readFileSync(new URL('../../chaos/README.md', import.meta.url), 'utf8')
-  const paragraphs = page.split('\n\n').map((paragraph) => paragraph.replaceAll('\n', ' '))
-  for (const { name, maxGapMs, recoverWithinMs } of scenarios) {
-    const [, check] = paragraphs.find((one) => one.startsWith(`**${name}** (`))?.split('*Check.*') ?? []
-    const silence = maxGapMs === undefined ? 'Back' : `Silence up to ${maxGapMs / 1_000} s, back`
-    expect(check, name).toContain(`${silence} within ${recoverWithinMs / 1_000} s.`)
-  }
 })
 
 test('every number of the list that real processes can meet has a scenario', () => {

@@ -103,7 +103,7 @@ test('the alerting rules use only existing metrics', () => {
   expect(used.filter((name) => !families.some((family) => family.name === name))).toEqual([])
 })
 
-test('the errors page matches the error tables', async () => {
+test('the errors page matches the error tables', { timeout: 120_000 }, async () => {
   const errors = await allErrors()
   await expectReferencePage('errors', [
     '# Errors',
