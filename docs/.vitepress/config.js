@@ -93,8 +93,13 @@ export default defineConfig({
     search: { provider: 'local' },
   },
   vite: {
-    // Pages outside docs/ cannot resolve its dependencies.
-    resolve: { alias: { 'vue/server-renderer': fileURLToPath(import.meta.resolve('vue/server-renderer')) } },
+    plugins: [
+      {
+        // Pages outside docs/ cannot resolve Vue. The server bundle, which is written inside docs/, can.
+        name: 'external-vue',
+        resolveId: (id, _importer, { ssr }) => (ssr && /^vue(\/|$)/.test(id) ? { id, external: true } : undefined),
+      },
+    ],
     build: { chunkSizeWarningLimit: 2_000 },
   },
   buildEnd({ outDir }) {
