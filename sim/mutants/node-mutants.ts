@@ -216,7 +216,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'the acknowledgement of a pop is answered before it is in the log',
-    file: 'gateway/remoting/processors/pop-ack',
+    file: 'broker/pop/ack',
     find: 'await change(key, left, popChanges.ack(key, left))',
     replace: 'change(key, left, popChanges.ack(key, left)).catch(() => undefined)',
     scope: 'node',

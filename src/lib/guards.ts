@@ -45,6 +45,24 @@ export function struct<T>(fields: { readonly [K in keyof Required<T>]: Guard<T[K
   return (value): value is T => isObject(value) && rows.every(([name, guard]) => guard(value[name]))
 }
 
+/** The type that a guard accepts. */
+export type Guarded<G> = G extends Guard<infer T> ? T : never
+
+/** The object type that `shape` accepts. Fields whose guard accepts `undefined` are optional. */
+export type ShapeOf<F> = { readonly [K in keyof F as undefined extends Guarded<F[K]> ? never : K]: Guarded<F[K]> } & {
+  readonly [K in keyof F as undefined extends Guarded<F[K]> ? K : never]?: Guarded<F[K]>
+}
+
+/** Like `struct`, but the type is inferred from the guards. */
+export function shape<F extends Readonly<Record<string, Guard<unknown>>>>(
+  fields: F,
+): Guard<ShapeOf<F>> & { readonly fields: F } {
+  const rows = Object.entries(fields)
+  const accepts = (value: unknown): value is ShapeOf<F> =>
+    isObject(value) && rows.every(([name, guard]) => guard(value[name]))
+  return Object.assign(accepts, { fields })
+}
+
 export function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
   return typeof value === 'object' && value !== null && !Array.isArray(value) && !ArrayBuffer.isView(value)
 }

@@ -13,7 +13,7 @@ import type { BrokerData, ClusterInfo, QueueData, TopicRouteData } from '../remo
 import type { TopicConfigWrapper } from '../remoting/bodies/topic.ts'
 import { namesrvErrors } from './errors.ts'
 import { TopicTable } from './topic-table.ts'
-import { Perm } from '../message/topic-flags.ts'
+import { Perm } from '../lib/topic-flags.ts'
 
 const LEADER_ID = 0
 /** RocketMQ DEFAULT_BROKER_CHANNEL_EXPIRED_TIME. Brokers may only request a shorter timeout. */

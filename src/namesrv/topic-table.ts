@@ -1,7 +1,7 @@
 /** Topic → broker name → its queues, and the mappings of static topics (RocketMQ RouteInfoManager.topicQueueTable). */
 import type { QueueData, TopicRouteData } from '../remoting/bodies/route.ts'
 import type { TopicConfig, TopicConfigWrapper, TopicQueueMappingInfo } from '../remoting/bodies/topic.ts'
-import { Perm, TopicFlag } from '../message/topic-flags.ts'
+import { Perm, TopicFlag } from '../lib/topic-flags.ts'
 
 /** Predicates on topic flags for the three unit topic list requests. */
 export const unitTopics = {

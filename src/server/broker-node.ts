@@ -9,7 +9,6 @@ import { refusal } from '../broker/common/errors.ts'
 import { errorCode, errorMessage, faultText, toError } from '../lib/errors.ts'
 import type { Command, Proposals } from '../broker/common/ports.ts'
 import { ProvingClient } from '../remoting/node-proof.ts'
-import { AccessCheck } from '../broker/auth/access-check.ts'
 import { AutoCreate } from '../broker/metadata/auto-create.ts'
 import { isModeCommand } from '../broker/metadata/group-mode.ts'
 import { Leadership } from '../broker/replication/leadership.ts'
@@ -22,7 +21,6 @@ import { NodeCore } from './node-core.ts'
 import { NodeNetwork } from './node-network.ts'
 import { NodeServices } from './node-services.ts'
 import { openFolder, openNodeState, type NodeState } from './node-state.ts'
-import { NodeTables } from '../broker/replication/node-tables.ts'
 import { selfOf } from './register-request.ts'
 import type { LiveConfiguration } from '../broker/config/live-configuration.ts'
 import { MASTER_NODE_ID, type BrokerOptions } from '../broker/config/options.ts'
@@ -34,6 +32,12 @@ import { TimerRemovals } from '../broker/schedule/timer-removals.ts'
 import type { AppliedEntry } from '../broker/replication/state-machine.ts'
 import type { DataFolder } from '../store/directory/data-directory.ts'
 import { AuthThrottle } from '../net/auth-throttle.ts'
+import { AccessCheck } from '../gateway/remoting/access-check.ts'
+import { NodeTables } from './node-tables.ts'
+import type { BrokerApi } from '../broker/api/broker-api.ts'
+import { Authorizer } from '../broker/auth/authorizer.ts'
+import { brokerRoutes } from '../gateway/remoting/routes.ts'
+import { identityOf } from './node-identity.ts'
 
 const LOCK_LEASE_MS = 60_000
 const RESYNC_LEADER_WAIT_MS = 10_000
@@ -92,6 +96,10 @@ export class BrokerNode implements RunningBroker {
 
   get listens(): RunningBroker['listens'] {
     return { host: this.#options.bindAddress, port: this.#network.server.port }
+  }
+
+  get api(): BrokerApi {
+    return this.#network.api
   }
 
   get status(): BrokerStatus {
@@ -215,7 +223,10 @@ export class BrokerNode implements RunningBroker {
       options,
     })
     const authThrottle = new AuthThrottle({ clock, log })
+    const access = { ...tables.access, options, authThrottle, plainAcl: this.#parts.plainAcl }
+    const authorizer = new Authorizer(access)
     this.#services = new NodeServices({
+      authorizer,
       authThrottle,
       options,
       parts: this.#parts,
@@ -243,8 +254,7 @@ export class BrokerNode implements RunningBroker {
     })
     this.#founding = founding
     this.#configuration.onChange(() => founding.settingsChanged())
-    const access = { ...tables.access, options, authThrottle, plainAcl: this.#parts.plainAcl }
-    this.#accessCheck = controlsAccess(options) ? new AccessCheck(access) : undefined
+    this.#accessCheck = controlsAccess(options) ? new AccessCheck({ ...access, authorizer }) : undefined
     this.#registration = new NamesrvRegistration({
       client: new ProvingClient(network.client, this.#parts.clusterSecret),
       clock,
@@ -270,7 +280,10 @@ export class BrokerNode implements RunningBroker {
     network.onNamesrvLost((address) => this.#registration?.connectionLost(address))
     leadership.onChange(() => this.#roleChanged(folder))
     network.locator.onChange(() => this.#tell())
-    network.door.open(this.#services.routes(), this.#accessCheck)
+    const broker = this.#services.openBroker()
+    network.api.open(broker)
+    const routes = brokerRoutes({ broker, identity: identityOf(options), recover: network.door.recover, log, options })
+    network.door.open(routes, this.#accessCheck)
     core.replica.setFitness({ diskFull: state.log.isDiskFull })
     core.start()
     this.#services.start()

@@ -11,7 +11,7 @@ import type { Command, Proposals } from '../broker/common/ports.ts'
 import type { BrokerOptions } from '../broker/config/options.ts'
 import { systemTopics, type TopicConfig } from '../broker/metadata/topics.ts'
 import { type User, userCommands } from '../broker/metadata/users.ts'
-import type { NodeTables } from '../broker/replication/node-tables.ts'
+import type { NodeTables } from './node-tables.ts'
 
 export interface MetadataInitDeps {
   readonly tables: Pick<NodeTables, 'topics' | 'access'>

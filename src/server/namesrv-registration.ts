@@ -16,7 +16,7 @@ import type { Request } from '../remoting/connection.ts'
 import type { RemotingCommand } from '../remoting/command.ts'
 import type { TopicConfig } from '../broker/metadata/topics.ts'
 import { registerRequest, type RegisteredSelf } from './register-request.ts'
-import { Perm } from '../message/topic-flags.ts'
+import { Perm } from '../lib/topic-flags.ts'
 
 export interface RegistrationDeps {
   readonly client: {

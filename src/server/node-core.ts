@@ -11,7 +11,6 @@ import { COMMAND_VERSION } from '../broker/peers/peer-wire.ts'
 import type { Leadership } from '../broker/replication/leadership.ts'
 import type { Command, Proposals } from '../broker/common/ports.ts'
 import type { NodeState } from './node-state.ts'
-import type { NodeTables } from '../broker/replication/node-tables.ts'
 import { Members } from '../broker/cluster/members.ts'
 import { placesOfFile } from '../broker/peers/peer-addresses.ts'
 import { membershipOfFile, proposalOptionsOf, raftConfigOf, slaveAckOptionsOf } from './core-options.ts'
@@ -34,6 +33,7 @@ import { refusal } from '../broker/common/errors.ts'
 import { asksForFlush } from '../broker/replication/flush-changes.ts'
 import { lossCommands } from '../broker/metadata/losses.ts'
 import { isTimerRemoval } from '../broker/schedule/timer-removals.ts'
+import type { NodeTables } from './node-tables.ts'
 
 export interface NodeCoreDeps {
   readonly options: BrokerOptions

@@ -1,7 +1,7 @@
-import { ipBytes } from '../broker/sessions/born-host.ts'
 import type { BrokerIdentity } from '../broker/common/identity.ts'
 import type { BrokerOptions } from '../broker/config/options.ts'
 import { formatAddress } from '../broker/config/options-values.ts'
+import { ipBytes } from '../net/ip-bytes.ts'
 
 /** As its options say. Message ids need an address, also where clients are told a name. */
 export function identityOf(options: BrokerOptions): BrokerIdentity {

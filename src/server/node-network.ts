@@ -9,8 +9,6 @@ import { RemotingClient } from '../remoting/client.ts'
 import { clientsTaken, CONNECTIONS_MAX, RemotingServer } from '../remoting/server.ts'
 import { nodeSockets } from '../net/sockets.ts'
 import { Router } from '../remoting/route.ts'
-import type { AccessCheck } from '../broker/auth/access-check.ts'
-import { adminVerification } from '../broker/auth/admin-verification.ts'
 import { ClientRelay } from '../broker/sessions/client-relay.ts'
 import { Clients } from '../broker/sessions/clients.ts'
 import { RequestDispatcher } from '../gateway/remoting/request-dispatcher.ts'
@@ -25,6 +23,9 @@ import { PeerAddresses } from '../broker/peers/peer-addresses.ts'
 import { streamPeerNetwork } from '../broker/peers/peer-socket.ts'
 import type { MembershipEntry } from '../raft/protocol/types.ts'
 import { fromPeer } from '../broker/peers/peer-wire.ts'
+import { type AccessCheck, adminVerification } from '../gateway/remoting/access-check.ts'
+import { ForwardingBroker } from '../broker/forwarding/forwarding-broker.ts'
+import { Forwarder } from '../broker/forwarding/forwarder.ts'
 
 export interface NodeNetworkDeps {
   readonly options: BrokerOptions
@@ -33,7 +34,7 @@ export interface NodeNetworkDeps {
   readonly leadership: Leadership
   readonly isDiskFull: () => boolean
   /** Undefined until the node is open, and where access is not controlled. */
-  readonly accessCheck: () => Pick<AccessCheck, 'refusal'> | undefined
+  readonly accessCheck: () => Pick<AccessCheck, 'precheck'> | undefined
 }
 
 /** Clients with a VIP channel connect so far below the port that they are told (RocketMQ MixAll.brokerVIPChannel). */
@@ -57,6 +58,8 @@ export class NodeNetwork {
   readonly locator: LeaderLocator
   readonly clients: Clients
   readonly relay: ClientRelay
+  /** What gateways call. */
+  readonly api: ForwardingBroker
   readonly door: RequestDispatcher
   readonly server: RemotingServer
   /** Where figures are asked for. */
@@ -93,20 +96,20 @@ export class NodeNetwork {
     this.clients = new Clients({ clock, options: { expireMs: options.channelExpiredTimeout, maxMembers: MAX_MEMBERS } })
     const { peers, locator, clients } = this
     this.relay = new ClientRelay({ ownId, clients, locator, leadership, peers })
-    this.door = new RequestDispatcher({
+    const forwarder = new Forwarder({
       ownId,
-      leadership,
       locator,
       peers,
       isDiskFull: deps.isDiskFull,
       clock,
-      log,
-      forwarding: {
+      options: {
         withinMs: options.forwardWithinMs,
         maxInFlight: options.forwardMaxInFlight,
         maxInFlightBytes: options.forwardMaxInFlightBytes,
       },
     })
+    this.api = new ForwardingBroker({ leadership, forwarder, peers, clock })
+    this.door = new RequestDispatcher({ leadership, forwarder, peers, clock, log })
     const { openFilesMax } = deps.parts
     const connectionsMax = clientsTaken(openFilesMax)
     if (connectionsMax < CONNECTIONS_MAX)
@@ -177,6 +180,7 @@ export class NodeNetwork {
   }
 
   async close(graceMs: number): Promise<void> {
+    this.api.close()
     this.door.close()
     this.clients.close()
     await this.server.close(graceMs)

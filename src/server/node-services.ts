@@ -1,24 +1,19 @@
 /** What stands between the processors and the heart of a node: the services of its rooms, put together. */
 import { Admission } from '../broker/replication/admission.ts'
 import type { AutoCreate } from '../broker/metadata/auto-create.ts'
-import { BrokerStats } from '../broker/metrics/broker-stats.ts'
 import { ClientServices } from '../broker/consume/client-services.ts'
-import { GroupServices } from '../broker/cluster/group-services.ts'
 import { identityOf } from './node-identity.ts'
 import type { Leadership } from '../broker/replication/leadership.ts'
 import type { Command } from '../broker/common/ports.ts'
 import type { NodeCore } from './node-core.ts'
 import type { NodeNetwork } from './node-network.ts'
 import type { NodeState } from './node-state.ts'
-import type { NodeTables } from '../broker/replication/node-tables.ts'
 import type { LiveConfiguration } from '../broker/config/live-configuration.ts'
-import { nodeRuntime } from '../broker/metrics/node-runtime.ts'
 import type { BrokerOptions } from '../broker/config/options.ts'
 import { PopServices } from '../broker/pop/pop-services.ts'
 import { TopicQueues } from '../broker/consume/topic-queues.ts'
 import { formatAddress } from '../broker/config/options-values.ts'
 import { metricsText } from '../broker/metrics/broker-metrics.ts'
-import { brokerRoutes, needsFrom, type ProcessorDeps } from '../gateway/remoting/processors/index.ts'
 import { deletedTopic } from '../broker/replication/deleted-topic.ts'
 import { isOnlyCopy } from '../broker/maintenance/sole-replica.ts'
 import { LostEntries } from '../broker/maintenance/lost-entries.ts'
@@ -30,11 +25,18 @@ import type { BrokerParts } from './running-broker.ts'
 import { RateLimitedLogger } from '../lib/rate-limited-logger.ts'
 import { uniqueIds } from '../message/message-id.ts'
 import type { AuthThrottle } from '../net/auth-throttle.ts'
-import type { Route } from '../remoting/route.ts'
 import type { Touched } from '../store/consumequeue/dispatcher.ts'
 import { DEFAULT_RETENTION_OPTIONS } from '../store/commitlog/retention.ts'
 import type { NamesrvRejections } from '../remoting/bodies/namesrv.ts'
 import type { TopicConfig } from '../broker/metadata/topics.ts'
+import { BrokerStats } from '../broker/stats/broker-stats.ts'
+import { GroupServices } from './group-services.ts'
+import type { NodeTables } from './node-tables.ts'
+import { nodeRuntime } from './node-runtime.ts'
+import type { Authorizer } from '../broker/auth/authorizer.ts'
+import { LocalBroker, type LocalBrokerDeps } from '../broker/local-broker.ts'
+import { handlerDeps } from './handler-deps.ts'
+import { routeLookup } from '../gateway/remoting/route-lookup.ts'
 
 export interface NodeServicesDeps {
   readonly options: BrokerOptions
@@ -46,6 +48,7 @@ export interface NodeServicesDeps {
   readonly leadership: Leadership
   readonly autoCreate: AutoCreate
   readonly authThrottle: AuthThrottle
+  readonly authorizer: Authorizer
   readonly configuration: LiveConfiguration
   readonly namesrvRejections: () => NamesrvRejections
   readonly fatal: (error: Error) => void
@@ -120,12 +123,13 @@ export class NodeServices {
     this.#repair = new CorruptionRepair({ log: state.log, lost, peers, replica, clock, logger })
   }
 
-  routes(): Route<unknown>[] {
+  /** Creates the broker that executes operations on this node, and starts serving metrics. */
+  openBroker(): LocalBroker {
     const { options, parts, state, tables, core, network, leadership, autoCreate, configuration } = this.#deps
     const { clock, random } = parts
     const identity = identityOf(options)
-    const deps: ProcessorDeps = {
-      ...needsFrom({ tables, clients: this.#clients, timed: this.#timed, pop: this.#pop }),
+    const deps: LocalBrokerDeps = {
+      ...handlerDeps({ tables, clients: this.#clients, timed: this.#timed, pop: this.#pop }),
       autoCreate,
       proposals: core.proposals,
       admission: new Admission({
@@ -133,29 +137,26 @@ export class NodeServices {
         what: 'sends',
         isClosed: () => this.#retention.refusesSends,
       }),
-      authThrottle: this.#deps.authThrottle,
-      plainAcl: parts.plainAcl,
+      authorizer: this.#deps.authorizer,
       slaveAcks: core.slaveAcks,
       stats: this.#stats,
-      rotten: this.#rotten,
+      corruptMessages: this.#rotten,
       warnings: new RateLimitedLogger(parts),
       identity,
       random,
       uniqueId: uniqueIds({ clock, random, ip: identity.storeHost.ip, pid: parts.pid }),
       clients: network.clients,
       relay: network.relay,
-      answers: network.server,
+      responses: network.server,
       store: state.store,
       topicQueues: new TopicQueues({
-        client: network.client,
-        namesrvs: () => options.namesrvAddr.map(formatAddress),
+        lookUpRoute: routeLookup({ client: network.client, namesrvs: () => options.namesrvAddr.map(formatAddress) }),
         topics: tables.topics,
         brokerName: options.brokerName,
         clock,
       }),
-      dropExpired: () => this.#retention.decide(true),
+      deleteExpiredSegments: () => this.#retention.decide(true),
       leadership,
-      recover: network.door.recover,
       clock,
       log: parts.log,
       options,
@@ -178,7 +179,7 @@ export class NodeServices {
       figures: () => metricsText({ ...deps, authRefusals: this.#deps.authThrottle.counts, options }),
       lack: async () => this.#rejection() ?? (await this.#group.readiness.lack()),
     })
-    return brokerRoutes(deps)
+    return new LocalBroker(deps)
   }
 
   /** An unreachable name server does not count: its outage must not take every broker out of service. */

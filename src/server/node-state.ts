@@ -2,8 +2,7 @@
  * What a node keeps: its folder, the log, term and vote, what is derived from the log, and the replicated tables. Opened
  * in this order, closed in the other.
  */
-import type { HardState } from '../raft/protocol/types.ts'
-import { emptyHardState } from '../raft/protocol/types.ts'
+import { type HardState, emptyHardState } from '../raft/protocol/types.ts'
 import type { ResetMeta, ResetSource, StableStore } from '../raft/protocol/ports.ts'
 import { errorCode } from '../lib/errors.ts'
 import { restrictDirectory } from '../lib/private-files.ts'
@@ -13,7 +12,6 @@ import { renewedDatabase } from '../store/metadata/recoverable-database.ts'
 import { TableStore } from '../store/metadata/table-store.ts'
 import { TimerIndex } from '../store/indexes/timer-index.ts'
 import { openNodeLog } from './node-log.ts'
-import type { NodeTables } from '../broker/replication/node-tables.ts'
 import { StateSnapshots } from './state-snapshots.ts'
 import { setAsideCommitted } from './save-uncommitted.ts'
 import type { BadRange } from '../store/segment/corrupt-ranges.ts'
@@ -33,6 +31,7 @@ import { MessageStore } from '../store/message-store.ts'
 import { nodeFileSystem, nodeBootId } from '../store/fs/node-file-system.ts'
 import type { BrokerOptions } from '../broker/config/options.ts'
 import type { BrokerParts } from './running-broker.ts'
+import type { NodeTables } from './node-tables.ts'
 
 export interface NodeStateDeps {
   readonly options: BrokerOptions

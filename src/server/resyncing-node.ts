@@ -8,6 +8,7 @@ import { LiveConfiguration } from '../broker/config/live-configuration.ts'
 import type { BrokerConfiguration } from '../broker/config/options.ts'
 import type { BrokerParts, BrokerStatus, RunningBroker } from './running-broker.ts'
 import { BrokerNode } from './broker-node.ts'
+import type { BrokerApi } from '../broker/api/broker-api.ts'
 
 export class ResyncingNode implements RunningBroker {
   /** Outlives the nodes: what was changed while one ran counts for the next. */
@@ -15,6 +16,7 @@ export class ResyncingNode implements RunningBroker {
   readonly #parts: BrokerParts
   readonly #ended = deferred<Error | undefined>()
   #node: BrokerNode
+  readonly api: BrokerApi = { call: (...args) => this.#node.api.call(...args) }
   /** While it begins anew: resolves with whether there is a node to be ended. */
   #beginning: Promise<boolean> | undefined
   #isOver = false

@@ -7,8 +7,9 @@ import type { Sockets } from '../net/sockets.ts'
 import type { OpenDatabase } from '../store/metadata/database.ts'
 import type { FileSystem } from '../store/fs/file-system.ts'
 import type { PlainAcl } from '../broker/auth/plain-acl.ts'
-import type { Mode } from '../broker/metadata/group-mode.ts'
 import type { Address } from '../broker/config/options-values.ts'
+import type { Mode } from '../broker/config/mode.ts'
+import type { BrokerApi } from '../broker/api/broker-api.ts'
 
 export interface BrokerParts {
   readonly log: Log
@@ -61,6 +62,8 @@ export interface RunningBroker {
   /** Where it listens for clients (the port is the one bound, also where 0 was asked for). */
   readonly listens: Address
   readonly status: BrokerStatus
+  /** Serves every operation, whether or not this node is the leader. The caller vouches for the principal. */
+  readonly api: BrokerApi
   /** Resolves when the node has ended: without a value after `close`, with the reason when its disk or an invariant failed. */
   readonly ended: Promise<Error | undefined>
   /** A clean stop: leadership handed over, what is in flight finished, everything flushed. Repeated calls join the first. */

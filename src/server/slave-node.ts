@@ -21,6 +21,8 @@ import type { BrokerParts, BrokerStatus, RunningBroker } from './running-broker.
 import { BrokerNode } from './broker-node.ts'
 import { MasterFinder } from './master-finder.ts'
 import { selfOf } from './register-request.ts'
+import type { BrokerApi } from '../broker/api/broker-api.ts'
+import { refusal } from '../broker/common/errors.ts'
 
 const LOOK_PERIOD_MS = 1_000
 const ASK_TIMEOUT_MS = 3_000
@@ -72,6 +74,13 @@ export class SlaveNode implements RunningBroker {
   get listens(): RunningBroker['listens'] {
     const { bindAddress: host, listenPort: port } = this.#options
     return this.#node?.listens ?? { host, port }
+  }
+
+  readonly api: BrokerApi = {
+    call: (operation, context, request, done) =>
+      this.#node === undefined
+        ? done(refusal('BROKER_NOT_LEADER', 'this slave has not joined its master yet'))
+        : this.#node.api.call(operation, context, request, done),
   }
 
   get status(): BrokerStatus {

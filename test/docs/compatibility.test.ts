@@ -1,6 +1,6 @@
 import { beforeAll, expect, test } from 'vitest'
 import { buildProgram } from '../../src/cli/program.ts'
-import { placedCodes } from '../../src/gateway/remoting/routing-policy.ts'
+import { bindings } from '../../src/gateway/remoting/routes.ts'
 import { refusedBecause } from '../../src/gateway/remoting/unsupported-requests.ts'
 import { startCluster } from '../../src/index.ts'
 import { RaftmqCode, RequestCode, ResponseCode } from '../../src/remoting/codes.ts'
@@ -65,7 +65,7 @@ test('the request codes page matches a running broker and name server', async ()
 })
 
 test('every request code with a routing policy has a handler', () => {
-  expect(placedCodes().filter((code) => !brokerCodes.includes(code))).toEqual([])
+  expect(bindings.map(({ code }) => code).filter((code) => !brokerCodes.includes(code))).toEqual([])
 })
 
 test('every command listed as an mqadmin equivalent exists', async () => {

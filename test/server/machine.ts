@@ -1,6 +1,5 @@
 /** A machine with one node, whose disk outlives the processes that open it. */
 import { openFolder, openNodeState, type NodeState } from '../../src/server/node-state.ts'
-import { NodeTables } from '../../src/broker/replication/node-tables.ts'
 import type { BrokerParts } from '../../src/server/running-broker.ts'
 import { QueueLocks } from '../../src/broker/metadata/queue-locks.ts'
 import { TimerRemovals } from '../../src/broker/schedule/timer-removals.ts'
@@ -12,6 +11,7 @@ import { SimulatedDatabase } from '../../sim/node/simulated-database.ts'
 import { pumped } from '../store/commitlog/log-support.ts'
 import { FaultyFileSystem } from '../../testkit/disk/faulty-file-system.ts'
 import { ManualClock } from '../support/manual-clock.ts'
+import { NodeTables } from '../../src/server/node-tables.ts'
 
 const host = '10.0.0.1'
 /** Of its node. */

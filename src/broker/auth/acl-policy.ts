@@ -1,7 +1,7 @@
 /** What one user may do, by its policies: the entry that speaks of a request most exactly decides. */
-import type { Policy, PolicyEntry } from '../metadata/acls.ts'
 import { AddressRanges } from '../../net/address-ranges.ts'
-import type { AskedRight } from '../../gateway/remoting/required-permissions.ts'
+import type { Permission } from '../api/permissions.ts'
+import type { Policy, PolicyEntry } from '../metadata/acls.ts'
 import { covers, parseResource, type Resource, vagueness } from './resource.ts'
 
 /** Undecided: no entry speaks of it, which is a no. */
@@ -35,9 +35,9 @@ export class AclPolicy {
     this.#default = entriesOf('Default')
   }
 
-  /** Whether any of the actions of `asked` is allowed from `address`. Requests of one `code` ask for the same ones. */
-  decide(asked: AskedRight, address: string, code: number): Decision {
-    const key = `${code} ${address} ${asked.type}:${asked.name}`
+  /** Whether any of the actions of `asked` is allowed from `address`. */
+  decide(asked: Permission, address: string): Decision {
+    const key = `${asked.actions.join()} ${address} ${asked.type}:${asked.name}`
     const known = this.#decisions.get(key)
     if (known !== undefined) return known
     const decision = this.#decided(asked, address)
@@ -47,7 +47,7 @@ export class AclPolicy {
     return decision
   }
 
-  #decided(asked: AskedRight, address: string): Decision {
+  #decided(asked: Permission, address: string): Decision {
     const speaks = ({ resource, actions, from }: Entry): boolean =>
       covers(resource, asked.type, asked.name) &&
       (actions.has('All') || asked.actions.some((action) => actions.has(action))) &&

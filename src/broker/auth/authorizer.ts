@@ -1,53 +1,139 @@
-/** Whether users may do what they ask for (RocketMQ UserAuthorizationHandler, AclAuthorizationHandler), by the tables as they are here. */
-import type { Call } from '../../remoting/route.ts'
-import { AccessField } from '../../remoting/signature.ts'
+/**
+ * Authorizes operations against this node's tables: by ACL 2.0 (RocketMQ UserAuthorizationHandler, AclAuthorizationHandler)
+ * and by ACL 1.0 (`plain-acl.ts`). If both are enabled, both must allow the operation.
+ */
+import { findProperty, PropertyName } from '../../message/properties.ts'
+import { realPlace } from '../../message/real-destination.ts'
+import { type StoredMessage, decodeRecord } from '../../message/record.ts'
+import { isClosedForSend, isRetryTopic } from '../../message/topic-name.ts'
+import type { AuthThrottle } from '../../net/auth-throttle.ts'
+import type { Requester } from '../api/context.ts'
+import { type OperationName, type RequestOf, operations } from '../api/operations.ts'
+import type { Permission } from '../api/permissions.ts'
+import { refusal } from '../common/errors.ts'
 import type { Acls, Policy } from '../metadata/acls.ts'
 import type { Users } from '../metadata/users.ts'
-import type { AskedRight } from '../../gateway/remoting/required-permissions.ts'
 import { AclPolicy } from './acl-policy.ts'
+import type { PlainAcl } from './plain-acl.ts'
 
 export interface AuthorizerDeps {
   readonly users: Pick<Users, 'get'>
   readonly acls: Pick<Acls, 'get'>
+  /** Present with `aclEnable=true`. */
+  readonly plainAcl?: { readonly current: PlainAcl } | undefined
+  readonly authThrottle: Pick<AuthThrottle, 'record'>
+  readonly options: { readonly brokerClusterName: string; readonly authorizationEnabled: boolean }
 }
 
-export type UsersCall = Pick<Call, 'code' | 'fields'> & { readonly connection: { readonly remoteHost: string } }
-
-const UNNAMED = 'Authorization failed. Please verify your access rights and try again.'
+const ANONYMOUS = 'Authorization failed. Please verify your access rights and try again.'
 
 export class Authorizer {
   readonly #deps: AuthorizerDeps
-  /** Made once for each version of a row. */
-  readonly #rights = new WeakMap<readonly Policy[], AclPolicy>()
+  /** Compiled once for each version of a user's policies. */
+  readonly #policies = new WeakMap<readonly Policy[], AclPolicy>()
 
   constructor(deps: AuthorizerDeps) {
     this.#deps = deps
   }
 
-  /** Undefined: the user of `call` may. `asked` is looked at unless that is a super user; undefined: it cannot be read. */
-  forbiddenBecause(call: UsersCall, asked: () => readonly AskedRight[] | undefined): string | undefined {
-    const username = call.fields.get(AccessField.accessKey) ?? ''
-    const user = this.#deps.users.get(username)
+  /** False if no check can fail. */
+  get isEnforced(): boolean {
+    return this.#deps.options.authorizationEnabled || this.#deps.plainAcl !== undefined
+  }
+
+  /** Throws `BROKER_NO_PERMISSION`, and counts the denial, unless the operation is allowed. */
+  check<Name extends OperationName>(operation: Name, requester: Requester, request: RequestOf<Name>): void {
+    if (this.isEnforced)
+      this.#enforce(
+        operation,
+        requester,
+        this.denial(operation, requester, () => request),
+      )
+  }
+
+  /** Why the operation is denied; undefined if it is allowed. `request` is called only if the decision depends on it. */
+  denial<Name extends OperationName>(
+    operation: Name,
+    requester: Requester,
+    request: () => RequestOf<Name>,
+  ): string | undefined {
+    return this.#denial(operation, requester, () =>
+      operations[operation].permissions(request(), this.#deps.options.brokerClusterName),
+    )
+  }
+
+  /**
+   * Checks an operation that names a message by its offset against the topic of that message. RocketMQ trusts the topic in
+   * the request, which lets any user read every message and end the transactions of others.
+   */
+  checkMessage(
+    operation: OperationName,
+    requester: Requester,
+    record: Buffer,
+    required: (message: StoredMessage) => readonly Permission[],
+  ): void {
+    this.#enforce(
+      operation,
+      requester,
+      this.#denial(operation, requester, () => required(decodeRecord(record, 0))),
+    )
+  }
+
+  #enforce(
+    operation: OperationName,
+    { principal, session, protocolRequest }: Requester,
+    denial: string | undefined,
+  ): void {
+    if (denial === undefined) return
+    this.#deps.authThrottle.record(
+      'denied',
+      { request: protocolRequest?.name ?? operation, connection: session },
+      principal.username,
+      denial,
+    )
+    throw refusal('BROKER_NO_PERMISSION', denial)
+  }
+
+  #denial(operation: OperationName, requester: Requester, required: () => readonly Permission[]): string | undefined {
+    return (
+      this.#deps.plainAcl?.current.denial(operation, requester, required) ?? this.#policyDenial(requester, required)
+    )
+  }
+
+  #policyDenial({ principal, session }: Requester, required: () => readonly Permission[]): string | undefined {
+    const { users, acls, options } = this.#deps
+    if (!options.authorizationEnabled || principal.isWhitelisted === true) return undefined
+    const { username } = principal
+    const user = users.get(username)
     if (user?.userType === 'Super') return undefined
-    const all = asked()
-    if (all === undefined) return 'parse authorization context error.'
-    if (all.length === 0) return undefined
-    if (user === undefined) return username === '' ? UNNAMED : `User:${username} not found.`
-    const policies = this.#deps.acls.get(username)
-    const rights = policies === undefined ? undefined : this.#rightsOf(policies)
-    const from = call.connection.remoteHost
-    for (const one of all) {
-      const decision = rights?.decide(one, from, call.code) ?? 'undecided'
+    const permissions = required()
+    if (permissions.length === 0) return undefined
+    if (user === undefined) return username === '' ? ANONYMOUS : `User:${username} not found.`
+    const policies = acls.get(username)
+    const policy = policies === undefined ? undefined : this.#compiled(policies)
+    for (const permission of permissions) {
+      const decision = policy?.decide(permission, session.remoteHost) ?? 'undecided'
       if (decision === 'Allow') continue
       const why = decision === 'Deny' ? 'the decision is deny.' : 'no matched policies.'
-      return `User:${username} has no permission to access ${one.type}:${one.name} from ${from}, ${why}`
+      return `User:${username} has no permission to access ${permission.type}:${permission.name} from ${session.remoteHost}, ${why}`
     }
     return undefined
   }
 
-  #rightsOf(policies: readonly Policy[]): AclPolicy {
-    let rights = this.#rights.get(policies)
-    if (rights === undefined) this.#rights.set(policies, (rights = new AclPolicy(policies)))
-    return rights
+  #compiled(policies: readonly Policy[]): AclPolicy {
+    let policy = this.#policies.get(policies)
+    if (policy === undefined) this.#policies.set(policies, (policy = new AclPolicy(policies)))
+    return policy
   }
+}
+
+/** The topic that the producer sent a message to. Delayed, half and retried messages are stored under another one. */
+export function originalTopic(message: StoredMessage): string {
+  const { topic } = message
+  return isClosedForSend(topic) ? (realPlace(message)?.topic ?? topic) : consumedTopic(message)
+}
+
+/** Uses the property, because the name of a retry topic is ambiguous: `%RETRY%a_b` may belong to group `a` or `a_b`. */
+export function consumedTopic({ topic, properties }: StoredMessage): string {
+  return isRetryTopic(topic) ? (findProperty(properties, PropertyName.RETRY_TOPIC) ?? topic) : topic
 }

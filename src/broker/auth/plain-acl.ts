@@ -3,15 +3,14 @@
  * PlainAccessValidator).
  *
  * RocketMQ 4.9 checks only nine requests, so a batch send or a POP would bypass every topic permission. Here the resources of a
- * request come from `required-permissions.ts`, which covers all of them. docs/operations/security.md lists the differences.
+ * request come from the operation table, which covers all of them. docs/operations/security.md lists the differences.
  */
-import type { AskedRight } from '../../gateway/remoting/required-permissions.ts'
 import { RETRY_TOPIC_PREFIX, SystemTopic } from '../../message/topic-name.ts'
 import type { SigningKey } from '../../net/signing-key.ts'
-import { RequestCode, requestCodeName } from '../../remoting/codes.ts'
-import { AccessField } from '../../remoting/signature.ts'
+import type { Requester } from '../api/context.ts'
+import type { OperationName } from '../api/operations.ts'
+import type { Permission } from '../api/permissions.ts'
 import type { AddressPattern } from './address-patterns.ts'
-import type { UsersCall } from './authorizer.ts'
 
 /** Bits; 0 is DENY. */
 export const PlainPermission = { PUB: 1, SUB: 2 } as const
@@ -38,14 +37,13 @@ export class PlainAcl {
     this.#accounts = accounts
   }
 
-  accountOf({ fields }: UsersCall): PlainAccount | undefined {
-    return this.#accounts.get(fields.get(AccessField.accessKey) ?? '')
+  account(accessKey: string): PlainAccount | undefined {
+    return this.#accounts.get(accessKey)
   }
 
-  /** Whether the client's address exempts the request from every check. */
-  isAllowlisted(call: UsersCall): boolean {
-    const { connection } = call
-    const account = this.accountOf(call)
+  /** Whether the client's address exempts its requests from every check. */
+  isAllowlisted(accessKey: string, connection: Requester['session']): boolean {
+    const account = this.account(accessKey)
     const known = this.#allowlisted.get(connection)
     if (known !== undefined && known.account === account) return known.isListed
     const { remoteHost } = connection
@@ -54,20 +52,22 @@ export class PlainAcl {
     return isListed
   }
 
-  /** Why an authenticated request is denied, in RocketMQ's words. `asked` returns undefined for a malformed request. */
-  forbiddenBecause(call: UsersCall, asked: () => readonly AskedRight[] | undefined): string | undefined {
-    if (this.isAllowlisted(call)) return undefined
-    const account = this.accountOf(call)
+  /** Why an authenticated request is denied, in RocketMQ's words; undefined if it is allowed. */
+  denial(
+    operation: OperationName,
+    { principal, session, protocolRequest }: Requester,
+    required: () => readonly Permission[],
+  ): string | undefined {
+    const { username } = principal
+    if (this.isAllowlisted(username, session)) return undefined
+    const account = this.account(username)
     if (account === undefined) return 'No accessKey is configured'
     if (account.isAdmin && account.permissions.size === 0) return undefined
-    const rights = asked()
-    if (rights === undefined) return `the ${requestCodeName(call.code)} request is malformed`
-    for (const right of rights) {
-      const needed = neededFor(call.code, right, account.isAdmin)
+    for (const right of required()) {
+      const needed = neededFor(operation, right, account.isAdmin)
       if (needed === 'nothing') continue
       if (needed === 'admin') {
-        const accessKey = call.fields.get(AccessField.accessKey)
-        return `Need admin permission for request code=${call.code}, but accessKey=${accessKey} is not`
+        return `Need admin permission for request code=${protocolRequest?.code ?? operation}, but accessKey=${username} is not`
       }
       const isGroup = right.type === 'Group'
       const fallback = isGroup ? account.defaultGroupPermission : account.defaultTopicPermission
@@ -78,21 +78,20 @@ export class PlainAcl {
   }
 }
 
-const USER_QUERIES: ReadonlySet<number> = new Set([
-  RequestCode.AUTH_GET_USER,
-  RequestCode.AUTH_LIST_USER,
-  RequestCode.AUTH_GET_ACL,
-  RequestCode.AUTH_LIST_ACL,
-])
+const USER_QUERIES: ReadonlySet<OperationName> = new Set(['getUser', 'listUsers', 'getAcl', 'listAcls'])
 
 /** Translates an ACL 2.0 requirement. A number is a set of permissions, one of which is enough. */
-function neededFor(code: number, { type, name, actions }: AskedRight, isAdmin: boolean): number | 'admin' | 'nothing' {
+function neededFor(
+  operation: OperationName,
+  { type, name, actions }: Permission,
+  isAdmin: boolean,
+): number | 'admin' | 'nothing' {
   const { PUB, SUB } = PlainPermission
-  if (code === RequestCode.QUERY_CONSUMER_OFFSET) return 'nothing'
+  if (operation === 'getConsumerOffset') return 'nothing'
   if (actions.includes('Pub')) return name === SystemTopic.trace ? 'nothing' : PUB
   if (actions.includes('Sub')) return SUB
   if (isAdmin) return 'nothing'
-  if (code === RequestCode.VIEW_MESSAGE_BY_ID) return PUB | SUB
-  if (actions.includes('Get')) return USER_QUERIES.has(code) ? 'admin' : 'nothing'
+  if (operation === 'viewMessage') return PUB | SUB
+  if (actions.includes('Get')) return USER_QUERIES.has(operation) ? 'admin' : 'nothing'
   return type !== 'Cluster' && actions.includes('Update') ? SUB : 'admin'
 }

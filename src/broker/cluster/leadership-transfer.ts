@@ -2,7 +2,6 @@
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
 import type { ReplicaStatus } from '../../raft/core/status.ts'
-import type { OffsetCommits } from '../consume/offset-commits.ts'
 
 export interface HandoverDeps {
   readonly ownId: string
@@ -22,7 +21,10 @@ export interface Transferring {
 export const OFFSETS_WITHIN_MS = 200
 
 /** `replica` with a transfer that first brings the offsets into the log that came to this node. */
-export function withOffsets(replica: Transferring, commits: Pick<OffsetCommits, 'handOver' | 'resume'>): Transferring {
+export function withOffsets(
+  replica: Transferring,
+  commits: { handOver(withinMs: number): Promise<void>; resume(): void },
+): Transferring {
   return {
     status: () => replica.status(),
     async transferLeadership(to) {

@@ -14,10 +14,10 @@
 import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
 import type { FlushDemand } from '../../raft/replication/flush-rule.ts'
-import type { GroupMode, Mode } from '../metadata/group-mode.ts'
-import { modeCommands } from '../metadata/group-mode.ts'
-import type { Leadership } from '../replication/leadership.ts'
 import type { Proposals } from '../common/ports.ts'
+import type { Mode } from '../config/mode.ts'
+import { type GroupMode, modeCommands } from '../metadata/group-mode.ts'
+import type { Leadership } from '../replication/leadership.ts'
 
 export interface ModeSwitchDeps {
   readonly table: GroupMode

@@ -9,7 +9,7 @@ import type { Log } from '../../lib/log.ts'
 import type { Option, OptionTable } from '../../lib/options.ts'
 import { formatProperties, parseRemoteProperties } from '../../lib/properties.ts'
 import { refusal } from '../common/errors.ts'
-import { type Mode, modeOf } from '../metadata/group-mode.ts'
+import { type Mode, modeOf } from './mode.ts'
 import { brokerOptionTable } from './options-table.ts'
 import { brokerKeys, type BrokerConfiguration, type BrokerOptions } from './options.ts'
 

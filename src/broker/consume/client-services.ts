@@ -1,27 +1,34 @@
 /** What a node has for its clients, put together: what they wait for, where they have read to, and their groups. */
 import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
-import type { AutoCreate } from '../metadata/auto-create.ts'
 import type { Proposals } from '../common/ports.ts'
-import type { NodeTables } from '../replication/node-tables.ts'
 import type { BrokerOptions } from '../config/options.ts'
-import type { TopicConfig } from '../metadata/topics.ts'
+import type { AutoCreate } from '../metadata/auto-create.ts'
+import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
+import type { RequestModes } from '../metadata/request-modes.ts'
+import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
+import type { TopicConfig, Topics } from '../metadata/topics.ts'
 import type { ClientRelay } from '../sessions/client-relay.ts'
 import { ClientSessions, type ClientSessionsDeps } from '../sessions/client-sessions.ts'
 import type { Clients } from '../sessions/clients.ts'
-import { TruncatedQueues } from './truncated-queues.ts'
+import { SubscriptionWaits } from '../sessions/subscription-waits.ts'
 import { leaveTopic } from './deleted-topics.ts'
 import { MissingTopics } from './missing-topics.ts'
-import { RecreatedTopicNotifier, type RecreatedTopicNotifierDeps } from './recreated-topic-notifier.ts'
 import { OffsetCommits, type OffsetCommitsDeps } from './offset-commits.ts'
 import { PullHold } from './pull-hold.ts'
 import { PullOffsets } from './pull-offsets.ts'
 import { PullResets } from './pull-resets.ts'
 import { hasToTellMembers } from './pulling-groups.ts'
-import { SubscriptionWaits } from '../sessions/subscription-waits.ts'
+import { RecreatedTopicNotifier, type RecreatedTopicNotifierDeps } from './recreated-topic-notifier.ts'
+import { TruncatedQueues } from './truncated-queues.ts'
 
 export interface ClientServicesDeps {
-  readonly tables: Pick<NodeTables, 'offsets' | 'topics' | 'groups' | 'requestModes'>
+  readonly tables: {
+    readonly offsets: ConsumerOffsets
+    readonly topics: Topics
+    readonly groups: SubscriptionGroups
+    readonly requestModes: RequestModes
+  }
   readonly store: RecreatedTopicNotifierDeps['store']
   readonly identity: RecreatedTopicNotifierDeps['identity']
   readonly clients: Clients

@@ -12,7 +12,7 @@ import type { PullResets } from './pull-resets.ts'
 /** What a pull says of its consumer. */
 interface PlaceInMind {
   readonly topic: string
-  readonly consumerGroup: string
+  readonly group: string
   readonly queueId: number
   readonly queueOffset: number
 }
@@ -31,9 +31,9 @@ export class MissingTopics {
 
   /** The leader was asked for messages of a topic that is not there. */
   asked(pull: PlaceInMind, connection: object): void {
-    const { topic, consumerGroup, queueId, queueOffset } = pull
+    const { topic, group, queueId, queueOffset } = pull
     if (queueOffset <= 0 || queueId < 0 || queueId >= TOPIC_QUEUES_MAX || topicFault(topic) !== undefined) return
-    this.#resets.gone(topic, consumerGroup, queueId)
+    this.#resets.gone(topic, group, queueId)
     const places = this.#places.get(connection) ?? new Map<string, number>()
     this.#places.set(connection, places.set(keyOf(pull), queueOffset))
     forgetOldest(places, PLACES_MAX)
@@ -54,6 +54,6 @@ export class MissingTopics {
   }
 }
 
-function keyOf({ topic, consumerGroup, queueId }: PlaceInMind): string {
-  return `${topic}@${consumerGroup}@${queueId}`
+function keyOf({ topic, group, queueId }: PlaceInMind): string {
+  return `${topic}@${group}@${queueId}`
 }

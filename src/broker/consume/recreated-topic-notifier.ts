@@ -53,7 +53,7 @@ export class RecreatedTopicNotifier {
   #tell(topic: string, starts: QueueOffsets): void {
     for (const group of this.#deps.clients.consumerGroups(topic)) {
       if (!pullsElsewhere(this.#deps, topic, group)) continue
-      tellOffsets(this.#deps, { topic, group, timestamp: 0, isForce: true }, starts)
+      tellOffsets(this.#deps, { topic, group, timestampMs: 0, force: true }, starts)
     }
   }
 }

@@ -1,40 +1,34 @@
 /** The queues of a topic over all broker groups of the cluster, as name servers know them (RocketMQ TopicRouteInfoManager). */
 import type { Clock } from '../../lib/clock.ts'
-import { Perm } from '../../message/topic-flags.ts'
-import { TopicRouteData } from '../../remoting/bodies/route.ts'
-import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
-import type { RemotingCommand } from '../../remoting/command.ts'
-import type { Request } from '../../remoting/connection.ts'
+import { Perm } from '../../lib/topic-flags.ts'
+import type { QueueRef } from '../api/shapes.ts'
 import { isReadable, type Topics } from '../metadata/topics.ts'
 
-export interface AssignedQueue {
-  readonly topic: string
-  readonly brokerName: string
-  readonly queueId: number
-}
-
 export interface TopicQueuesDeps {
-  readonly client: { invoke(address: string, request: Request, timeoutMs: number): Promise<RemotingCommand> }
-  readonly namesrvs: () => readonly string[]
+  /** The topic's queues in each broker group; undefined if no name server responds. */
+  readonly lookUpRoute: (
+    topic: string,
+  ) => Promise<
+    readonly { readonly brokerName: string; readonly perm: number; readonly readQueueNums: number }[] | undefined
+  >
   readonly topics: Pick<Topics, 'get'>
   readonly brokerName: string
   readonly clock: Clock
 }
 
 const FRESH_MS = 3_000
-const TIMEOUT_MS = 1_000
 const CACHED_MAX = 1_000
 
 export class TopicQueues {
   readonly #deps: TopicQueuesDeps
-  readonly #others = new Map<string, { readonly queues: readonly AssignedQueue[]; readonly untilMs: number }>()
+  readonly #others = new Map<string, { readonly queues: readonly QueueRef[]; readonly untilMs: number }>()
 
   constructor(deps: TopicQueuesDeps) {
     this.#deps = deps
   }
 
   /** Sorted as clients sort them. This group's own are as its table says; without a name server there are no others. */
-  async of(topic: string): Promise<readonly AssignedQueue[]> {
+  async of(topic: string): Promise<readonly QueueRef[]> {
     const { topics, brokerName } = this.#deps
     const row = topics.get(topic)
     const count = row !== undefined && isReadable(row) ? row.readQueueNums : 0
@@ -45,7 +39,7 @@ export class TopicQueues {
     )
   }
 
-  async #ofOthers(topic: string): Promise<readonly AssignedQueue[]> {
+  async #ofOthers(topic: string): Promise<readonly QueueRef[]> {
     const { clock } = this.#deps
     const known = this.#others.get(topic)
     if (known !== undefined && known.untilMs > clock.monotonicMs()) return known.queues
@@ -56,19 +50,12 @@ export class TopicQueues {
     return queues
   }
 
-  async #ask(topic: string): Promise<readonly AssignedQueue[] | undefined> {
-    const { client, namesrvs, brokerName } = this.#deps
-    const request = { code: RequestCode.GET_ROUTEINFO_BY_TOPIC, header: { topic, acceptStandardJsonOnly: true } }
-    for (const namesrv of namesrvs()) {
-      const answer = await client.invoke(namesrv, request, TIMEOUT_MS).catch(() => undefined)
-      if (answer?.code === ResponseCode.TOPIC_NOT_EXIST) return []
-      if (answer?.code !== ResponseCode.SUCCESS) continue
-      return TopicRouteData.decode(answer.body)
-        .queueDatas.filter((data) => data.brokerName !== brokerName && (data.perm & Perm.read) !== 0)
-        .flatMap((data) =>
-          Array.from({ length: data.readQueueNums }, (_, queueId) => ({ topic, brokerName: data.brokerName, queueId })),
-        )
-    }
-    return undefined
+  async #ask(topic: string): Promise<readonly QueueRef[] | undefined> {
+    const route = await this.#deps.lookUpRoute(topic)
+    return route
+      ?.filter(({ brokerName, perm }) => brokerName !== this.#deps.brokerName && (perm & Perm.read) !== 0)
+      .flatMap(({ brokerName, readQueueNums }) =>
+        Array.from({ length: readQueueNums }, (_, queueId) => ({ topic, brokerName, queueId })),
+      )
   }
 }

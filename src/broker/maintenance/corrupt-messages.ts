@@ -9,7 +9,7 @@ import { forgetOldest } from '../../lib/evict-oldest.ts'
 import type { Log } from '../../lib/log.ts'
 import { emptyResult, type PullRequest, type PullResult } from '../../store/consumequeue/consume-queue-pull.ts'
 import type { MessageStore } from '../../store/message-store.ts'
-import type { BrokerStats } from '../metrics/broker-stats.ts'
+import type { BrokerStats } from '../stats/broker-stats.ts'
 
 export interface CorruptMessagesDeps {
   /** No other node has a copy of this one's log. */

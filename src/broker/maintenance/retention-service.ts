@@ -8,8 +8,6 @@ import { errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { ReplicaStatus } from '../../raft/core/status.ts'
 import type { CommitLog } from '../../store/commitlog/commit-log.ts'
-import type { DataFolder } from '../../store/directory/data-directory.ts'
-import type { MessageStore } from '../../store/message-store.ts'
 import {
   datedSegments,
   isUrgent,
@@ -19,14 +17,15 @@ import {
   type RetentionOptions,
   SeenSegments,
 } from '../../store/commitlog/retention.ts'
+import type { DataFolder } from '../../store/directory/data-directory.ts'
 import type { SpaceReserve } from '../../store/fs/space-reserve.ts'
-import { logStartCommands, type LogStartTable } from '../metadata/log-start-table.ts'
-import type { Leadership } from '../replication/leadership.ts'
+import type { MessageStore } from '../../store/message-store.ts'
 import type { Proposals } from '../common/ports.ts'
-import type { PeerServices } from '../peers/peers.ts'
-import type { PopRetention } from '../pop/pop-retention.ts'
-import type { ScheduleServices } from '../schedule/schedule-services.ts'
+import { logStartCommands, type LogStartTable } from '../metadata/log-start-table.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
+import type { PeerServices } from '../peers/peers.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import { keptFromSends, DiskHeadroom } from './disk-headroom.ts'
 import { ForcedDeletion } from './forced-deletion.ts'
 import {
   canSpare,
@@ -40,10 +39,9 @@ import {
   usedDisks,
 } from './group-disks.ts'
 import { LogStartMover } from './log-start-mover.ts'
-import { ReserveManager } from './reserve-manager.ts'
-import { ReplicaProgress } from './replica-progress.ts'
-import { keptFromSends, DiskHeadroom } from './disk-headroom.ts'
 import { PinnedSegments } from './pinned-segments.ts'
+import { ReplicaProgress } from './replica-progress.ts'
+import { ReserveManager } from './reserve-manager.ts'
 
 export interface RetentionServiceDeps {
   readonly state: {
@@ -59,9 +57,13 @@ export interface RetentionServiceDeps {
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly peers: PeerServices
   /** Messages that wait for a time of their own, or for the end of their transaction. */
-  readonly timed: Pick<ScheduleServices, 'waitsBefore' | 'keepBefore' | 'storedAgainBytes'>
+  readonly timed: {
+    readonly storedAgainBytes: number
+    waitsBefore(offset: number): Promise<boolean>
+    keepBefore(offset: number): Promise<number>
+  }
   /** Popped messages that are not acknowledged yet. */
-  readonly pops: Pick<PopRetention, 'keepBefore'>
+  readonly pops: { keepBefore(offset: number, needsSpace: boolean): Promise<number> }
   /** Who leads, and what a leader knows of the others. */
   readonly status: () => Pick<ReplicaStatus, 'leader' | 'members' | 'progress'>
   /** The log let go of its front: Raft must know its new start. */

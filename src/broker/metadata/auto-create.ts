@@ -3,7 +3,7 @@
  * heartbeat (RocketMQ createTopicInSendMessageMethod, createTopicInSendMessageBackMethod, findSubscriptionGroupConfig).
  * What is there is answered at once; what must be made is a command, one however many ask meanwhile.
  */
-import { Perm } from '../../message/topic-flags.ts'
+import { Perm } from '../../lib/topic-flags.ts'
 import { dlqTopic, groupFault, retryTopic, SystemTopic } from '../../message/topic-name.ts'
 import type { Command, Proposals } from '../common/ports.ts'
 import { type SubscriptionGroup, type SubscriptionGroups, subscriptionGroup } from './subscription-groups.ts'

@@ -4,16 +4,7 @@
  */
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
-import type { BrokerOptions } from '../config/options.ts'
-
-export type Promptness = 'sync' | 'async'
-
-export interface Mode {
-  /** What counts as held: `sync` on the medium, `async` written. */
-  readonly flush: Promptness
-  /** Who must hold it: `sync` a majority, `async` the leader. */
-  readonly replication: Promptness
-}
+import type { Mode, Promptness } from '../config/mode.ts'
 
 const TABLE = 'mode'
 const keys = ['flush', 'replication'] as const satisfies readonly (keyof Mode)[]
@@ -90,20 +81,6 @@ export function isModeCommand(command: Command | undefined): boolean {
 /** Whether all that is acknowledged behind `command` is to be held by a majority, once that is committed. */
 export function asksForReplication(command: Command | undefined): boolean {
   return isModeCommand(command) && command?.args[1] === 'sync'
-}
-
-/** What a node's file says of the mode. */
-export function modeOf(options: Pick<BrokerOptions, 'flushDiskType' | 'raftReplication'>): Mode {
-  return { flush: flushOf(options.flushDiskType), replication: options.raftReplication }
-}
-
-/** RocketMQ's word for the flush. */
-export function flushOf(flushDiskType: BrokerOptions['flushDiskType']): Promptness {
-  return flushDiskType === 'SYNC_FLUSH' ? 'sync' : 'async'
-}
-
-export function flushDiskTypeOf(flush: Promptness): BrokerOptions['flushDiskType'] {
-  return flush === 'sync' ? 'SYNC_FLUSH' : 'ASYNC_FLUSH'
 }
 
 /** `value` where it is a promptness, as it comes from the log or another process. */

@@ -1,6 +1,5 @@
 /** The subscription groups of the group: a replicated table (RocketMQ SubscriptionGroupManager). */
 import { groupFault, RETRY_TOPIC_PREFIX, SYSTEM_GROUPS } from '../../message/topic-name.ts'
-import type { SubscriptionGroupConfig } from '../../remoting/bodies/group.ts'
 import { refusal } from '../common/errors.ts'
 import type { Attributes } from './attributes.ts'
 import { ConfigTable } from './config-table.ts'
@@ -15,15 +14,26 @@ export interface SubscriptionGroup {
   readonly retryQueueNums: number
   readonly retryMaxTimes: number
   /** Kept and given back as it came (RocketMQ GroupRetryPolicy). */
-  readonly groupRetryPolicy: SubscriptionGroupConfig['groupRetryPolicy']
+  readonly groupRetryPolicy: {
+    readonly type: string
+    readonly customizedRetryPolicy: unknown
+    readonly exponentialRetryPolicy: unknown
+  }
   readonly brokerId: number
   readonly whichBrokerWhenConsumeSlowly: number
   readonly notifyConsumerIdsChangedEnable: boolean
   readonly groupSysFlag: number
   readonly consumeTimeoutMinute: number
   /** Kept and given back as it came (RocketMQ SimpleSubscriptionData). */
-  readonly subscriptionDataSet: NonNullable<SubscriptionGroupConfig['subscriptionDataSet']> | null
+  readonly subscriptionDataSet: readonly GroupSubscription[] | null
   readonly attributes: Attributes
+}
+
+export interface GroupSubscription {
+  readonly topic: string
+  readonly expressionType: string
+  readonly expression: string | undefined
+  readonly version: number
 }
 
 export type SubscriptionGroups = ConfigTable<SubscriptionGroup>

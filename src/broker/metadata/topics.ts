@@ -2,8 +2,8 @@
  * The topics of the group: a replicated table (RocketMQ TopicConfigManager). Changed by commands alone, so that a topic
  * whose creation was answered is there after every failover.
  */
+import { Perm } from '../../lib/topic-flags.ts'
 import type { RecordDraft } from '../../message/record.ts'
-import { Perm } from '../../message/topic-flags.ts'
 import { replyTopic, SystemTopic } from '../../message/topic-name.ts'
 import type { Attributes } from './attributes.ts'
 import { ConfigTable } from './config-table.ts'

@@ -1,10 +1,13 @@
 /** How far groups are behind in each topic they committed offsets for (RocketMQ ConsumerLagCalculator). */
 import { type Clock, nextTurn } from '../../lib/clock.ts'
-import type { PopCheckpoints } from '../pop/checkpoints.ts'
-import type { ConsumeStatsDeps } from './consume-stats.ts'
+import type { MessageStore } from '../../store/message-store.ts'
+import type { OffsetCommits } from '../consume/offset-commits.ts'
 import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
+import type { PopCheckpoints } from '../pop/checkpoints.ts'
 
-export interface ConsumerLagDeps extends Pick<ConsumeStatsDeps, 'commits' | 'store'> {
+export interface ConsumerLagDeps {
+  readonly commits: Pick<OffsetCommits, 'pending'>
+  readonly store: Pick<MessageStore, 'queueBounds' | 'timeOfQueueOffset'>
   readonly offsets: Pick<ConsumerOffsets, 'all'>
   /** A pop moves its group's offset before anything is consumed. */
   readonly checkpoints: Pick<PopCheckpoints, 'inFlight' | 'firstInFlight'>

@@ -10,7 +10,7 @@ import type { PullHold } from '../consume/pull-hold.ts'
 import type { Admission } from '../replication/admission.ts'
 import { delayQueueId } from '../schedule/delay-levels.ts'
 import type { DelayOffsets } from '../schedule/delay-offsets.ts'
-import type { BrokerStats, CounterName } from './broker-stats.ts'
+import type { BrokerStats, CounterName } from '../stats/broker-stats.ts'
 
 export interface FollowerRuntime {
   readonly id: string

@@ -3,24 +3,32 @@ import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Random } from '../../lib/prng.ts'
 import type { MessageStore } from '../../store/message-store.ts'
+import type { Proposals } from '../common/ports.ts'
+import type { BrokerOptions } from '../config/options.ts'
+import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
+import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
+import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
+import type { Topics } from '../metadata/topics.ts'
 import { Claims } from '../replication/claims.ts'
 import type { Leadership } from '../replication/leadership.ts'
-import type { Proposals } from '../common/ports.ts'
-import type { NodeTables } from '../replication/node-tables.ts'
-import type { BrokerOptions } from '../config/options.ts'
-import type { BrokerStats } from '../metrics/broker-stats.ts'
-import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
+import type { BrokerStats } from '../stats/broker-stats.ts'
 import { AcksInFlight } from './acks-in-flight.ts'
 import { BlockedQueues } from './blocked-queues.ts'
-import { PopHold } from './pop-hold.ts'
-import { Pops, type PopsDeps } from './pops.ts'
 import { PopProposer } from './checkpoint-proposer.ts'
+import type { PopCheckpoints } from './checkpoints.ts'
+import { PopHold } from './pop-hold.ts'
 import { PopRetention } from './pop-retention.ts'
+import { Pops, type PopsDeps } from './pops.ts'
 import { PopRevival } from './revival.ts'
 
 export interface PopServicesDeps {
-  readonly tables: Pick<NodeTables, 'checkpoints' | 'offsets' | 'topics' | 'groups'>
+  readonly tables: {
+    readonly checkpoints: PopCheckpoints
+    readonly offsets: ConsumerOffsets
+    readonly topics: Topics
+    readonly groups: SubscriptionGroups
+  }
   readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'isYoung'>
   readonly rotten: Pick<CorruptMessages, 'behind'>
   readonly answers: PopsDeps['answers']

@@ -1,22 +1,24 @@
 /** What a leader does by the clock: delivers what is due, and asks after transactions that nobody ended. */
 import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
-import { Claims } from '../replication/claims.ts'
-import type { AutoCreate } from '../metadata/auto-create.ts'
-import type { BrokerStats } from '../metrics/broker-stats.ts'
-import { delayLevels } from './delay-levels.ts'
-import { DelaySchedule, type DelayScheduleDeps } from './delay-schedule.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
-import type { Leadership } from '../replication/leadership.ts'
 import type { Proposals } from '../common/ports.ts'
-import type { NodeTables } from '../replication/node-tables.ts'
 import type { BrokerOptions } from '../config/options.ts'
-import { TransactionChecks, type TransactionChecksDeps } from '../transaction/transaction-checks.ts'
 import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
-import { TimerSchedule, type TimerScheduleDeps } from './timer-schedule.ts'
+import type { AutoCreate } from '../metadata/auto-create.ts'
+import type { Topics } from '../metadata/topics.ts'
+import { Claims } from '../replication/claims.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import type { BrokerStats } from '../stats/broker-stats.ts'
+import type { PendingHalfMessages } from '../transaction/pending-half-messages.ts'
+import { TransactionChecks, type TransactionChecksDeps } from '../transaction/transaction-checks.ts'
 import { Transactions, type TransactionsDeps } from '../transaction/transactions.ts'
-import { ScheduledMessages, type ScheduledMessagesDeps } from './scheduled-messages.ts'
+import { delayLevels } from './delay-levels.ts'
+import type { DelayOffsets } from './delay-offsets.ts'
+import { DelaySchedule, type DelayScheduleDeps } from './delay-schedule.ts'
 import { PinnedOffsets } from './pinned-offsets.ts'
+import { ScheduledMessages, type ScheduledMessagesDeps } from './scheduled-messages.ts'
+import { TimerSchedule, type TimerScheduleDeps } from './timer-schedule.ts'
 
 /** Looks after messages that wait, by the clock. */
 interface Keeper {
@@ -28,7 +30,11 @@ interface Keeper {
 }
 
 export interface ScheduleServicesDeps {
-  readonly tables: Pick<NodeTables, 'delayOffsets' | 'halves' | 'topics'>
+  readonly tables: {
+    readonly delayOffsets: DelayOffsets
+    readonly halves: PendingHalfMessages
+    readonly topics: Topics
+  }
   readonly store: DelayScheduleDeps['store'] & TransactionsDeps['store']
   readonly timers: TimerScheduleDeps['timers']
   readonly proposals: Proposals

@@ -1,21 +1,15 @@
 /**
- * Reaches clients wherever they are connected, and keeps the leader's list of clients whole: what this node hears of its
- * own clients it tells the leader; what the leader has to say to a client goes through the node that holds its
- * connection (39, 40, 220, 221, 307, 309, 326).
+ * Reaches clients on whichever node they are connected to, and keeps the leader's client registry complete. Each node
+ * reports its clients to the leader, and the leader sends events and queries through the node that holds the session.
  */
-import { isCount, isInteger, isNumber, isString, maybe, recordOf, struct } from '../../lib/guards.ts'
-import type { Request } from '../../remoting/connection.ts'
-import type { HeaderRecord } from '../../remoting/fields.ts'
-import { partsOf } from '../../remoting/frame-writer.ts'
-import type { Origin } from '../../remoting/route.ts'
-import type { ClientReport, Clients, Member, Place } from './clients.ts'
-import type { GroupOffset } from '../consume/offset-commits.ts'
-import { isClientReport } from './client-reports.ts'
-import { isHeaderRecord } from '../../gateway/remoting/forward-codec.ts'
-import { refusal } from '../common/errors.ts'
+import { isCount, isNumber, shape } from '../../lib/guards.ts'
+import { type ClientSession, ClientEvent, ClientQuery, ClientReply } from '../api/context.ts'
 import type { LeaderLocator } from '../cluster/leader-locator.ts'
-import type { Peers, PeerServices } from '../peers/peers.ts'
+import { refusal } from '../common/errors.ts'
 import { fromPeer } from '../peers/peer-wire.ts'
+import type { Peers, PeerServices } from '../peers/peers.ts'
+import { isClientReport } from './client-reports.ts'
+import type { ClientReport, Clients, Member, Place } from './clients.ts'
 
 export interface ClientRelayDeps {
   readonly ownId: string
@@ -25,44 +19,20 @@ export interface ClientRelayDeps {
   readonly peers: PeerServices & Pick<Peers, 'tell'>
 }
 
-/** What a client answered. */
-export interface ClientAnswer {
-  readonly code: number
-  readonly remark: string | undefined
-  readonly fields: Readonly<Record<string, string>>
-  readonly body: Buffer
-}
-
-interface RelayedRequest {
-  readonly connectionId: number
-  readonly code: number
-  readonly header: HeaderRecord | undefined
-  readonly timeoutMs: number
-}
-
-const isRelayed = struct<RelayedRequest>({
-  connectionId: isCount,
-  code: isInteger,
-  header: maybe(isHeaderRecord),
-  timeoutMs: isNumber,
-})
-const isAnswerHead = struct<Omit<ClientAnswer, 'body'>>({
-  code: isInteger,
-  remark: maybe(isString),
-  fields: recordOf(isString),
-})
+const RelayedEvent = shape({ connectionId: isCount, event: ClientEvent })
+const RelayedQuery = shape({ connectionId: isCount, query: ClientQuery, timeoutMs: isNumber })
 
 const METHOD = {
   pullOffsets: 'clients.pullOffsets',
   report: 'clients.report',
-  oneway: 'clients.oneway',
-  invoke: 'clients.invoke',
+  notify: 'clients.notify',
+  query: 'clients.query',
 } as const
 
 export class ClientRelay {
   readonly #deps: ClientRelayDeps
-  readonly #byId = new Map<number, Origin>()
-  readonly #ids = new WeakMap<Origin, number>()
+  readonly #byId = new Map<number, ClientSession>()
+  readonly #ids = new WeakMap<ClientSession, number>()
   #nextId = 1
 
   constructor(deps: ClientRelayDeps) {
@@ -72,27 +42,26 @@ export class ClientRelay {
       if (leadership.isServing) clients.report(from, fromPeer(isClientReport, meta, 'client report'))
       return Promise.resolve({ meta: null })
     })
-    peers.handle(METHOD.oneway, (_from, meta, payload) => {
-      const { connectionId, code, header } = fromPeer(isRelayed, meta, 'relayed request')
-      this.#byId.get(connectionId)?.invokeOneway({ code, header, body: payload })
+    peers.handle(METHOD.notify, (_from, meta) => {
+      const { connectionId, event } = fromPeer(RelayedEvent, meta, 'relayed event')
+      this.#byId.get(connectionId)?.notify(event)
       return Promise.resolve({ meta: null })
     })
-    peers.handle(METHOD.invoke, async (_from, meta, payload) => {
-      const { connectionId, code, header, timeoutMs } = fromPeer(isRelayed, meta, 'relayed request')
-      const { body, ...rest } = await this.#invokeHere(connectionId, { code, header, body: payload }, timeoutMs)
-      return { meta: rest, payload: [body] }
+    peers.handle(METHOD.query, async (_from, meta) => {
+      const { connectionId, query, timeoutMs } = fromPeer(RelayedQuery, meta, 'relayed query')
+      return { meta: await this.#queryHere(connectionId, query, timeoutMs) }
     })
   }
 
-  /** The place of the client that speaks over `origin`, for the registry. */
-  placeOf(origin: Origin): Place {
-    let id = this.#ids.get(origin)
+  /** The place of the client that speaks over `session`, for the registry. */
+  placeOf(session: ClientSession): Place {
+    let id = this.#ids.get(session)
     if (id === undefined) {
       id = this.#nextId++
       const connectionId = id
-      this.#ids.set(origin, connectionId)
-      this.#byId.set(connectionId, origin)
-      origin.onClose(() => {
+      this.#ids.set(session, connectionId)
+      this.#byId.set(connectionId, session)
+      session.onClose(() => {
         this.#byId.delete(connectionId)
         this.#deps.clients.connectionClosed({ node: undefined, connectionId })
         this.share({ kind: 'closed', connectionId })
@@ -108,7 +77,7 @@ export class ClientRelay {
   }
 
   /** Reports to the leader how far groups have pulled from this node. */
-  sharePullOffsets(positions: readonly GroupOffset[]): void {
+  sharePullOffsets(positions: readonly object[]): void {
     const leader = this.#leaderElsewhere()
     if (leader !== undefined) this.#deps.peers.tell(leader, METHOD.pullOffsets, positions)
   }
@@ -135,39 +104,36 @@ export class ClientRelay {
     for (const report of this.#deps.clients.localReports()) this.#deps.peers.tell(peer, METHOD.report, report)
   }
 
-  /** Sends a request without an answer to a client; lost if it is gone. */
-  notify(member: Member, request: Request): void {
-    const { node, connectionId } = member.place
-    if (node === undefined) {
-      this.#byId.get(connectionId)?.invokeOneway(request)
-      return
-    }
-    const meta: RelayedRequest = { connectionId, code: request.code, header: request.header, timeoutMs: 0 }
-    this.#deps.peers.tell(node, METHOD.oneway, meta, partsOf(request.body))
+  /** Best effort: the event is lost if the client is gone. */
+  notify({ place: { node, connectionId } }: Member, event: ClientEvent): void {
+    if (node === undefined) this.#byId.get(connectionId)?.notify(event)
+    else this.#deps.peers.tell(node, METHOD.notify, { connectionId, event })
   }
 
-  /** Asks a client; rejects with `BROKER_CLIENT_TIMEOUT` when it is gone or does not answer. */
-  async ask(member: Member, request: Request, timeoutMs: number): Promise<ClientAnswer> {
+  /** Rejects with `BROKER_CLIENT_TIMEOUT` if the client is gone or does not reply. */
+  async ask(member: Member, query: ClientQuery, timeoutMs: number): Promise<ClientReply> {
     const { node, connectionId } = member.place
-    if (node === undefined) return this.#invokeHere(connectionId, request, timeoutMs)
-    const meta: RelayedRequest = { connectionId, code: request.code, header: request.header, timeoutMs }
+    if (node === undefined) return this.#queryHere(connectionId, query, timeoutMs)
     try {
-      const payload = partsOf(request.body)
-      const asked = { method: METHOD.invoke, meta, payload, timeoutMs: timeoutMs + 500 }
-      const answer = await this.#deps.peers.ask(node, asked)
-      return { ...fromPeer(isAnswerHead, answer.meta, 'relayed answer'), body: answer.payload }
+      const meta = { connectionId, query, timeoutMs }
+      const response = await this.#deps.peers.ask(node, {
+        method: METHOD.query,
+        meta,
+        payload: [],
+        timeoutMs: timeoutMs + 500,
+      })
+      return fromPeer(ClientReply, response.meta, 'relayed reply')
     } catch (error) {
       throw refusal('BROKER_CLIENT_TIMEOUT', `client ${member.clientId} cannot be reached: ${String(error)}`)
     }
   }
 
-  async #invokeHere(connectionId: number, request: Request, timeoutMs: number): Promise<ClientAnswer> {
-    const origin = this.#byId.get(connectionId)
-    if (origin === undefined) throw refusal('BROKER_CLIENT_TIMEOUT', 'the client is gone')
-    const response = await origin.invoke(request, timeoutMs).catch((error: unknown) => {
+  async #queryHere(connectionId: number, query: ClientQuery, timeoutMs: number): Promise<ClientReply> {
+    const session = this.#byId.get(connectionId)
+    if (session === undefined) throw refusal('BROKER_CLIENT_TIMEOUT', 'the client is gone')
+    return session.query(query, timeoutMs).catch((error: unknown) => {
       throw refusal('BROKER_CLIENT_TIMEOUT', `the client did not answer: ${String(error)}`)
     })
-    return { code: response.code, remark: response.remark, fields: response.fields.toRecord(), body: response.body }
   }
 
   #leaderElsewhere(): string | undefined {

@@ -3,17 +3,17 @@
  * leader makes their groups and retry topics and tells the members of a group that changed; a follower tells the leader.
  */
 import type { Clock } from '../../lib/clock.ts'
-import { TopicFlag } from '../../message/topic-flags.ts'
+import { TopicFlag } from '../../lib/topic-flags.ts'
 import { retryTopic } from '../../message/topic-name.ts'
-import type { ConsumerData } from '../../remoting/bodies/client.ts'
-import { RequestCode } from '../../remoting/codes.ts'
-import type { Origin } from '../../remoting/route.ts'
+import type { ClientSession } from '../api/context.ts'
+import type { ResultOf } from '../api/operations.ts'
+import type { Heartbeat, ConsumerInfo } from '../api/shapes.ts'
 import type { Proposals } from '../common/ports.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
 import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
 import type { Topics } from '../metadata/topics.ts'
 import type { ClientRelay } from './client-relay.ts'
-import type { Clients, Heartbeat } from './clients.ts'
+import type { Clients } from './clients.ts'
 import { subscribedApart } from './subscription-mismatch.ts'
 
 export interface ClientSessionsDeps {
@@ -31,14 +31,6 @@ export interface ClientSessionsDeps {
     /** Milliseconds without a heartbeat after which a client is forgotten. */
     readonly channelExpiredTimeout: number
   }
-}
-
-/** What a leader tells a client of the groups of its consumers. */
-export interface GroupNews {
-  /** A digest of each group's members, in the order of the consumers. */
-  readonly members: readonly string[]
-  /** Topics of which other members want something else. */
-  readonly subscribedApart: readonly string[]
 }
 
 /** A client leaves groups in so many words. */
@@ -67,7 +59,7 @@ export class ClientSessions {
   /** Large groups that were told a moment ago; true: changed since. */
   readonly #waiting = new Map<string, boolean>()
   /** What the leader was told last of each connection. */
-  readonly #told = new WeakMap<Origin, { readonly heartbeat: Heartbeat; readonly atMs: number }>()
+  readonly #told = new WeakMap<ClientSession, { readonly heartbeat: Heartbeat; readonly atMs: number }>()
 
   constructor(deps: ClientSessionsDeps) {
     this.#deps = deps
@@ -82,27 +74,28 @@ export class ClientSessions {
   }
 
   /** A client of this node. Resolves when what its groups need is made; on a follower with undefined. */
-  async heartbeat(origin: Origin, heartbeat: Heartbeat): Promise<GroupNews | undefined> {
+  async heartbeat(session: ClientSession, heartbeat: Heartbeat): Promise<ResultOf<'heartbeat'>> {
     const { clients, relay, leadership } = this.#deps
-    if (origin.closed) return undefined
-    const place = relay.placeOf(origin)
+    if (session.closed) return undefined
+    const place = relay.placeOf(session)
     const apart = leadership.isReady ? subscribedApart(clients, heartbeat) : []
     clients.heartbeat(heartbeat, place)
-    if (this.#isNews(origin, heartbeat)) relay.share({ kind: 'heartbeat', connectionId: place.connectionId, heartbeat })
+    if (this.#isNews(session, heartbeat))
+      relay.share({ kind: 'heartbeat', connectionId: place.connectionId, heartbeat })
     await this.#makeWhatIsNeeded(heartbeat.consumers).catch((error: unknown) => {
       // The consumer can read without them; a later heartbeat creates them.
       if (!leadership.isReadOnly) throw error
     })
     if (!leadership.isReady) return undefined
     const members = heartbeat.consumers.map((consumer) => clients.membersDigest(consumer.groupName))
-    return { members, subscribedApart: apart }
+    return { memberDigests: members, mismatchedTopics: apart }
   }
 
-  unregister(origin: Origin, leaving: Leaving): void {
+  unregister(session: ClientSession, leaving: Leaving): void {
     const { clients, relay } = this.#deps
     clients.unregister(leaving)
-    this.#told.delete(origin)
-    relay.share({ kind: 'unregister', connectionId: relay.placeOf(origin).connectionId, ...leaving })
+    this.#told.delete(session)
+    relay.share({ kind: 'unregister', connectionId: relay.placeOf(session).connectionId, ...leaving })
   }
 
   /**
@@ -114,17 +107,17 @@ export class ClientSessions {
   }
 
   /** Whether the leader is to hear of it. One that began to lead since was told everything (`ClientRelay.tellAll`). */
-  #isNews(origin: Origin, heartbeat: Heartbeat): boolean {
+  #isNews(session: ClientSession, heartbeat: Heartbeat): boolean {
     const { clock, options } = this.#deps
     const atMs = clock.monotonicMs()
-    const told = this.#told.get(origin)
+    const told = this.#told.get(session)
     const isKnown = told?.heartbeat === heartbeat && atMs - told.atMs < options.channelExpiredTimeout * TOLD_AGAIN_AFTER
-    if (!isKnown) this.#told.set(origin, { heartbeat, atMs })
+    if (!isKnown) this.#told.set(session, { heartbeat, atMs })
     return !isKnown
   }
 
   /** On the leader: the group of every consumer and its retry topic, which their first heartbeat finds missing. */
-  async #makeWhatIsNeeded(consumers: readonly ConsumerData[]): Promise<void> {
+  async #makeWhatIsNeeded(consumers: readonly ConsumerInfo[]): Promise<void> {
     const { autoCreate, topics, proposals, leadership } = this.#deps
     if (!leadership.isReady) return
     const lacking = consumers.filter((consumer) => !this.#hasWhatItNeeds(consumer))
@@ -141,7 +134,7 @@ export class ClientSessions {
     )
   }
 
-  #hasWhatItNeeds(consumer: ConsumerData): boolean {
+  #hasWhatItNeeds(consumer: ConsumerInfo): boolean {
     const { groups, topics } = this.#deps
     const group = groups.get(consumer.groupName)
     if (group === undefined) return false
@@ -149,7 +142,7 @@ export class ClientSessions {
   }
 
   /** Whether a topic that it subscribes to is: then its retry topic is, too. */
-  #isOrdered({ subscriptionDataSet }: ConsumerData): boolean {
+  #isOrdered({ subscriptionDataSet }: ConsumerInfo): boolean {
     return subscriptionDataSet.some(({ topic }) => this.#deps.topics.get(topic)?.order === true)
   }
 
@@ -184,8 +177,7 @@ export class ClientSessions {
     const { clients, groups, relay, clock } = this.#deps
     if (groups.get(consumerGroup)?.notifyConsumerIdsChangedEnable === false) return
     const members = clients.consumers(consumerGroup)
-    const request = { code: RequestCode.NOTIFY_CONSUMER_IDS_CHANGED, header: { consumerGroup } }
-    for (const member of members) relay.notify(member, request)
+    for (const member of members) relay.notify(member, { kind: 'rebalance', group: consumerGroup })
     const quietMs = quietMsOf(members.length)
     if (quietMs < SHORTEST_QUIET_MS) return
     this.#waiting.set(consumerGroup, false)

@@ -5,26 +5,12 @@
  * connections: lists name it once.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
-import type { ConsumerData } from '../../remoting/bodies/client.ts'
+import type { Heartbeat, ConsumerInfo } from '../api/shapes.ts'
 import { refusal } from '../common/errors.ts'
 import { GroupMembers } from './group-members.ts'
 import { GroupsByConnection } from './groups-by-connection.ts'
 import { Producers } from './producers.ts'
 import { type Subscription, subscriptionOf } from './subscription.ts'
-
-/** What one heartbeat says, as plain data: followers send it to the leader. */
-export interface Heartbeat {
-  readonly clientId: string
-  /** A LanguageCode. */
-  readonly language: number
-  readonly version: number
-  /** Where the client is seen, `ip:port`. */
-  readonly address: string
-  readonly producerGroups: readonly string[]
-  readonly consumers: readonly ConsumerData[]
-  /** The subscriptions were left out because the sender knows that they are known. */
-  readonly withoutSubscriptions: boolean
-}
 
 /** The connection of a client: of this node, or of another by that node's number for it. */
 export interface Place {
@@ -83,7 +69,7 @@ interface Group {
   consumeFromWhere: string | undefined
   subscriptions: Map<string, Subscription>
   /** As they came, to be shared with a new leader. */
-  data: ConsumerData
+  data: ConsumerInfo
   readonly members: GroupMembers
 }
 
@@ -221,8 +207,8 @@ export class Clients {
 
   /** Everything a new leader has to know of this node's own clients. */
   localReports(): ClientReport[] {
-    const reports = new Map<string, { member: Member; producerGroups: string[]; consumers: ConsumerData[] }>()
-    const of = (member: Member): { producerGroups: string[]; consumers: ConsumerData[] } => {
+    const reports = new Map<string, { member: Member; producerGroups: string[]; consumers: ConsumerInfo[] }>()
+    const of = (member: Member): { producerGroups: string[]; consumers: ConsumerInfo[] } => {
       const key = `${keyOf(member.place)}/${member.clientId}`
       let report = reports.get(key)
       if (report === undefined) reports.set(key, (report = { member, producerGroups: [], consumers: [] }))
@@ -260,7 +246,7 @@ export class Clients {
     return joins.length + producerGroups.filter((group) => !this.#producers.has(group, key)).length
   }
 
-  #joinConsumer(data: ConsumerData, member: Member, withoutSubscriptions: boolean): void {
+  #joinConsumer(data: ConsumerInfo, member: Member, withoutSubscriptions: boolean): void {
     const { consumeType, messageModel, consumeFromWhere } = data
     let group = this.#consumers.get(data.groupName)
     if (group === undefined) {
@@ -319,7 +305,7 @@ export class Clients {
 }
 
 /** RocketMQ ConsumerGroupInfo.updateSubscription: true when a topic came or went. */
-function updateSubscriptions(group: Group, data: ConsumerData): boolean {
+function updateSubscriptions(group: Group, data: ConsumerInfo): boolean {
   let isChanged = false
   const topics = new Set<string>()
   for (const subscription of data.subscriptionDataSet) {

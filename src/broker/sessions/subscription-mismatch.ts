@@ -3,8 +3,8 @@
  * same: what a member does not want of its queues is passed over for the whole group.
  */
 import { isRetryTopic } from '../../message/topic-name.ts'
-import type { SubscriptionData } from '../../remoting/bodies/client.ts'
-import type { Clients, ConsumerGroup, Heartbeat } from './clients.ts'
+import type { Heartbeat, SubscriptionInfo } from '../api/shapes.ts'
+import type { Clients, ConsumerGroup } from './clients.ts'
 import { isTagExpression } from './subscription.ts'
 
 /** To be told to a client that may not know them: as many as a person reads. */
@@ -29,7 +29,7 @@ export function subscribedApart(
 }
 
 /** As nearly all do, every 30 s: in the same words. */
-function saysTheSame(own: readonly SubscriptionData[], known: ConsumerGroup['subscriptions']): boolean {
+function saysTheSame(own: readonly SubscriptionInfo[], known: ConsumerGroup['subscriptions']): boolean {
   return (
     own.length === known.size &&
     own.every(({ topic, subString, expressionType }) => {
@@ -40,7 +40,7 @@ function saysTheSame(own: readonly SubscriptionData[], known: ConsumerGroup['sub
 }
 
 /** The same for all ways to say it: clients write the tags in any order, with spaces or without. */
-function wishOf(subscription: SubscriptionData | undefined): string | undefined {
+function wishOf(subscription: SubscriptionInfo | undefined): string | undefined {
   if (subscription === undefined) return undefined
   const { expressionType, subString } = subscription
   if (!isTagExpression(expressionType)) return `${expressionType} ${subString}`

@@ -1,13 +1,12 @@
 /** What a consumer wants of a topic (RocketMQ SubscriptionData, FilterAPI, ExpressionMessageFilter). */
 import { SqlFilter } from '../../filter/sql-filter.ts'
-import { LanguageCode } from '../../lib/client-versions.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { javaHashCode } from '../../message/tags-code.ts'
-import type { SubscriptionData } from '../../remoting/bodies/client.ts'
+import type { SubscriptionInfo } from '../api/shapes.ts'
 import { refusal } from '../common/errors.ts'
 
 export interface Subscription {
-  readonly data: SubscriptionData
+  readonly data: SubscriptionInfo
   /** Hashes of the tags wanted; undefined: all messages. */
   readonly tagsCodes: ReadonlySet<number> | undefined
   /** Of an SQL92 subscription; undefined also for one that cannot be parsed: nothing is pulled by it. */
@@ -20,15 +19,6 @@ export function isTagExpression(type: string | undefined): boolean {
   return type === undefined || type === '' || type === 'TAG'
 }
 
-/**
- * Whether a client can be given all messages while its group's subscription here is older than its own. Java's clients look at
- * the tags themselves, as a broker goes by their hashes. They raise the version whenever their queues change, and where a
- * heartbeat is under way just then, they say so with the next one only: half a minute later.
- */
-export function looksAtTags(expressionType: string | undefined, language: number): boolean {
-  return language === LanguageCode.JAVA && isTagExpression(expressionType)
-}
-
 /** Throws RocketMQ's refusal of anything but tags while `enablePropertyFilter` is off, as it is unless set. */
 export function checkExpressionType(
   type: string | undefined,
@@ -39,7 +29,7 @@ export function checkExpressionType(
 }
 
 /** A subscription as it came in a heartbeat. */
-export function subscriptionOf(data: SubscriptionData): Subscription {
+export function subscriptionOf(data: SubscriptionInfo): Subscription {
   if (!isTagExpression(data.expressionType)) {
     return { data, tagsCodes: undefined, filter: readable(data.expressionType, data.subString) }
   }
@@ -68,7 +58,7 @@ export function parseSubscription(given: Expression, compile: typeof compileFilt
   const { topic, type, version } = given
   const expression = given.expression?.trim() ?? ''
   const expressionType = type === undefined || type === '' ? 'TAG' : type
-  const dataOf = (subString: string, tagsSet: readonly string[] = []): SubscriptionData => {
+  const dataOf = (subString: string, tagsSet: readonly string[] = []): SubscriptionInfo => {
     const codeSet = tagsSet.map((tag) => javaHashCode(tag))
     return { classFilterMode: false, topic, subVersion: version, expressionType, subString, tagsSet, codeSet }
   }

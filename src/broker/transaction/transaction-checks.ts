@@ -11,25 +11,24 @@ import type { Log } from '../../lib/log.ts'
 import { encodeOffsetMessageId } from '../../message/message-id.ts'
 import { findProperty, PropertyName } from '../../message/properties.ts'
 import { realPlace } from '../../message/real-destination.ts'
-import { decodeRecords, type RecordDraft, type StoredMessage } from '../../message/record.ts'
 import { recordLength } from '../../message/record-writer.ts'
+import { decodeRecords, type RecordDraft, type StoredMessage } from '../../message/record.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
-import { RequestCode } from '../../remoting/codes.ts'
-import type { Request } from '../../remoting/connection.ts'
-import type { PullResult } from '../../store/consumequeue/consume-queue-pull.ts'
-import { isRot } from '../../store/common/errors.ts'
 import { RetentionClock } from '../../store/commitlog/retention.ts'
+import { isRot } from '../../store/common/errors.ts'
+import type { PullResult } from '../../store/consumequeue/consume-queue-pull.ts'
 import { MessageAgeTracker } from '../../store/consumequeue/message-age-tracker.ts'
 import type { MessageStore } from '../../store/message-store.ts'
+import type { ClientEvent } from '../api/context.ts'
+import type { Proposals, Stored } from '../common/ports.ts'
+import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
 import type { AutoCreate } from '../metadata/auto-create.ts'
+import { topicConfig } from '../metadata/topics.ts'
 import type { Claims } from '../replication/claims.ts'
+import type { Leadership } from '../replication/leadership.ts'
 import type { Member } from '../sessions/clients.ts'
 import { checkTimesOf, discardedDraft, immunityMs, originOf, renewedHalf, shownRecord } from './half-messages.ts'
-import type { Leadership } from '../replication/leadership.ts'
-import type { Proposals, Stored } from '../common/ports.ts'
 import type { PendingHalfMessages } from './pending-half-messages.ts'
-import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
-import { topicConfig } from '../metadata/topics.ts'
 
 export interface TransactionChecksDeps {
   readonly halves: PendingHalfMessages
@@ -38,7 +37,7 @@ export interface TransactionChecksDeps {
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
   readonly clients: { producers(group: string): Member[] | undefined }
-  readonly relay: { notify(member: Member, request: Request): void }
+  readonly relay: { notify(member: Member, event: ClientEvent): void }
   readonly autoCreate: Pick<AutoCreate, 'topic'>
   readonly brokerName: string
   readonly rotten: Pick<CorruptMessages, 'areLost' | 'passedOver'>
@@ -264,17 +263,13 @@ export class TransactionChecks {
     if (producer === undefined || place === undefined) return
     const uniqueKey = findProperty(half.properties, PropertyName.UNIQ_KEY)
     relay.notify(producer, {
-      code: RequestCode.CHECK_TRANSACTION_STATE,
-      header: {
-        topic: SystemTopic.transactionHalf,
-        tranStateTableOffset: half.queueOffset,
-        commitLogOffset: half.offset,
-        msgId: uniqueKey,
-        transactionId: uniqueKey,
-        offsetMsgId: encodeOffsetMessageId(half.storeHost, half.offset),
-        bname: brokerName,
-      },
-      body: shownRecord(half, place),
+      kind: 'transactionCheck',
+      brokerName,
+      queueOffset: half.queueOffset,
+      offset: half.offset,
+      messageId: encodeOffsetMessageId(half.storeHost, half.offset),
+      uniqueKey,
+      record: shownRecord(half, place),
     })
   }
 }

@@ -1,7 +1,7 @@
 /** Formats the output of `raftmq up` for a cluster that is ready. */
-import type { Mode } from '../../broker/metadata/group-mode.ts'
 import { HOST } from '../../cluster/cluster-plan.ts'
 import type { LocalCluster } from '../../cluster/local-cluster.ts'
+import type { Mode } from '../../broker/config/mode.ts'
 
 type Described = Pick<LocalCluster, 'namesrv' | 'nodes' | 'dir' | 'shape'>
 

@@ -1,7 +1,6 @@
 /** Administration of topics, consumer groups and broker groups. */
 import * as z from 'zod/mini'
 import { errorMessage } from '../../lib/errors.ts'
-import { Perm } from '../../message/topic-flags.ts'
 import { RaftmqCode, RequestCode } from '../../remoting/codes.ts'
 import { succeeded } from '../core/broker-client.ts'
 import { clientErrors, responseCodeOf } from '../core/errors.ts'
@@ -35,6 +34,7 @@ import {
 } from './member-admin.ts'
 import { changeSettings } from './node-settings.ts'
 import { OrderedTopics } from './ordered-topics.ts'
+import { Perm } from '../../lib/topic-flags.ts'
 
 const permissions = { r: Perm.read, w: Perm.write, rw: Perm.read | Perm.write } as const
 const queueCount = integer(0, INT32_MAX)

@@ -1,8 +1,8 @@
 /** Topic routes as returned by name servers (RocketMQ TopicRouteData). */
-import { Perm } from '../../message/topic-flags.ts'
 import { clientErrors } from './errors.ts'
 import { field, integerOf, isObject, listOf, parseBody, rowsOf, textOf } from './java-json.ts'
 import { compareQueues, type MessageQueue } from './message-queue.ts'
+import { Perm } from '../../lib/topic-flags.ts'
 
 /** A broker group: the nodes that share a broker name. */
 export interface BrokerGroup {

@@ -1,202 +1,171 @@
 /**
- * What happens to a client's request before a processor sees it: while the node recovers everything goes to the leader;
- * after that, what only a leader may answer goes to the leader unless this node is it. A request that fails here because
- * leadership has just moved is forwarded like the others: nothing of it was done.
+ * The entry point of the remoting gateway. Authenticates each request, then runs its binding on this node or forwards it to
+ * the leader, as the operation table prescribes. A request that fails here because leadership has just moved is forwarded too.
  */
+import { type LeadershipState, isForwardedDuringRecovery, dispositionOf } from '../../broker/api/operations.ts'
+import type { Forwarder } from '../../broker/forwarding/forwarder.ts'
+import type { Peers } from '../../broker/peers/peers.ts'
+import type { ServiceHandler } from '../../broker/peers/service-handlers.ts'
+import { diskFull } from '../../broker/replication/proposal-outcomes.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
-import { RequestCode, ResponseCode } from '../../remoting/codes.ts'
-import { retainedBytes, Router, type Call, type Route } from '../../remoting/route.ts'
-import { encodeForwardAnswer, readForward } from './forward-codec.ts'
-import { FORWARD_METHOD, Forwarding, type ForwardingOptions } from './forwarding.ts'
-import { ForwardedOrigin } from './forwarded-origin.ts'
-import { StaleRequestFilter } from './stale-request-filter.ts'
-import type { LeaderLocator } from '../../broker/cluster/leader-locator.ts'
+import { ResponseCode } from '../../remoting/codes.ts'
+import { type Reply, Router, type Call, type Route, retainedBytes } from '../../remoting/route.ts'
+import type { AccessCheck } from './access-check.ts'
+import { SUCCESS } from './bindings/binding.ts'
+import { errorReplies, errorReply } from './bindings/response-codes.ts'
+import { ForwardedOrigin } from './bindings/session.ts'
 import { withoutMisreading } from './client-fallbacks.ts'
-import type { Peers } from '../../broker/peers/peers.ts'
-import type { ServiceHandler } from '../../broker/peers/service-handlers.ts'
-import { isAnsweredAlone, toleratesStaleState, whereHandled } from './routing-policy.ts'
+import { FORWARD_METHOD, forwardableCall, decodeForwardedCall, encodeForwardedReply } from './forwarding.ts'
+import { policyOf } from './routes.ts'
+import { StaleRequestFilter } from './stale-request-filter.ts'
 import { refusedBecause } from './unsupported-requests.ts'
-import { diskFull } from '../../broker/replication/proposal-outcomes.ts'
-import { errorReplies, errorReply } from './response-codes.ts'
-import type { AccessCheck } from '../../broker/auth/access-check.ts'
 
 export interface RequestDispatcherDeps {
-  readonly ownId: string
-  readonly leadership: { readonly isReady: boolean; readonly isAlone: boolean; readonly isReadOnly: boolean }
-  readonly locator: LeaderLocator
-  readonly peers: Pick<Peers, 'handle' | 'request'>
-  readonly isDiskFull: () => boolean
+  readonly leadership: LeadershipState
+  readonly forwarder: Forwarder
+  readonly peers: Pick<Peers, 'handle'>
   readonly clock: Clock
   readonly log: Log
-  /** Its `withinMs` is also how long a request that was forwarded here may wait for this node to become a ready leader. */
-  readonly forwarding: ForwardingOptions
 }
 
-/** Heartbeats and the like that arrive during recovery wait here; more are dropped and come again. */
+type Access = Pick<AccessCheck, 'authenticate' | 'precheck'>
+
+/** Requests that may wait for the end of recovery. Further ones get SYSTEM_BUSY. */
 const WAITING_MAX = 4096
-/** What the leader has decided is here in less, unless this node is cut off. */
-const BEHIND_MS = 300
-/** Of refused requests that wait for a second check. They stay in memory even if their connection closes. */
+/** A follower normally applies what the leader has committed within this time. */
+const RECHECK_DELAY_MS = 300
+/** Limits the rejected requests that wait for a second check. They stay in memory even if their connection closes. */
 const HELD_BYTES_MAX = 8_388_608
 
+const NOT_LEADER: Reply = { code: ResponseCode.SERVICE_NOT_AVAILABLE, remark: 'this node is not the leader' }
+const STOPPING: Reply = { code: ResponseCode.SERVICE_NOT_AVAILABLE, remark: 'this node is stopping' }
+
 export class RequestDispatcher {
-  /** For the server: every request enters here. */
+  /** For the `RemotingServer`. */
   readonly router: Router
   readonly #deps: RequestDispatcherDeps
-  readonly #forwarding: Forwarding
-  /** Undefined while the node recovers. */
-  #processors: Router | undefined
-  /** Where access is controlled. Until the tables are there the leader checks what is forwarded. */
-  #access: Pick<AccessCheck, 'refusal'> | undefined
-  /** Calls that only this node can answer, from before it has recovered. */
+  readonly #staleRequests: StaleRequestFilter
+  /** Undefined during recovery. */
+  #routes: Router | undefined
+  /** Undefined without access control, and during recovery, when the leader checks what is forwarded. */
+  #access: Access | undefined
+  /** Requests that only this node can serve and that arrived during recovery. */
   #waiting: Call[] = []
-  readonly #late: StaleRequestFilter
   #heldBytes = 0
-  #closed = false
+  #isClosed = false
 
   constructor(deps: RequestDispatcherDeps) {
     this.#deps = deps
-    this.#late = new StaleRequestFilter({ ...deps, enter: (call) => this.#enter(call) })
-    this.#forwarding = new Forwarding({
-      ...deps,
-      handleHere: (call) => this.#handleHere(call),
-      options: deps.forwarding,
-    })
+    this.#staleRequests = new StaleRequestFilter({ ...deps, enter: (call) => this.#dispatch(call) })
     this.router = new Router({
       routes: [],
       log: deps.log,
       adapt: (call) => withoutMisreading(call, deps.clock),
       intercept: (call) => {
-        if (!this.#late.takes(call)) this.#enter(call)
+        if (!this.#staleRequests.takes(call)) this.#dispatch(call)
         return true
       },
     })
-    deps.peers.handle(FORWARD_METHOD, (_from, meta, payload) => this.#forwarded(meta, payload))
+    deps.peers.handle(FORWARD_METHOD, (_from, meta, payload) => this.#receiveForwarded(meta, payload))
   }
 
-  /** Recovery is over: from now on requests reach the processors. */
-  open(routes: readonly Route<unknown>[], access?: Pick<AccessCheck, 'refusal'>): void {
+  /** Recovery has finished: requests can be executed on this node. */
+  open(routes: readonly Route<unknown>[], access?: Access): void {
     this.#access = access
-    this.#processors = new Router({
+    const { log } = this.#deps
+    this.#routes = new Router({
       routes,
       errors: errorReplies,
       refusedBecause,
-      log: this.#deps.log,
-      intercept: (call) => this.#divert(call),
+      log,
+      intercept: (call) => this.#intercept(call),
       recover: this.recover,
     })
-    const waiting = this.#waiting
-    this.#waiting = []
-    for (const call of waiting) this.#handleHere(call)
+    for (const call of this.#waiting.splice(0)) this.#dispatch(call)
   }
 
   close(): void {
-    this.#closed = true
-    this.#late.close()
-    for (const call of this.#waiting) call.respond(stopping)
-    this.#waiting = []
+    this.#isClosed = true
+    this.#staleRequests.close()
+    for (const call of this.#waiting.splice(0)) call.respond(STOPPING)
   }
 
-  /** Forwards a call that failed here for want of leadership. False: it failed for another reason. */
+  /** Forwards a call that failed with `BROKER_NOT_LEADER`. False: the caller must respond. */
   readonly recover = (error: unknown, call: Call): boolean => {
     if (errorCode(error) !== 'BROKER_NOT_LEADER' || call.connection instanceof ForwardedOrigin) return false
-    if (whereHandled(call.code) !== 'leader' || this.#closed) return false
-    // This node may still take itself for the leader while it stops: it would only fail here again.
-    const { locator, ownId } = this.#deps
-    const place = locator.current()
-    this.#forwarding.forward(call, { tried: place?.id === ownId ? place : undefined, isChecked: this.#isChecking })
+    if (policyOf(call.code)?.placement !== 'leader' || this.#isClosed) return false
+    this.#forward(call, true)
     return true
   }
 
-  /** This node is to answer. One that does not lead any more by now sends on what needs the leader (`#divert`). */
-  #handleHere(call: Call): void {
-    if (this.#processors !== undefined) this.#processors.dispatch(call)
-    else this.#enter(call)
+  readonly #dispatch = (call: Call): void => {
+    if (this.#isClosed) return call.respond(STOPPING)
+    if (this.#routes !== undefined) return this.#routes.dispatch(call)
+    const policy = policyOf(call.code)
+    if (policy !== undefined && isForwardedDuringRecovery(policy)) return this.#forward(call)
+    if (this.#waiting.length >= WAITING_MAX)
+      return call.respond({ code: ResponseCode.SYSTEM_BUSY, remark: 'this node is starting' })
+    // Recovery may take minutes, so one-way requests count towards flow control as well.
+    call.hold()
+    this.#waiting.push(call)
   }
 
-  #enter(call: Call): void {
-    if (this.#closed) return call.respond(stopping)
-    if (this.#processors !== undefined) return this.#processors.dispatch(call)
-    // What a node knows of itself and its clients cannot be forwarded; it waits for the end of recovery.
-    const where = whereHandled(call.code)
-    const isPull = call.code === RequestCode.PULL_MESSAGE || call.code === RequestCode.LITE_PULL_MESSAGE
-    if (where === 'leader' || isPull) this.#forwarding.forward(call)
-    else if (this.#waiting.length < WAITING_MAX) {
-      // One-way requests count as well while they wait: a start may take minutes.
-      call.hold()
-      this.#waiting.push(call)
-    } else call.respond({ code: ResponseCode.SYSTEM_BUSY, remark: 'this node is starting' })
+  #forward(call: Call, hasFailedHere = false): void {
+    call.hold()
+    this.#deps.forwarder.forward(forwardableCall(call, this.#access !== undefined, this.#dispatch), hasFailedHere)
   }
 
-  get #isChecking(): boolean {
-    return this.#access !== undefined
+  /** True if the call does not reach its binding now, because it was rejected, delayed or forwarded. */
+  #intercept(call: Call): boolean {
+    if (this.#access !== undefined && this.#reject(call, this.#access)) return true
+    const { leadership } = this.#deps
+    const policy = leadership.isReady ? undefined : policyOf(call.code)
+    const disposition = policy === undefined ? 'execute' : dispositionOf(policy, leadership)
+    if (disposition === 'execute') return false
+    if (disposition === 'diskFull') call.respond(errorReply(diskFull()))
+    // A request is forwarded only once: the node that sent it looks for the leader again.
+    else if (call.connection instanceof ForwardedOrigin) call.respond(NOT_LEADER)
+    else this.#forward(call)
+    return true
   }
 
-  /** True: the client may not ask that, and was told so. */
-  #refuse(call: Call, access: Pick<AccessCheck, 'refusal'>): boolean {
+  /** The broker authorizes every operation that it executes. Followers also check early, so that they can check twice. */
+  #reject(call: Call, access: Access): boolean {
     if (call.connection instanceof ForwardedOrigin && call.connection.isChecked) return false
-    const refusal = access.refusal(call, this.#deps.leadership.isReady)
-    if (refusal === undefined) return false
-    if (this.#deps.leadership.isReady || this.#heldBytes > HELD_BYTES_MAX) call.respond(refusal)
-    else this.#refuseUnlessNew(call, access)
+    const { isReady } = this.#deps.leadership
+    const rejection = isReady ? access.authenticate(call) : access.precheck(call, false)
+    if (rejection === undefined) return false
+    if (isReady || this.#heldBytes > HELD_BYTES_MAX) call.respond(rejection)
+    else this.#recheckLater(call, access)
     return true
   }
 
-  /** Who was let in a moment ago, or while this node was down, may not be in its tables yet. */
-  #refuseUnlessNew(call: Call, access: Pick<AccessCheck, 'refusal'>): void {
+  /** A user or permission that was just created may not have reached this node's tables yet. */
+  #recheckLater(call: Call, access: Access): void {
     call.hold()
     const bytes = retainedBytes(call)
     this.#heldBytes += bytes
-    this.#deps.clock.after(BEHIND_MS, () => {
+    this.#deps.clock.after(RECHECK_DELAY_MS, () => {
       this.#heldBytes -= bytes
-      const refusal = this.#closed ? stopping : access.refusal(call)
-      if (refusal === undefined) this.#handleHere(call)
-      else call.respond(refusal)
+      const rejection = this.#isClosed ? STOPPING : access.precheck(call)
+      if (rejection === undefined) this.#dispatch(call)
+      else call.respond(rejection)
     })
   }
 
-  /** True: no processor sees the call now. It was refused, held back for a moment, or sent on to the leader. */
-  #divert(call: Call): boolean {
-    if (this.#access !== undefined && this.#refuse(call, this.#access)) return true
-    const { leadership } = this.#deps
-    if (leadership.isReady || whereHandled(call.code) !== 'leader') return false
-    if (leadership.isAlone && isAnsweredAlone(call.code)) return false
-    if (leadership.isReadOnly) {
-      if (toleratesStaleState(call.code)) return false
-      call.respond(errorReply(diskFull()))
-      return true
-    }
-    // Forwarded once is enough: the forwarder looks for the leader again.
-    if (call.connection instanceof ForwardedOrigin) call.respond(notLeading)
-    else this.#forwarding.forward(call, { isChecked: this.#isChecking })
-    return true
-  }
-
-  /** A peer sent a client's request. A leader that is not ready yet lets it wait. */
-  #forwarded(meta: unknown, payload: Buffer): ReturnType<ServiceHandler> {
-    const asked = readForward(meta, payload)
+  #receiveForwarded(meta: unknown, payload: Buffer): ReturnType<ServiceHandler> {
+    const received = decodeForwardedCall(meta, payload)
     return new Promise((resolve) => {
       const call: Call = {
         hold: () => undefined,
-        respond: (reply) => resolve(encodeForwardAnswer(reply)),
-        ...asked,
+        respond: (reply) => resolve(encodeForwardedReply(reply)),
+        ...received,
       }
-      const { locator, ownId, forwarding } = this.#deps
-      const placed = locator.current()
-      if (this.#processors === undefined || (placed !== undefined && placed.id !== ownId)) {
-        return call.respond(notLeading)
-      }
-      locator.locate(forwarding.withinMs, undefined, (place) => {
-        if (place?.id === ownId) this.#handleHere(call)
-        else call.respond(notLeading)
-      })
-      // A one-way request has no answer to wait for.
-      if (asked.oneway) resolve(encodeForwardAnswer({ code: ResponseCode.SUCCESS }))
+      if (this.#routes === undefined) return call.respond(NOT_LEADER)
+      this.#deps.forwarder.awaitLeadership((isLeader) => (isLeader ? this.#dispatch(call) : call.respond(NOT_LEADER)))
+      if (received.oneway) resolve(encodeForwardedReply(SUCCESS))
     })
   }
 }
-
-const notLeading = { code: ResponseCode.SERVICE_NOT_AVAILABLE, remark: 'this node does not lead' } as const
-const stopping = { code: ResponseCode.SERVICE_NOT_AVAILABLE, remark: 'this node is stopping' } as const

@@ -37,7 +37,7 @@ test('is nothing of the names in a header that is as long as it may be, whoever 
 test('is no decision about a topic that no topic can be called', async () => {
   const left = await leftBy(() => {
     const rights = new AclPolicy([])
-    const decide = (at: number): string => rights.decide({ type: 'Topic', name: longName(at), actions: [] }, '::1', 10)
+    const decide = (at: number): string => rights.decide({ type: 'Topic', name: longName(at), actions: [] }, '::1')
     for (let at = 0; at < 10; at++) decide(at)
     return { isThere: () => decide(0) === 'undecided' }
   })

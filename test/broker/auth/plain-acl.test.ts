@@ -2,7 +2,6 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { AccessCheck } from '../../../src/broker/auth/access-check.ts'
 import { parseAddressPattern } from '../../../src/broker/auth/address-patterns.ts'
 import { PlainAclFiles } from '../../../src/broker/auth/plain-acl-files.ts'
 import { readBrokerOptions } from '../../../src/broker/config/options.ts'
@@ -13,7 +12,10 @@ import { RaftmqCode, RequestCode } from '../../../src/remoting/codes.ts'
 import { Fields } from '../../../src/remoting/fields.ts'
 import { requestSigner } from '../../../src/remoting/signature.ts'
 import { nodeFileSystem } from '../../../src/store/fs/node-file-system.ts'
+import { requiredFields } from '../../gateway/remoting/processors/request-headers.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
+import { AccessCheck } from '../../../src/gateway/remoting/access-check.ts'
+import { Authorizer } from '../../../src/broker/auth/authorizer.ts'
 
 const SECRET = '01234567'
 const ACL = `
@@ -48,13 +50,15 @@ async function setUp(files: Readonly<Record<string, string>>) {
   const deps = { clock: new ManualClock(), log }
   const plainAcl = await PlainAclFiles.open({ ...deps, paths: options.aclPaths, fileSystem: nodeFileSystem })
   const none = { get: () => undefined }
-  const check = new AccessCheck({ users: none, acls: none, options, plainAcl, authThrottle: new AuthThrottle(deps) })
-  const ask = (accessKey: string, code: number, header = {}, { secretKey = SECRET, remoteHost = '10.0.0.1' } = {}) => {
+  const access = { users: none, acls: none, options, plainAcl, authThrottle: new AuthThrottle(deps) }
+  const check = new AccessCheck({ ...access, authorizer: new Authorizer(access) })
+  const ask = (accessKey: string, code: number, given = {}, { secretKey = SECRET, remoteHost = '10.0.0.1' } = {}) => {
+    const header = { ...requiredFields, ...given }
     const signed = accessKey === '' ? { header } : requestSigner({ accessKey, secretKey })({ code, header })
     const texts = Object.entries(signed.header ?? {}).filter(([, value]) => value !== undefined)
     const fields = Fields.ofRecord(Object.fromEntries(texts.map(([name, value]) => [name, String(value)])))
     const call = { code, version: 479, fields, body: Buffer.alloc(0), connection: { remoteHost } }
-    return check.refusal(call)?.remark ?? 'allowed'
+    return check.precheck(call)?.remark ?? 'allowed'
   }
   return { ask, write, plainAcl, errors }
 }

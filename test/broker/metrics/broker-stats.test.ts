@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test } from 'vitest'
-import { BrokerStats } from '../../../src/broker/metrics/broker-stats.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
+import { BrokerStats } from '../../../src/broker/stats/broker-stats.ts'
 
 test('what is deleted takes its figures with it, and leaves room for those of others', () => {
   const stats = new BrokerStats({ clock: new ManualClock(), clusterName: 'c', maxItems: 6 })

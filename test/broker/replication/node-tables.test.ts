@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest'
 import { modeCommands } from '../../../src/broker/metadata/group-mode.ts'
-import { NodeTables } from '../../../src/broker/replication/node-tables.ts'
 import { popChanges } from '../../../src/broker/pop/checkpoints.ts'
 import { firstVersions } from '../../../src/broker/metadata/command-codec.ts'
 import { lossCommands } from '../../../src/broker/metadata/losses.ts'
@@ -11,6 +10,7 @@ import { topicConfig } from '../../../src/broker/metadata/topics.ts'
 import { TimerRemovals } from '../../../src/broker/schedule/timer-removals.ts'
 import type { Command } from '../../../src/broker/common/ports.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
+import { NodeTables } from '../../../src/server/node-tables.ts'
 
 function nodeTables(): NodeTables {
   const locks = new QueueLocks({

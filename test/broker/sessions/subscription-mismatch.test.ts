@@ -1,7 +1,8 @@
 import { expect, onTestFinished, test } from 'vitest'
-import { Clients, type Heartbeat } from '../../../src/broker/sessions/clients.ts'
+import { Clients } from '../../../src/broker/sessions/clients.ts'
 import { subscribedApart } from '../../../src/broker/sessions/subscription-mismatch.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
+import type { Heartbeat } from '../../../src/broker/api/shapes.ts'
 
 /** What a heartbeat of `clientId` that subscribes to `topics` is told, after that of another member. */
 function told(

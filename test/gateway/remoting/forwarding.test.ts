@@ -1,6 +1,5 @@
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { encodeForwardAnswer } from '../../../src/gateway/remoting/forward-codec.ts'
-import { Forwarding } from '../../../src/gateway/remoting/forwarding.ts'
+import { encodeForwardedReply, forwardableCall } from '../../../src/gateway/remoting/forwarding.ts'
 import { RequestDispatcher, type RequestDispatcherDeps } from '../../../src/gateway/remoting/request-dispatcher.ts'
 import { LeaderLocator } from '../../../src/broker/cluster/leader-locator.ts'
 import { withoutMisreading } from '../../../src/gateway/remoting/client-fallbacks.ts'
@@ -16,6 +15,7 @@ import { RemotingServer } from '../../../src/remoting/server.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { FakeOrigin } from './processors/harness.ts'
 import { LanguageCode } from '../../../src/lib/client-versions.ts'
+import { type ForwarderDeps, Forwarder } from '../../../src/broker/forwarding/forwarder.ts'
 
 const WITHIN_MS = 2_500
 
@@ -44,24 +44,22 @@ function callOf({
 /** Of a node that starts, and knows no leader. */
 function newDoor({
   clock,
-  ...parts
-}: Pick<RequestDispatcherDeps, 'clock'> & Partial<RequestDispatcherDeps>): RequestDispatcher {
-  return new RequestDispatcher({
+  leadership = { isReady: false, isAlone: false, isReadOnly: false },
+  isDiskFull = () => false,
+}: Pick<RequestDispatcherDeps, 'clock'> & Partial<RequestDispatcherDeps & ForwarderDeps>): RequestDispatcher {
+  const forwarder = new Forwarder({
     ownId: 'n0',
-    leadership: { isReady: false, isAlone: false, isReadOnly: false },
     locator: new LeaderLocator({ ownId: 'n0', clock, maxWaiting: 2 }),
     peers: {
-      handle() {},
       request() {
-        throw new Error('nobody leads')
+        throw new Error('there is no leader')
       },
     },
-    isDiskFull: () => false,
+    isDiskFull,
     clock,
-    log: silentLog,
-    forwarding: { withinMs: WITHIN_MS, maxInFlight: 1, maxInFlightBytes: 1_000 },
-    ...parts,
+    options: { withinMs: WITHIN_MS, maxInFlight: 1, maxInFlightBytes: 1_000 },
   })
+  return new RequestDispatcher({ leadership, forwarder, peers: { handle() {} }, clock, log: silentLog })
 }
 
 /** What a client is answered when nobody leads for as long as a request may look for a leader. */
@@ -142,7 +140,7 @@ function follower(answer?: (peer: string) => Reply) {
   const locator = new LeaderLocator({ ownId: 'n0', clock, maxWaiting: 2 })
   const requests: number[] = []
   const asked: string[] = []
-  const forwarding = new Forwarding({
+  const forwarder = new Forwarder({
     ownId: 'n0',
     locator,
     peers: {
@@ -150,15 +148,15 @@ function follower(answer?: (peer: string) => Reply) {
         asked.push(peer)
         requests.push(payload[0]?.byteLength ?? 0)
         if (answer !== undefined)
-          done(undefined, { meta: encodeForwardAnswer(answer(peer)).meta, payload: Buffer.alloc(0) })
+          done(undefined, { meta: encodeForwardedReply(answer(peer)).meta, payload: Buffer.alloc(0) })
       },
     },
-    handleHere: () => undefined,
     isDiskFull: () => false,
     clock,
     options: { withinMs: WITHIN_MS, maxInFlight: 2, maxInFlightBytes: 1_000 },
   })
   locator.learn('n1', { role: 'leader', leader: 'n1', term: 2 })
+  const forwarding = { forward: (call: Call) => forwarder.forward(forwardableCall(call, false, () => undefined)) }
   return { clock, forwarding, locator, requests, asked }
 }
 

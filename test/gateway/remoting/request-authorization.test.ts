@@ -11,6 +11,7 @@ import { type Reply, route } from '../../../src/remoting/route.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { FakeOrigin } from './processors/harness.ts'
 import { LanguageCode } from '../../../src/lib/client-versions.ts'
+import { Forwarder } from '../../../src/broker/forwarding/forwarder.ts'
 
 const refusal = { code: 16, remark: 'check signature failed.' }
 const done = { code: 0 }
@@ -25,22 +26,24 @@ function doorOf({ leads }: { readonly leads: boolean }) {
   const services = new Map<string, ServiceHandler>()
   const forwarded: unknown[] = []
   const door = new RequestDispatcher({
-    ownId: 'n0',
     leadership: { isReady: leads, isAlone: false, isReadOnly: false },
-    locator,
-    peers: {
-      handle: (method, handler) => void services.set(method, handler),
-      request: (_peer, { meta }) => void forwarded.push(meta),
-    },
-    isDiskFull: () => false,
+    forwarder: new Forwarder({
+      ownId: 'n0',
+      locator,
+      peers: { request: (_peer, { meta }) => void forwarded.push(meta) },
+      isDiskFull: () => false,
+      clock,
+      options: { withinMs: 1_000, maxInFlight: 9, maxInFlightBytes: 1_000 },
+    }),
+    peers: { handle: (method, handler) => void services.set(method, handler) },
     clock,
     log: silentLog,
-    forwarding: { withinMs: 1_000, maxInFlight: 9, maxInFlightBytes: 1_000 },
   })
   const state = { isKnown: false, asked: 0 }
   const open = (): void => {
     const routes = [OF_LEADER, OF_ANYBODY].map((code) => route({ code, request: EmptyHeader, handle: () => done }))
-    door.open(routes, { refusal: () => (state.asked++, state.isKnown ? undefined : refusal) })
+    const check = () => (state.asked++, state.isKnown ? undefined : refusal)
+    door.open(routes, { authenticate: check, precheck: check })
   }
   const ask = (code: number): Reply[] => {
     const replies: Reply[] = []

@@ -122,6 +122,6 @@ describe('what users may do', () => {
     expect(answer(await create('User:x', {}))).toBe('1 The body of acl is null')
     expect(answer(await ask(RequestCode.AUTH_DELETE_ACL, { subject: 'User:x' }))).toBe('16 The subject is not exist.')
     const wrong = { subject: 'User:x', resource: 'Queue:x' }
-    expect(answer(await ask(RequestCode.AUTH_DELETE_ACL, wrong))).toBe('16 The resource Queue:x is none.')
+    expect(answer(await ask(RequestCode.AUTH_DELETE_ACL, wrong))).toBe('16 The resource Queue:x is invalid.')
   })
 })

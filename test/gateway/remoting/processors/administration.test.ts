@@ -6,8 +6,8 @@ import { withStoreHost } from '../../../../src/message/record-writer.ts'
 import { RemotingCommand } from '../../../../src/remoting/command.ts'
 import { noFields } from '../../../../src/remoting/fields.ts'
 import { parseJson } from '../../../../src/net/json-dialect.ts'
-import { mayRepeat, placedCodes, whereHandled } from '../../../../src/gateway/remoting/routing-policy.ts'
 import { createHarness, FakeOrigin, type Harness, pullHeader, sendHeader, type TestReply } from './harness.ts'
+import { policyOf } from '../../../../src/gateway/remoting/routes.ts'
 
 const create = (topic: string, given: Record<string, string | number | boolean> = {}) => ({
   topic,
@@ -39,21 +39,16 @@ async function withConsumer(harness: Harness, clientID: string, origin = new Fak
 }
 
 describe('every request code', () => {
-  test('that has a route has a place, and the other way round', () => {
-    const { routes } = createHarness()
-    const codes = routes.map(({ code }) => code)
-    const placed = placedCodes()
-    expect(codes.toSorted((a, b) => a - b)).toEqual(placed.toSorted((a, b) => a - b))
-  })
-
   test('that reads committed messages is answered locally, everything that writes by the leader', () => {
-    expect([11, 361, 12, 33, 28].map(whereHandled)).toEqual(Array.from({ length: 5 }, () => 'local'))
-    expect([10, 310, 320, 14, 15, 36, 41, 42, 17, 200].every((code) => whereHandled(code) === 'leader')).toBe(true)
-    expect([34, 35].map(whereHandled)).toEqual(['shared', 'shared'])
-    expect(whereHandled(999)).toBeUndefined()
+    const placementOf = (code: number) => policyOf(code)?.placement
+    expect([11, 361, 12, 33, 28].map(placementOf)).toEqual(['replica', 'replica', 'node', 'node', 'node'])
+    expect([10, 310, 320, 14, 15, 36, 41, 42, 17, 200].every((code) => placementOf(code) === 'leader')).toBe(true)
+    expect([34, 35].map(placementOf)).toEqual(['session', 'session'])
+    expect(placementOf(999)).toBeUndefined()
   })
 
   test('that would store a message twice is not repeated', () => {
+    const mayRepeat = (code: number): boolean => policyOf(code)?.isUnsafeToRetry !== true
     expect([10, 310, 320, 36].some(mayRepeat)).toBe(false)
     expect([14, 15, 17, 41].every(mayRepeat)).toBe(true)
   })
@@ -385,7 +380,7 @@ describe('a request to a consumer', () => {
     await harness.ask(309, { consumerGroup: 'CG', clientId: 'c1', msgId: String(fields['msgId']), topic: 'T' })
     expect(origin.received.at(-1)).toMatchObject({
       code: 309,
-      header: { brokerName: 'broker-a', topicSysFlag: 0, groupSysFlag: 0 },
+      header: { brokerName: 'broker-a', topicSysFlag: '0', groupSysFlag: '0' },
       body: harness.log.all()[0],
     })
   })

@@ -1,41 +1,25 @@
 import { expect, test } from 'vitest'
 import { silentLog } from '../../../../src/lib/log.ts'
-import { RaftmqCode, RequestCode } from '../../../../src/remoting/codes.ts'
-import { Fields } from '../../../../src/remoting/fields.ts'
-import { EmptyHeader } from '../../../../src/remoting/header.ts'
-import { route } from '../../../../src/remoting/route.ts'
-import { askedRights } from '../../../../src/gateway/remoting/required-permissions.ts'
-import { tellingChanges } from '../../../../src/gateway/remoting/processors/audit-log.ts'
 import { createHarness } from './harness.ts'
+import { operations, isOperationName, type OperationName } from '../../../../src/broker/api/operations.ts'
+import type { Permission } from '../../../../src/broker/api/permissions.ts'
 
 const topic = { topic: 'T', defaultTopic: 'TBW102', readQueueNums: 4, writeQueueNums: 4, perm: 6 }
 const reset = { group: 'G', topic: 'T', timestamp: -1 }
 
 test.each([
-  [17, topic, '', 'a topic was created or changed', { topic: 'T', writeQueueNums: '4' }],
-  [
-    18,
-    {},
-    { topicConfigList: [{ topicName: 'A' }, { topicName: 'B' }] },
-    'topics were created or changed',
-    { topics: 2 },
-  ],
-  [215, { topic: 'T' }, '', 'a topic was deleted', { topic: 'T' }],
-  [200, {}, { groupName: 'G' }, 'a group was created or changed', { group: 'G' }],
-  [225, {}, { groupConfigList: [{ groupName: 'G' }] }, 'groups were created or changed', { groups: 1 }],
-  [207, { groupName: 'G' }, '', 'a group was deleted', { groupName: 'G' }],
-  [222, reset, '', 'offsets of a group were reset', { group: 'G', topic: 'T', timestamp: '-1' }],
-  [353, { group: 'G', topic: 'T', readable: false }, '', 'a group may read a topic, or not', { readable: 'false' }],
-  [
-    401,
-    {},
-    { consumerGroup: 'G', topic: 'T', mode: 'POP' },
-    'a group gets its messages in another way',
-    { mode: 'POP' },
-  ],
-  [25, {}, 'fileReservedTime=48\n', 'the configuration was changed', { to: 'fileReservedTime=48' }],
-  [3001, { username: 'u' }, { username: 'u', password: 'secret' }, 'a user was created', { username: 'u' }],
-])('request %i is told in the log, with who asked', async (code, header, body, text, fields) => {
+  [17, topic, '', 'topic created or updated', { topic: 'T', writeQueueNums: 4 }],
+  [18, {}, { topicConfigList: [{ topicName: 'A' }, { topicName: 'B' }] }, 'topics created or updated', { topics: 2 }],
+  [215, { topic: 'T' }, '', 'topic deleted', { topic: 'T' }],
+  [200, {}, { groupName: 'G' }, 'group created or updated', { group: 'G' }],
+  [225, {}, { groupConfigList: [{ groupName: 'G' }, { groupName: 'H' }] }, 'groups created or updated', { groups: 2 }],
+  [207, { groupName: 'G' }, '', 'group deleted', { group: 'G' }],
+  [222, reset, '', 'consumer offsets reset', { group: 'G', topic: 'T', timestampMs: -1 }],
+  [353, { group: 'G', topic: 'T', readable: false }, '', 'group read permission changed', { readable: false }],
+  [401, {}, { consumerGroup: 'G', topic: 'T', mode: 'POP' }, 'request mode changed', { mode: 'POP' }],
+  [25, {}, 'fileReservedTime=48\n', 'configuration changed', { to: 'fileReservedTime=48' }],
+  [3001, { username: 'u' }, { username: 'u', password: 'secret' }, 'user created', { username: 'u' }],
+])('request %i is audited with its client and user', async (code, header, body, text, fields) => {
   const told: { readonly text: string; readonly fields: object }[] = []
   const harness = createHarness({ log: { ...silentLog, info: (fields, text) => void told.push({ text, fields }) } })
   await harness.ask(17, topic)
@@ -49,30 +33,28 @@ test.each([
   expect(JSON.stringify(told)).not.toContain('secret')
 })
 
-test('what was refused, or only looked at, is not told', async () => {
+test('rejected and read-only requests are not audited', async () => {
   const told: string[] = []
   const harness = createHarness({ log: { ...silentLog, info: (_, text) => void told.push(text) } })
   await harness.ask(200, {}, JSON.stringify({ groupName: 'G' }))
   expect(await harness.ask(215, { topic: 'TBW102' })).not.toMatchObject({ code: 0 })
   expect(await harness.ask(353, { group: 'G', topic: 'T' })).toMatchObject({ code: 0 })
-  expect(told).toEqual(['a group was created or changed'])
+  expect(told).toEqual(['group created or updated'])
 })
 
-test('all that takes the right to change the cluster is told, but for what changes nothing, and for a slave that joins', () => {
-  const untold = Object.entries({ ...RequestCode, ...RaftmqCode }).filter(([, code]) => {
-    const row = route({ code, request: EmptyHeader, handle: () => undefined })
-    return tellingChanges(row, silentLog) === row && changesCluster(code)
-  })
-  const names = untold.map(([name]) => name).sort()
-  expect(names).toEqual(['CLEAN_EXPIRED_CONSUMEQUEUE', 'CLEAN_UNUSED_TOPIC', 'JOIN_MASTER', 'POP_ROLLBACK'])
+test('every operation that needs Update on the cluster is audited, except no-ops and slave joins', () => {
+  const unaudited = Object.keys(operations)
+    .filter(isOperationName)
+    .filter((name) => operations[name].audit === undefined && updatesCluster(name))
+  expect(unaudited.sort()).toEqual(['cleanUp', 'joinMaster'])
 })
 
-function changesCluster(code: number): boolean {
+/** Operations that reject an empty request name topics or groups instead. */
+function updatesCluster<Name extends OperationName>(name: Name): boolean {
   try {
-    const asked = askedRights({ code, fields: Fields.ofRecord({}), body: Buffer.alloc(0) }, 'c') ?? []
-    return asked.some(({ type, actions }) => type === 'Cluster' && actions.includes('Update'))
+    const required: readonly Permission[] = Reflect.apply(operations[name].permissions, undefined, [{}, 'c'])
+    return required.some(({ type, actions }) => type === 'Cluster' && actions.includes('Update'))
   } catch {
-    // Its body names the topics or groups that it is about.
     return false
   }
 }

@@ -3,6 +3,7 @@ import type { RemotingCommand } from '../../../../src/remoting/command.ts'
 import type { Request } from '../../../../src/remoting/connection.ts'
 import type { Origin } from '../../../../src/remoting/route.ts'
 import type { ClientReport, Clients, Member, Place } from '../../../../src/broker/sessions/clients.ts'
+import type { ClientSession, ClientEvent, ClientQuery, ClientReply } from '../../../../src/broker/api/context.ts'
 
 /** A client's connection; what it is sent is in `received`. */
 export class FakeOrigin implements Origin {
@@ -49,20 +50,19 @@ export class FakeOrigin implements Origin {
 /** What `ClientRelay` does, on one node. */
 export class FakeRelay {
   readonly reports: ClientReport[] = []
-  readonly told: { readonly member: Member; readonly request: Request }[] = []
   readonly #clients: Clients
-  readonly #origins: Origin[] = []
+  readonly #sessions: ClientSession[] = []
 
   constructor(clients: Clients) {
     this.#clients = clients
   }
 
-  placeOf(origin: Origin): Place {
-    let at = this.#origins.indexOf(origin)
+  placeOf(session: ClientSession): Place {
+    let at = this.#sessions.indexOf(session)
     if (at < 0) {
-      at = this.#origins.push(origin) - 1
+      at = this.#sessions.push(session) - 1
       const connectionId = at
-      origin.onClose(() => this.#clients.connectionClosed({ node: undefined, connectionId }))
+      session.onClose(() => this.#clients.connectionClosed({ node: undefined, connectionId }))
     }
     return { node: undefined, connectionId: at }
   }
@@ -71,20 +71,12 @@ export class FakeRelay {
     this.reports.push(report)
   }
 
-  notify(member: Member, request: Request): void {
-    this.told.push({ member, request })
-    this.#origins[member.place.connectionId]?.invokeOneway(request)
+  notify(member: Member, event: ClientEvent): void {
+    this.#sessions[member.place.connectionId]?.notify(event)
   }
 
-  async ask(
-    member: Member,
-    request: Request,
-    timeoutMs: number,
-  ): Promise<{ code: number; remark: string | undefined; fields: Record<string, string>; body: Buffer }> {
-    const origin = this.#origins[member.place.connectionId]
-    if (origin === undefined) throw new Error('gone')
-    const { code, remark, body } = await origin.invoke(request, timeoutMs)
-    return { code, remark, fields: {}, body }
+  ask(member: Member, query: ClientQuery, timeoutMs: number): Promise<ClientReply> {
+    return this.#sessions[member.place.connectionId]?.query(query, timeoutMs) ?? Promise.reject(new Error('gone'))
   }
 
   sharePullOffsets(): void {}

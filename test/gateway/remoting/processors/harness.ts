@@ -7,7 +7,6 @@ import { type Call, type Origin, type Reply, Router } from '../../../../src/remo
 import { Admission } from '../../../../src/broker/replication/admission.ts'
 import type { SlaveAcks } from '../../../../src/broker/replication/slave-acks.ts'
 import { AutoCreate } from '../../../../src/broker/metadata/auto-create.ts'
-import { BrokerStats } from '../../../../src/broker/metrics/broker-stats.ts'
 import { Clients } from '../../../../src/broker/sessions/clients.ts'
 import { ClientServices } from '../../../../src/broker/consume/client-services.ts'
 import { CorruptMessages } from '../../../../src/broker/maintenance/corrupt-messages.ts'
@@ -15,10 +14,7 @@ import { PopServices } from '../../../../src/broker/pop/pop-services.ts'
 import { TopicQueues } from '../../../../src/broker/consume/topic-queues.ts'
 import type { BrokerIdentity } from '../../../../src/broker/common/identity.ts'
 import type { Proposals } from '../../../../src/broker/common/ports.ts'
-import { NodeTables } from '../../../../src/broker/replication/node-tables.ts'
-import { brokerRoutes, needsFrom } from '../../../../src/gateway/remoting/processors/index.ts'
 import { QueueLocks } from '../../../../src/broker/metadata/queue-locks.ts'
-import { errorReplies } from '../../../../src/gateway/remoting/response-codes.ts'
 import { systemGroups } from '../../../../src/broker/metadata/subscription-groups.ts'
 import { systemTopics } from '../../../../src/broker/metadata/topics.ts'
 import { ScheduleServices } from '../../../../src/broker/schedule/schedule-services.ts'
@@ -29,6 +25,17 @@ import { MemoryLog } from './memory-log.ts'
 import { MemoryStore } from './memory-store.ts'
 import { MemoryTimers } from './memory-timers.ts'
 import { LanguageCode } from '../../../../src/lib/client-versions.ts'
+import { BrokerStats } from '../../../../src/broker/stats/broker-stats.ts'
+import { NodeTables } from '../../../../src/server/node-tables.ts'
+import { brokerRoutes } from '../../../../src/gateway/remoting/routes.ts'
+import { AuthThrottle } from '../../../../src/net/auth-throttle.ts'
+import { LocalBroker } from '../../../../src/broker/local-broker.ts'
+import { Authorizer } from '../../../../src/broker/auth/authorizer.ts'
+import { handlerDeps } from '../../../../src/server/handler-deps.ts'
+import { errorReplies } from '../../../../src/gateway/remoting/bindings/response-codes.ts'
+import type { BrokerApi } from '../../../../src/broker/api/broker-api.ts'
+import { operations } from '../../../../src/broker/api/operations.ts'
+import { assert } from '../../../../src/lib/assert.ts'
 
 export { FakeOrigin } from './fakes.ts'
 export { pullHeader, sendHeader } from './request-headers.ts'
@@ -211,26 +218,30 @@ export function createHarness(
     lossTerm: 0,
     more: { 'raftmq.nodeId': 'n0' },
   }
-  const routes = brokerRoutes({
-    ...needsFrom({ tables, clients: clientServices, timed, pop }),
+  const authThrottle = new AuthThrottle({ clock, log: silentLog })
+  const broker = new LocalBroker({
+    authorizer: new Authorizer({
+      ...access,
+      authThrottle,
+      options: { ...options, brokerClusterName: identity.clusterName },
+    }),
+    ...handlerDeps({ tables, clients: clientServices, timed, pop }),
     stats,
-    rotten,
+    corruptMessages: rotten,
     warnings: new RateLimitedLogger({ clock, log: given.log ?? silentLog }),
     clients,
     autoCreate,
     admission,
-    recover: () => false,
     topicQueues: new TopicQueues({
-      client: { invoke: () => Promise.reject(new Error('no name server')) },
-      namesrvs: () => [],
+      lookUpRoute: () => Promise.resolve(undefined),
       topics,
       brokerName: identity.brokerName,
       clock,
     }),
-    dropExpired: () => Promise.resolve(void dropped.push(clock.nowMs())),
+    deleteExpiredSegments: () => Promise.resolve(void dropped.push(clock.nowMs())),
     proposals,
     leadership,
-    answers,
+    responses: answers,
     store,
     identity,
     random,
@@ -250,6 +261,13 @@ export function createHarness(
     },
     slaves: { join: () => Promise.reject(new Error('no slaves here')) },
     slaveAcks: given.slaveAcks,
+    options,
+  })
+  const routes = brokerRoutes({
+    broker: checkingShapes(broker),
+    identity,
+    recover: () => false,
+    log: given.log ?? silentLog,
     options,
   })
   const router = new Router({ routes, errors: errorReplies, log: given.log ?? silentLog })
@@ -344,5 +362,19 @@ export function createHarness(
     turn,
     /** As if this node led from now on. */
     elected: () => clientServices.roleChanged(),
+  }
+}
+
+/** Makes every test also verify that its requests and results would pass validation if they were forwarded. */
+function checkingShapes(broker: BrokerApi): BrokerApi {
+  return {
+    call(operation, context, request, done) {
+      const spec = operations[operation]
+      assert(spec.request(request), 'the request of % has its declared shape', operation)
+      broker.call(operation, context, request, (...outcome) => {
+        assert(outcome[0] !== undefined || spec.result(outcome[1]), 'the result of % has its declared shape', operation)
+        done(...outcome)
+      })
+    },
   }
 }

@@ -12,11 +12,16 @@ function world() {
   const { ask, access } = harness
   const { users, acls } = access
   users.apply('create', [{ username: 'app', password: 'p', userType: 'Normal', userStatus: 'enable' }, true])
+  users.apply('create', [{ username: 'root', password: 'p', userType: 'Super', userStatus: 'enable' }, true])
   const allowed = { actions: ['Pub', 'Sub', 'Get'], sourceIps: [], decision: 'Allow' }
   const entries = ['Topic:mine', 'Group:G'].map((resource) => ({ resource, ...allowed }))
   acls.apply('update', ['app', [{ policyType: 'Custom', entries }]])
   const send = async (topic: string, properties = ''): Promise<number> => {
-    const { fields } = await ask(RequestCode.SEND_MESSAGE, sendHeader(topic, { properties }), 'x')
+    const { fields } = await ask(
+      RequestCode.SEND_MESSAGE,
+      { ...sendHeader(topic, { properties }), AccessKey: 'root' },
+      'x',
+    )
     return decodeOffsetMessageId(String(fields['msgId'])).offset
   }
   return { ...harness, send }

@@ -1,12 +1,12 @@
 import { describe, expect, test } from 'vitest'
 import { javaHashCode } from '../../../../src/message/tags-code.ts'
 import { decodeRecords } from '../../../../src/message/record.ts'
-import { ForwardedOrigin } from '../../../../src/gateway/remoting/forwarded-origin.ts'
 import { subscriptionGroup } from '../../../../src/broker/metadata/subscription-groups.ts'
 import { topicConfig } from '../../../../src/broker/metadata/topics.ts'
 import { FakeOrigin, type Harness, pullHeader, sendHeader, type TestReply } from './harness.ts'
 import { withTopic } from './topic-harness.ts'
 import { LanguageCode } from '../../../../src/lib/client-versions.ts'
+import { ForwardedOrigin } from '../../../../src/gateway/remoting/bindings/session.ts'
 
 async function filled(
   count: number,

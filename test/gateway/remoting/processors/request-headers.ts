@@ -48,3 +48,13 @@ export function beat(clientID: string, group: string, given: Record<string, unkn
   }
   return JSON.stringify({ clientID, producerDataSet: [{ groupName: 'PG' }], consumerDataSet: [consumer] })
 }
+
+/** Valid values for required header fields, for tests that care only about the topics and groups of a request. */
+export const requiredFields: Readonly<Record<string, string>> = Object.fromEntries(
+  `e f g h queueId queueOffset sysFlag flag bornTimestamp maxMsgNums commitOffset suspendTimeoutMillis subVersion invisibleTime pollTime
+  bornTime initMode offset readQueueNums writeQueueNums perm producerGroup defaultTopic defaultTopicQueueNums tranStateTableOffset commitLogOffset
+  commitOrRollback change id`
+    .split(/\s+/)
+    .map((name) => [name, '0'])
+    .concat([['extraInfo', '0 0 0 0']]),
+)

@@ -1,0 +1,108 @@
+/**
+ * Lists connected clients, and relays administrators' queries to consumers through whichever node holds their connection
+ * (RocketMQ AdminBrokerProcessor, Broker2Client).
+ */
+import { decodeOffsetMessageId } from '../../message/message-id.ts'
+import type { Member } from '../sessions/clients.ts'
+import type { MessageStore } from '../../store/message-store.ts'
+import type { Handlers } from '../api/broker-api.ts'
+import { toConsume } from '../api/permissions.ts'
+import type { ClientInfo } from '../api/shapes.ts'
+import { type Authorizer, consumedTopic } from '../auth/authorizer.ts'
+import { refusal } from '../common/errors.ts'
+import type { BrokerIdentity } from '../common/identity.ts'
+import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
+import type { Topics } from '../metadata/topics.ts'
+import type { ClientRelay } from '../sessions/client-relay.ts'
+import type { Clients } from '../sessions/clients.ts'
+
+export interface ClientAdminDeps {
+  readonly authorizer: Authorizer
+  readonly topics: Topics
+  readonly groups: SubscriptionGroups
+  readonly clients: Pick<Clients, 'consumer' | 'consumers' | 'consumerGroup' | 'producers' | 'producerGroups'>
+  readonly relay: Pick<ClientRelay, 'ask'>
+  readonly store: Pick<MessageStore, 'recordAt'>
+  readonly identity: BrokerIdentity
+}
+
+/** Below the 5 s that mqadmin waits. */
+const QUERY_TIMEOUT_MS = 4_500
+
+export function clientAdminHandlers({ authorizer, topics, groups, clients, relay, store, identity }: ClientAdminDeps) {
+  return {
+    describeConsumers({ group: name }) {
+      const group = clients.consumerGroup(name)
+      if (group === undefined) throw refusal('BROKER_CONSUMER_OFFLINE', `the consumer group[${name}] not online`)
+      const { consumeType, messageModel, consumeFromWhere } = group
+      const subscriptions = Array.from(group.subscriptions.values(), ({ data }) => data)
+      return {
+        members: clients.consumers(name).map(infoOf),
+        consumeType,
+        messageModel,
+        consumeFromWhere,
+        subscriptions,
+      }
+    },
+
+    describeProducers({ producerGroup }) {
+      const members = clients.producers(producerGroup)
+      if (members === undefined) throw refusal('BROKER_REFUSED', `the producer group[${producerGroup}] not exist`)
+      return members.map(infoOf)
+    },
+
+    listProducers: () =>
+      clients.producerGroups().map((group) => [group, (clients.producers(group) ?? []).map(infoOf)] as const),
+
+    getConsumerRunningInfo: ({ group, clientId, fields, body }) =>
+      relay.ask(consumer(group, clientId), { kind: 'runningInfo', fields, body }, QUERY_TIMEOUT_MS),
+
+    async consumeMessageDirectly({ group, clientId, topic, messageId, fields }, context) {
+      const record = await store.recordAt(decodeOffsetMessageId(messageId).offset)
+      if (record === undefined) throw refusal('BROKER_REFUSED', `can not find message by the id, ${messageId}`)
+      authorizer.checkMessage('consumeMessageDirectly', context, record, (message) =>
+        toConsume({ topic: consumedTopic(message), group }),
+      )
+      const topicSysFlag = topic === undefined ? undefined : topics.get(topic)?.topicSysFlag
+      const groupSysFlag = groups.get(group)?.groupSysFlag
+      const extended = {
+        ...fields,
+        brokerName: identity.brokerName,
+        ...(topicSysFlag !== undefined && { topicSysFlag: String(topicSysFlag) }),
+        ...(groupSysFlag !== undefined && { groupSysFlag: String(groupSysFlag) }),
+      }
+      return relay.ask(
+        consumer(group, clientId),
+        { kind: 'consumeMessage', fields: extended, body: record },
+        QUERY_TIMEOUT_MS,
+      )
+    },
+
+    async getClientOffsets({ topic, group, clientId }) {
+      const members = clients
+        .consumers(group)
+        .filter((member) => clientId === undefined || member.clientId === clientId)
+      if (members.length === 0)
+        throw refusal('BROKER_REFUSED', `No Any Consumer online in the consumer group: [${group}]`)
+      const replies = await Promise.all(
+        members.map((member) =>
+          relay.ask(member, { kind: 'offsets', topic, group }, QUERY_TIMEOUT_MS).catch(() => undefined),
+        ),
+      )
+      return members.flatMap((member, at) => {
+        const offsets = replies[at]?.offsets
+        return offsets === undefined ? [] : [[member.clientId, offsets] as const]
+      })
+    },
+  } satisfies Partial<Handlers>
+
+  function consumer(group: string, clientId: string | undefined): Member {
+    const member = clientId === undefined ? clients.consumers(group)[0] : clients.consumer(group, clientId)
+    if (member === undefined) throw refusal('BROKER_REFUSED', `The Consumer <${group}> <${clientId ?? ''}> not online`)
+    return member
+  }
+}
+
+function infoOf({ clientId, address, language, version, lastHeartbeatAtMs }: Member): ClientInfo {
+  return { clientId, address, language, version, lastHeartbeatAtMs }
+}

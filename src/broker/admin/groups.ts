@@ -1,0 +1,168 @@
+/** Subscription group administration and consumer progress (RocketMQ AdminBrokerProcessor). */
+import { type Clock, nextTurn } from '../../lib/clock.ts'
+import { groupFault, topicFault } from '../../message/topic-name.ts'
+import type { MessageStore } from '../../store/message-store.ts'
+import type { Handlers } from '../api/broker-api.ts'
+import type { GroupProgress } from '../api/shapes.ts'
+import { refusal } from '../common/errors.ts'
+import type { BrokerIdentity } from '../common/identity.ts'
+import type { Proposals } from '../common/ports.ts'
+import { type DeletionDeps, deletion } from '../consume/deleted-topics.ts'
+import type { OffsetCommits } from '../consume/offset-commits.ts'
+import type { PullOffsets } from '../consume/pull-offsets.ts'
+import type { PullResets } from '../consume/pull-resets.ts'
+import { retriesOfGroup } from '../consume/retry-topics.ts'
+import { checkAttributeChanges, groupAttributes } from '../metadata/attributes.ts'
+import type { AutoCreate } from '../metadata/auto-create.ts'
+import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
+import { type GroupForbidden, forbiddenCommands } from '../metadata/group-forbidden.ts'
+import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
+import type { Topics } from '../metadata/topics.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import type { Clients } from '../sessions/clients.ts'
+import type { BrokerStats } from '../stats/broker-stats.ts'
+import { pageOf, dataVersion } from './listing.ts'
+
+export interface GroupAdminDeps extends DeletionDeps {
+  readonly topics: Topics
+  readonly groups: SubscriptionGroups
+  readonly offsets: ConsumerOffsets
+  readonly pullOffsets: Pick<PullOffsets, 'get' | 'forget'>
+  readonly resets: Pick<PullResets, 'forgetResets'>
+  readonly commits: Pick<OffsetCommits, 'forget' | 'pending'>
+  readonly clients: Pick<Clients, 'consumerGroups' | 'consumerGroup' | 'subscription'>
+  readonly autoCreate: AutoCreate
+  readonly forbidden: GroupForbidden
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly leadership: Pick<Leadership, 'term' | 'readBarrier'>
+  readonly store: Pick<MessageStore, 'queueBounds' | 'timeOfQueueOffset'>
+  readonly stats: Pick<BrokerStats, 'tps'>
+  readonly identity: BrokerIdentity
+  readonly clock: Pick<Clock, 'endOfTurn'>
+}
+
+/** Groups examined per turn of the event loop. There may be thousands. */
+const GROUPS_PER_TURN = 50
+
+export function groupAdminHandlers(deps: GroupAdminDeps) {
+  const { topics, groups, offsets, clients, proposals, leadership, store, identity } = deps
+
+  return {
+    async updateGroups({ groups: updates }) {
+      for (const { groupName, attributes } of updates) {
+        const fault = groupFault(groupName)
+        if (fault !== undefined) throw refusal('BROKER_INVALID_PARAMETER', fault)
+        checkAttributeChanges(groupAttributes, groups.get(groupName)?.attributes, attributes)
+      }
+      if (updates.length === 0) return
+      const rows = updates.map((update) => ({ ...update, attributes: {} }))
+      await proposals.command(
+        groups.commands.update(
+          rows,
+          updates.map(({ attributes }) => attributes),
+        ),
+      )
+    },
+
+    async deleteGroup({ group: name, withOffsets = false }) {
+      const isOfGroup = (_topic: string, group: string): boolean => group === name
+      if (withOffsets) deps.commits.forget(isOfGroup)
+      // Without their offsets, a new group of this name would consume the retry topics from the start.
+      const retries = withOffsets ? retriesOfGroup(deps, name) : []
+      await proposals.command(groups.commands.delete(name, withOffsets))
+      // Commits that arrived while the deletion was replicated.
+      if (withOffsets) deps.commits.forget(isOfGroup)
+      deps.pullOffsets.forget(isOfGroup)
+      deps.resets.forgetResets(isOfGroup)
+      await Promise.all(retries.map((topic) => proposals.command(deletion(deps, topic))))
+    },
+
+    async getGroup({ group }) {
+      await leadership.readBarrier()
+      const config = await deps.autoCreate.group(group)
+      if (config === undefined) throw noSuchGroup(group)
+      return config
+    },
+
+    listGroups(request) {
+      const { name = '' } = request
+      const { rows, total } = pageOf(groups, request, ({ groupName }) => groupName)
+      const forbidden = [...deps.forbidden.all()]
+        .filter(([group]) => name === '' || group === name)
+        .map(([group, byTopic]) => [group, [...byTopic]] as const)
+      return { groups: rows, total, forbidden, version: dataVersion(groups.version, leadership.term) }
+    },
+
+    async setGroupReadable({ group, topic, readable }) {
+      await leadership.readBarrier()
+      if (!groups.has(group)) throw noSuchGroup(group)
+      const fault = topicFault(topic)
+      if (fault !== undefined) throw refusal('BROKER_INVALID_PARAMETER', fault)
+      if (readable !== undefined) await proposals.command(forbiddenCommands.set(group, topic, !readable))
+      return !deps.forbidden.isReadForbidden(group, topic)
+    },
+
+    async getGroupProgress({ group, topic, topics: listed }) {
+      await leadership.readBarrier()
+      return progressOf(group, listed.length > 0 ? listed : consumedTopics(group, topic))
+    },
+
+    async listGroupProgress({ orderedOnly }) {
+      await leadership.readBarrier()
+      const byGroup: (readonly [string, GroupProgress[]])[] = []
+      let lag = 0
+      let inFlight = 0
+      for (const { groupName } of Array.from(groups.all())) {
+        if (byGroup.length % GROUPS_PER_TURN === GROUPS_PER_TURN - 1) await nextTurn(deps.clock)
+        const names = consumedTopics(groupName).filter(
+          (name) => orderedOnly !== true || topics.get(name)?.order === true,
+        )
+        const byTopic = await Promise.all(names.map((name) => progressOf(groupName, [name])))
+        for (const [, queue] of byTopic.flatMap(({ offsetTable }) => offsetTable)) {
+          lag += queue.brokerOffset - queue.consumerOffset
+          inFlight += queue.pullOffset - queue.consumerOffset
+        }
+        byGroup.push([groupName, byTopic])
+      }
+      return { groups: byGroup, lag, inFlight }
+    },
+
+    listTopicsOfGroup: ({ group }) => offsets.topicsOfGroup(group),
+
+    getSubscription: ({ group, topic }) => (topic === undefined ? undefined : clients.subscription(group, topic)?.data),
+  } satisfies Partial<Handlers>
+
+  /** `only`, or the topics with committed offsets; restricted to current subscriptions if the group is online. */
+  function consumedTopics(group: string, only = ''): string[] {
+    const names = only.trim() === '' ? offsets.topicsOfGroup(group) : [only]
+    const subscriptions = clients.consumerGroup(group)?.subscriptions
+    return subscriptions === undefined || subscriptions.size === 0
+      ? names
+      : names.filter((name) => subscriptions.has(name))
+  }
+
+  async function progressOf(group: string, names: readonly string[]): Promise<GroupProgress> {
+    const offsetTable: GroupProgress['offsetTable'][number][] = []
+    let consumeTps = 0
+    for (const topic of names) {
+      const config = topics.get(topic)
+      if (config === undefined) continue
+      for (let queueId = 0; queueId < config.readQueueNums; queueId++) {
+        const consumerOffset = deps.commits.pending(topic, group, queueId) ?? offsets.get(topic, group, queueId) ?? 0
+        const lastMs =
+          consumerOffset > 0 ? await store.timeOfQueueOffset(topic, queueId, consumerOffset - 1) : undefined
+        const brokerOffset = store.queueBounds(topic, queueId)?.max ?? 0
+        const pullOffset = Math.max(consumerOffset, deps.pullOffsets.get(topic, group, queueId) ?? 0)
+        offsetTable.push([
+          { brokerName: identity.brokerName, queueId, topic },
+          { brokerOffset, consumerOffset, lastTimestamp: lastMs ?? 0, pullOffset },
+        ])
+      }
+      consumeTps += deps.stats.tps('GROUP_GET_NUMS', `${topic}@${group}`)
+    }
+    return { consumeTps, offsetTable }
+  }
+}
+
+const noSuchGroup = (group: string): Error =>
+  refusal('BROKER_GROUP_NOT_EXIST', `No group in this broker. group: ${group}`)

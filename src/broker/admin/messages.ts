@@ -1,0 +1,68 @@
+/** Looks up stored messages and queue entries (RocketMQ QueryMessageProcessor, AdminBrokerProcessor.queryConsumeQueue). */
+import { withStoreHost } from '../../message/record-writer.ts'
+import type { MessageStore } from '../../store/message-store.ts'
+import type { Handlers } from '../api/broker-api.ts'
+import { onTopic } from '../api/permissions.ts'
+import { type Authorizer, originalTopic } from '../auth/authorizer.ts'
+import { refusal } from '../common/errors.ts'
+import type { BrokerIdentity } from '../common/identity.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import type { Clients } from '../sessions/clients.ts'
+
+export interface MessageAdminDeps {
+  readonly authorizer: Authorizer
+  readonly clients: Pick<Clients, 'subscription'>
+  readonly store: Pick<MessageStore, 'byKey' | 'recordAt' | 'queueBounds' | 'units'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'readBarrier'>
+  readonly identity: Pick<BrokerIdentity, 'storeHost'>
+  readonly options: { readonly defaultQueryMaxNum: number }
+}
+
+const QUEUE_ENTRIES_MAX = 10_000
+
+export function messageAdminHandlers({ authorizer, clients, store, leadership, identity, options }: MessageAdminDeps) {
+  // The leader reports itself as the store host: mqadmin and the RocketMQ Dashboard compare that with the leader's address
+  // to find out whether a message was consumed.
+  const asServed = (record: Buffer): Buffer => (leadership.isReady ? withStoreHost(record, identity.storeHost) : record)
+
+  return {
+    async queryMessages({ topic, by, key, maxCount, beginMs, endMs }) {
+      if (maxCount < 0) throw refusal('BROKER_REFUSED', `maxNum must be non-negative, got ${maxCount}`)
+      // Keys and unique keys share one index.
+      const found = await store.byKey({
+        topic,
+        key,
+        isTag: by === 'tag',
+        maxCount: by === 'uniqueKey' ? options.defaultQueryMaxNum : maxCount,
+        beginMs,
+        endMs,
+      })
+      if (found.records.length === 0)
+        throw refusal('BROKER_NOT_FOUND', 'can not find message, maybe time range not correct')
+      return {
+        records: found.records.map(asServed),
+        lastIndexedMs: found.lastUpdateTimestampMs,
+        lastIndexedOffset: found.lastUpdateOffset,
+      }
+    },
+
+    async viewMessage({ offset }, context) {
+      const record = await store.recordAt(offset)
+      if (record === undefined) throw refusal('BROKER_REFUSED', `can not find message by the offset, ${offset}`)
+      authorizer.checkMessage('viewMessage', context, record, (message) => onTopic(originalTopic(message), 'Get'))
+      return asServed(record)
+    },
+
+    async readConsumeQueue({ topic, queueId, queueOffset, count, group }) {
+      await leadership.readBarrier()
+      const bounds = store.queueBounds(topic, queueId)
+      if (bounds === undefined) throw refusal('BROKER_REFUSED', `${queueId}@${topic} is not exist!`)
+      const subscription = group === undefined ? undefined : clients.subscription(group, topic)?.data
+      const entries = await store.units(topic, queueId, {
+        from: queueOffset,
+        count: Math.max(0, Math.min(count, QUEUE_ENTRIES_MAX)),
+      })
+      return { minQueueOffset: bounds.min, maxQueueOffset: bounds.max, subscription, entries }
+    },
+  } satisfies Partial<Handlers>
+}

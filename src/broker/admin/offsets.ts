@@ -1,0 +1,199 @@
+/** Resets, copies and inspects consumer offsets (RocketMQ AdminBrokerProcessor, Broker2Client.resetOffset). */
+import type { Clock } from '../../lib/clock.ts'
+import { errorCode } from '../../lib/errors.ts'
+import type { MessageStore } from '../../store/message-store.ts'
+import type { Handlers } from '../api/broker-api.ts'
+import type { RequestOf } from '../api/operations.ts'
+import { refusal } from '../common/errors.ts'
+import type { Proposals } from '../common/ports.ts'
+import type { OffsetCommits } from '../consume/offset-commits.ts'
+import {
+  type ToldOffsetsDeps,
+  tellOffsets,
+  offsetTableOf,
+  type QueueOffsets,
+} from '../consume/offset-reset-notifier.ts'
+import type { PullHold } from '../consume/pull-hold.ts'
+import type { PullOffsets } from '../consume/pull-offsets.ts'
+import type { PullResets } from '../consume/pull-resets.ts'
+import { pullsFromLeader } from '../consume/pulling-groups.ts'
+import type { AutoCreate } from '../metadata/auto-create.ts'
+import { type ConsumerOffsets, offsetCommands } from '../metadata/consumer-offsets.ts'
+import type { RequestModes } from '../metadata/request-modes.ts'
+import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
+import type { Topics, TopicConfig } from '../metadata/topics.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import type { DelayOffsets } from '../schedule/delay-offsets.ts'
+import type { Clients } from '../sessions/clients.ts'
+
+export interface OffsetAdminDeps extends ToldOffsetsDeps {
+  readonly topics: Topics
+  readonly groups: SubscriptionGroups
+  readonly autoCreate: Pick<AutoCreate, 'group'>
+  readonly offsets: ConsumerOffsets
+  readonly delayOffsets: DelayOffsets
+  readonly commits: Pick<OffsetCommits, 'pending' | 'forget'>
+  readonly pullOffsets: Pick<PullOffsets, 'forget'>
+  readonly resets: Pick<PullResets, 'set' | 'forget'>
+  readonly modes: Pick<RequestModes, 'get'>
+  readonly hold: Pick<PullHold, 'wakeAll'>
+  readonly clients: Pick<Clients, 'consumers' | 'consumerGroup'>
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly store: Pick<MessageStore, 'queueBounds' | 'queueOffsetByTime' | 'timeOfQueueOffset'>
+  readonly clock: Clock
+  readonly options: { readonly useServerSideResetOffset: boolean; readonly slaveReadEnable: boolean }
+}
+
+type Reset = RequestOf<'resetOffsets'>
+
+/** Stands for Java's Long.MAX_VALUE. */
+const NOTHING_TO_CORRECT = Number.MAX_SAFE_INTEGER
+
+export function offsetAdminHandlers(deps: OffsetAdminDeps) {
+  const { topics, groups, offsets, clients, store, leadership, identity, options } = deps
+
+  return {
+    async resetOffsets(request) {
+      await leadership.readBarrier()
+      const { topic, group } = request
+      const config = topics.get(topic)
+      if (config === undefined) throw refusal('BROKER_TOPIC_NOT_EXIST', `Topic ${topic} does not exist`)
+      if (!groups.has(group)) throw refusal('BROKER_GROUP_NOT_EXIST', `Group ${group} does not exist`)
+      const targets = await targetOffsets(request, config)
+      if (options.useServerSideResetOffset && pullsFromLeader(deps, topic, group)) {
+        await resetOnNextPull(topic, group, targets)
+      } else if (options.useServerSideResetOffset) {
+        deps.resets.forget(matcher(topic, group, targets))
+        await commit(topic, group, targets)
+        tellOffsets(deps, request, targets)
+      } else if (clients.consumers(group).length > 0) {
+        tellOffsets(deps, request, targets)
+      } else {
+        throw refusal(
+          'BROKER_CONSUMER_OFFLINE',
+          `Consumer not online, so can not reset offset, Group: ${group} Topic: ${topic} Timestamp: ${request.timestampMs}`,
+        )
+      }
+      return offsetTableOf(identity, topic, targets)
+    },
+
+    async cloneOffsets({ fromGroup, group, topic: only = '', offline }) {
+      await leadership.readBarrier()
+      const subscribed = clients.consumerGroup(fromGroup)?.subscriptions
+      const names = (only.trim() === '' ? offsets.topicsOfGroup(fromGroup) : [only]).filter((topic) => {
+        if (!topics.has(topic) || offsets.ofTopic(topic, fromGroup).size === 0) return false
+        const isUnsubscribed = subscribed !== undefined && subscribed.size > 0 && !subscribed.has(topic)
+        return offline === true || !isUnsubscribed
+      })
+      if (names.length === 0) return
+      if ((await deps.autoCreate.group(group)) === undefined)
+        throw refusal('BROKER_GROUP_NOT_EXIST', `Group ${group} does not exist`)
+      const isReplaced = (topic: string, ofGroup: string): boolean => ofGroup === group && names.includes(topic)
+      deps.commits.forget(isReplaced)
+      deps.pullOffsets.forget(isReplaced)
+      deps.resets.forget(isReplaced)
+      await deps.proposals.command(
+        offsetCommands.reset(names.map((topic) => ({ topic, group, offsets: offsets.ofTopic(topic, fromGroup) }))),
+      )
+    },
+
+    listConsumerOffsets: () => Array.from(offsets.all(), ([key, byQueue]) => [key, [...byQueue]] as const),
+
+    listDelayOffsets: () => [...deps.delayOffsets.all()],
+
+    async getConsumeTimeSpans({ topic, group }) {
+      await leadership.readBarrier()
+      const config = topics.get(topic)
+      if (config === undefined) throw refusal('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist`)
+      const spans = []
+      for (let queueId = 0; queueId < config.writeQueueNums; queueId++)
+        spans.push(await timeSpan(topic, group, queueId))
+      return spans
+    },
+
+    getCorrectionOffsets({ topic, group: compared, excludedGroups }) {
+      const excluded = new Set(excludedGroups)
+      const lowest = new Map<number, number>()
+      for (const group of offsets.groupsOfTopic(topic)) {
+        if (excluded.has(group)) continue
+        for (const [queueId, queueOffset] of offsets.ofTopic(topic, group)) {
+          if (queueOffset < (store.queueBounds(topic, queueId)?.min ?? 0)) continue
+          lowest.set(queueId, Math.min(queueOffset, lowest.get(queueId) ?? queueOffset))
+        }
+      }
+      for (const [queueId, queueOffset] of offsets.ofTopic(topic, compared)) {
+        if ((lowest.get(queueId) ?? queueOffset) > queueOffset) lowest.set(queueId, NOTHING_TO_CORRECT)
+      }
+      return [...lowest]
+    },
+  } satisfies Partial<Handlers>
+
+  async function targetOffsets(request: Reset, config: TopicConfig): Promise<QueueOffsets> {
+    const { topic, queueId = -1, queueOffset = -1 } = request
+    if (queueId < 0) {
+      const targets = new Map<number, number>()
+      const count = options.useServerSideResetOffset ? config.readQueueNums : config.writeQueueNums
+      for (let id = 0; id < count; id++) targets.set(id, await offsetAtTime(request, id))
+      return targets
+    }
+    if (queueId >= config.readQueueNums) throw refusal('BROKER_REFUSED', `${topic} has no readable queue ${queueId}`)
+    if (queueOffset === -1) return new Map([[queueId, await offsetAtTime(request, queueId)]])
+    const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+    if (queueOffset < min || queueOffset > max + 1) {
+      throw refusal('BROKER_REFUSED', `Target offset ${queueOffset} not in consume queue range [${min}-${max}]`)
+    }
+    return new Map([[queueId, queueOffset]])
+  }
+
+  async function offsetAtTime({ topic, group, timestampMs, force }: Reset, queueId: number): Promise<number> {
+    const target =
+      timestampMs < 0
+        ? (store.queueBounds(topic, queueId)?.max ?? 0)
+        : await store.queueOffsetByTime(topic, queueId, timestampMs, 'lower')
+    if (options.useServerSideResetOffset) return target
+    const consumed = deps.commits.pending(topic, group, queueId) ?? offsets.get(topic, group, queueId)
+    if (consumed === undefined) throw refusal('BROKER_REFUSED', `THe consumer group <${group}> not exist`)
+    return force === true ? target : Math.min(target, consumed)
+  }
+
+  /** Drops pending commits first, so that none of them follows the reset in the log. */
+  async function commit(topic: string, group: string, targets: QueueOffsets): Promise<void> {
+    deps.commits.forget(matcher(topic, group, targets))
+    deps.pullOffsets.forget(matcher(topic, group, targets))
+    await deps.proposals.command(offsetCommands.reset([{ topic, group, offsets: targets }]))
+  }
+
+  /** The reset is registered before it is proposed, so that commits of the old position are ignored from then on. */
+  async function resetOnNextPull(topic: string, group: string, targets: QueueOffsets): Promise<void> {
+    deps.resets.set(topic, group, targets)
+    try {
+      await commit(topic, group, targets)
+    } catch (error) {
+      // An undecided reset may still commit, and then no consumer must undo it.
+      if (errorCode(error) !== 'BROKER_UNDECIDED') deps.resets.forget(matcher(topic, group, targets))
+      throw error
+    }
+    deps.hold.wakeAll(topic)
+  }
+
+  async function timeSpan(topic: string, group: string, queueId: number) {
+    const timeOf = async (queueOffset: number): Promise<number> =>
+      (await store.timeOfQueueOffset(topic, queueId, queueOffset)) ?? -1
+    const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+    const consumed = offsets.get(topic, group, queueId) ?? -1
+    const minTimeStamp = await timeOf(min)
+    return {
+      messageQueue: { brokerName: identity.brokerName, queueId, topic },
+      minTimeStamp,
+      maxTimeStamp: await timeOf(max - 1),
+      consumeTimeStamp: consumed > 0 ? await timeOf(consumed - 1) : minTimeStamp,
+      delayTime: consumed < max ? deps.clock.nowMs() - (await timeOf(consumed)) : 0,
+    }
+  }
+}
+
+function matcher(topic: string, group: string, targets: QueueOffsets) {
+  return (ofTopic: string, ofGroup: string, queueId: number): boolean =>
+    ofTopic === topic && ofGroup === group && targets.has(queueId)
+}

@@ -1,0 +1,119 @@
+/** Topic administration (RocketMQ AdminBrokerProcessor). */
+import { SystemTopic, topicFault, isSystemTopic, replyTopic } from '../../message/topic-name.ts'
+import type { MessageStore } from '../../store/message-store.ts'
+import type { Handlers } from '../api/broker-api.ts'
+import { refusal } from '../common/errors.ts'
+import type { BrokerIdentity } from '../common/identity.ts'
+import type { Proposals } from '../common/ports.ts'
+import { type DeletionDeps, deletion } from '../consume/deleted-topics.ts'
+import type { OffsetCommits } from '../consume/offset-commits.ts'
+import { retriesOfTopic } from '../consume/retry-topics.ts'
+import { checkAttributeChanges, topicAttributes } from '../metadata/attributes.ts'
+import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
+import { MESSAGE_TYPE } from '../metadata/message-types.ts'
+import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
+import { type Topics, type TopicConfig, TOPIC_QUEUES_MAX } from '../metadata/topics.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import type { BrokerStats } from '../stats/broker-stats.ts'
+import { pageOf, dataVersion } from './listing.ts'
+
+export interface TopicAdminDeps extends DeletionDeps {
+  readonly topics: Topics
+  readonly groups: SubscriptionGroups
+  readonly offsets: ConsumerOffsets
+  readonly commits: Pick<OffsetCommits, 'forget'>
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly leadership: Pick<Leadership, 'term' | 'readBarrier'>
+  readonly store: Pick<MessageStore, 'queueBounds' | 'timeOfQueueOffset'>
+  readonly stats: Pick<BrokerStats, 'tps'>
+  readonly identity: BrokerIdentity
+  readonly options: DeletionDeps['options'] & { readonly enableMixedMessageType: boolean }
+}
+
+export function topicAdminHandlers(deps: TopicAdminDeps) {
+  const { topics, offsets, clients, proposals, leadership, store, stats, identity, options } = deps
+
+  return {
+    async updateTopics({ topics: updates }) {
+      for (const update of updates) validate(update)
+      if (updates.length === 0) return
+      const rows = updates.map((update) => ({ ...update, attributes: {} }))
+      await proposals.command(
+        topics.commands.update(
+          rows,
+          updates.map(({ attributes }) => attributes),
+        ),
+      )
+    },
+
+    async deleteTopic({ topic }) {
+      if (topic.trim() === '') throw refusal('BROKER_INVALID_PARAMETER', 'The specified topic is blank.')
+      rejectSystemTopic(topic)
+      // Pending offset commits must not follow the deletion.
+      deps.commits.forget((name) => name === topic)
+      await proposals.command(deletion(deps, topic))
+      // Retry topics go afterwards, when nothing can be revived into them any more.
+      await Promise.all(retriesOfTopic(deps, topic).map((name) => proposals.command(deletion(deps, name))))
+    },
+
+    async getTopic({ topic }) {
+      await leadership.readBarrier()
+      const config = topics.get(topic)
+      if (config === undefined) throw refusal('BROKER_TOPIC_NOT_EXIST', `No topic in this broker. topic: ${topic}`)
+      return config
+    },
+
+    listTopics(request) {
+      const { rows, total } = pageOf(topics, request, ({ topicName }) => topicName)
+      return { topics: rows, total, version: dataVersion(topics.version, leadership.term) }
+    },
+
+    listSystemTopics() {
+      const existing = [...topics.all()].map(({ topicName }) => topicName).filter(isSystem)
+      return [...new Set([...Object.values(SystemTopic), ...existing])].sort()
+    },
+
+    async getTopicStats({ topic }) {
+      await leadership.readBarrier()
+      const config = topics.get(topic)
+      if (config === undefined) throw refusal('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist`)
+      const offsetTable = await Promise.all(
+        Array.from({ length: Math.max(config.writeQueueNums, config.readQueueNums) }, async (_, queueId) => {
+          const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+          const lastMs = max === 0 ? 0 : await store.timeOfQueueOffset(topic, queueId, max - 1)
+          return [
+            { brokerName: identity.brokerName, queueId, topic },
+            { lastUpdateTimestamp: lastMs ?? 0, maxOffset: max, minOffset: min },
+          ] as const
+        }),
+      )
+      return { offsetTable, topicPutTps: stats.tps('TOPIC_PUT_NUMS', topic) }
+    },
+
+    listGroupsOfTopic: ({ topic }) =>
+      [...new Set([...clients.consumerGroups(topic), ...offsets.groupsOfTopic(topic)])].sort(),
+  } satisfies Partial<Handlers>
+
+  function validate({ topicName, readQueueNums, writeQueueNums, attributes: changes }: TopicConfig): void {
+    const fault = topicFault(topicName)
+    if (fault !== undefined) throw refusal('BROKER_INVALID_PARAMETER', fault)
+    rejectSystemTopic(topicName)
+    for (const queues of [readQueueNums, writeQueueNums]) {
+      if (queues >= 0 && queues <= TOPIC_QUEUES_MAX) continue
+      throw refusal('BROKER_INVALID_PARAMETER', `a topic has 0 to ${TOPIC_QUEUES_MAX} queues, not ${queues}`)
+    }
+    if (changes[`+${MESSAGE_TYPE}`] === 'MIXED' && !options.enableMixedMessageType) {
+      throw refusal('BROKER_INVALID_PARAMETER', 'MIXED message type is not supported.')
+    }
+    checkAttributeChanges(topicAttributes, topics.get(topicName)?.attributes, changes)
+  }
+
+  function rejectSystemTopic(topic: string): void {
+    if (isSystem(topic)) throw refusal('BROKER_INVALID_PARAMETER', `The topic[${topic}] is conflict with system topic.`)
+  }
+
+  function isSystem(topic: string): boolean {
+    const { clusterName, brokerName } = identity
+    return isSystemTopic(topic) || [clusterName, brokerName, replyTopic(clusterName)].includes(topic)
+  }
+}

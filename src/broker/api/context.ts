@@ -1,0 +1,153 @@
+/** What a gateway tells the broker about the sender of a request, and how the broker reaches that client. */
+import {
+  shape,
+  isString,
+  maybe,
+  isBoolean,
+  type Guarded,
+  isInteger,
+  literal,
+  either,
+  isNumber,
+  recordOf,
+} from '../../lib/guards.ts'
+import { refusal } from '../common/errors.ts'
+import { bytes, OffsetTable, SendRequest } from './shapes.ts'
+
+/** A user whose credentials the gateway has verified, if authentication is enabled. The broker does the authorization. */
+export const Principal = shape({
+  /** Empty for an anonymous client. */
+  username: isString,
+  /** The request is on `authorizationWhitelist`: ACL 2.0 policies do not apply to it. */
+  isWhitelisted: maybe(isBoolean),
+})
+export type Principal = Guarded<typeof Principal>
+
+/** How the client's protocol identifies a request. Used only in logs and error messages. */
+export const ProtocolRequest = shape({ name: isString, code: isInteger })
+export type ProtocolRequest = Guarded<typeof ProtocolRequest>
+
+export interface RequestContext {
+  readonly principal: Principal
+  readonly session: ClientSession
+  /** Monotonic time at which long polls and forwarding stop waiting. It does not cancel a write that is under way. */
+  readonly deadlineMs?: number | undefined
+  readonly protocolRequest?: ProtocolRequest | undefined
+}
+
+/** The part of a context that authorization reads. */
+export type Requester = Pick<RequestContext, 'principal' | 'protocolRequest'> & {
+  readonly session: Pick<ClientSession, 'remoteHost'>
+}
+
+/** One client connection. The broker keeps state by object identity, so use one object for the life of the connection. */
+export interface ClientSession {
+  /** `host:port` of the client. */
+  readonly remoteAddress: string
+  readonly remoteHost: string
+  readonly remotePort: number
+  readonly closed: boolean
+  /** The client is connected to another node, which forwarded the request. */
+  readonly isForwarded: boolean
+  /** Calls `listener` once when the connection ends, or at once if it has ended. */
+  onClose(listener: () => void): void
+  /** Delivers an event on a best-effort basis. A protocol may ignore events that it cannot express. */
+  notify(event: ClientEvent): void
+  /** Rejects if the client does not reply within `timeoutMs`, or the protocol cannot express the query. */
+  query(query: ClientQuery, timeoutMs: number): Promise<ClientReply>
+}
+
+/** The members of a consumer group changed. */
+const Rebalance = shape({ kind: literal('rebalance'), group: isString })
+
+/** Asks a producer to call `endTransaction` for a pending half message. */
+const TransactionCheck = shape({
+  kind: literal('transactionCheck'),
+  brokerName: isString,
+  queueOffset: isInteger,
+  offset: isInteger,
+  messageId: isString,
+  uniqueKey: maybe(isString),
+  record: bytes,
+})
+
+/** Tells a consumer to continue at other offsets. */
+const OffsetReset = shape({
+  kind: literal('offsetReset'),
+  topic: isString,
+  group: isString,
+  timestampMs: isInteger,
+  force: maybe(isBoolean),
+  offsets: OffsetTable,
+  /** The LanguageCode from the consumer's heartbeat. */
+  language: isInteger,
+})
+
+export const ClientEvent = either(Rebalance, either(TransactionCheck, OffsetReset))
+export type ClientEvent = Guarded<typeof ClientEvent>
+
+/** Delivers the reply to a request message to the producer that waits for it. */
+const ReplyDelivery = shape({
+  kind: literal('deliverReply'),
+  message: SendRequest,
+  bornAddress: isString,
+  storeAddress: isString,
+  storeMs: isNumber,
+})
+
+const OffsetsQuery = shape({ kind: literal('offsets'), topic: isString, group: isString })
+
+/** An administrator's request to a consumer. The broker relays `fields` and `body` without interpreting them. */
+const AdminQuery = shape({ kind: literal('runningInfo', 'consumeMessage'), fields: recordOf(isString), body: bytes })
+
+export const ClientQuery = either(ReplyDelivery, either(OffsetsQuery, AdminQuery))
+export type ClientQuery = Guarded<typeof ClientQuery>
+
+export const ClientReply = shape({
+  /** 0 for success; other values are defined by the client's protocol. */
+  status: isInteger,
+  message: maybe(isString),
+  fields: recordOf(isString),
+  body: bytes,
+  /** The reply to an `offsets` query. */
+  offsets: maybe(OffsetTable),
+})
+export type ClientReply = Guarded<typeof ClientReply>
+
+/** Longer than any stock client's poll, and shorter than the idle timeout of a connection. */
+const POLL_MAX_MS = 60_000
+/** The forwarding node gives up after 2.5 s by default. */
+const FORWARDED_POLL_MAX_MS = 1_500
+
+/** The monotonic time until which a long poll that asked for `waitMs` may wait. */
+export function pollDeadline(
+  { session, deadlineMs = Infinity }: RequestContext,
+  waitMs: number,
+  nowMs: number,
+): number {
+  const maxMs = session.isForwarded ? FORWARDED_POLL_MAX_MS : POLL_MAX_MS
+  return Math.min(deadlineMs, nowMs + Math.max(0, Math.min(waitMs, maxMs)))
+}
+
+/** The session of a client that is connected to another node. Only its address is known here. */
+export class ForwardedSession implements ClientSession {
+  readonly remoteAddress: string
+  readonly remoteHost: string
+  readonly remotePort: number
+  readonly closed = false
+  readonly isForwarded = true
+
+  constructor(remoteHost: string, remotePort: number) {
+    this.remoteHost = remoteHost
+    this.remotePort = remotePort
+    this.remoteAddress = `${remoteHost}:${remotePort}`
+  }
+
+  onClose(): void {}
+
+  notify(): void {}
+
+  query(): Promise<never> {
+    return Promise.reject(refusal('BROKER_CONSUMER_OFFLINE', 'the client is connected to another node'))
+  }
+}

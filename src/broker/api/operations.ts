@@ -1,0 +1,847 @@
+/**
+ * The operation table: every operation of the broker, with its request and result, the node that executes it, the
+ * permissions it requires and what it writes to the audit log. Gateways map their requests to these operations.
+ *
+ * Some operations that RocketMQ allows every user, such as listing all topics, require a permission here.
+ */
+import {
+  type Guard,
+  shape,
+  isString,
+  maybe,
+  isNumber,
+  arrayOf,
+  type Guarded,
+  isInteger,
+  isBoolean,
+  literal,
+  recordOf,
+  either,
+} from '../../lib/guards.ts'
+import { decodeSendParts } from '../../message/send-parts.ts'
+import { replyTopic, SystemTopic } from '../../message/topic-name.ts'
+import { ClientReply } from './context.ts'
+import { type Permission, type Action, onTopic, onGroup, toSend, toConsume } from './permissions.ts'
+import {
+  int32,
+  QueueRef,
+  SendRequest,
+  SendResult,
+  bytes,
+  PartResult,
+  none,
+  PullRequest,
+  PullResult,
+  PopRequest,
+  PopResult,
+  MessageFilter,
+  Receipt,
+  Heartbeat,
+  strings,
+  ClientInfo,
+  SubscriptionInfo,
+  pairs,
+  OffsetTable,
+  isTopicConfig,
+  MetadataVersion,
+  isSubscriptionGroup,
+  GroupProgress,
+  UserDetails,
+  AclDetails,
+} from './shapes.ts'
+
+export interface OperationPolicy {
+  /**
+   * `leader`: other nodes forward it. `replica`: any node serves it from its copy of the log, and forwards it only during
+   * recovery. `node`: it concerns the node that receives it. `session`: likewise, and that node informs the leader.
+   */
+  readonly placement: 'leader' | 'replica' | 'node' | 'session'
+  /** Executing it twice has a second effect, so it is never retried once it may have reached a leader. */
+  readonly isUnsafeToRetry?: true
+  /**
+   * Who may answer from state that may be stale. `readOnlyLeader`: a leader that full disks keep from becoming ready.
+   * `isolatedSlave`: that leader, and also a slave whose master is unreachable.
+   */
+  readonly staleReads?: 'readOnlyLeader' | 'isolatedSlave'
+}
+
+export interface OperationSpec<Request, Result> extends OperationPolicy {
+  readonly request: Guard<Request>
+  readonly result: Guard<Result>
+  /** All of them are required. Operations on a stored message also check its topic (`Authorizer.checkMessage`). */
+  readonly permissions: (request: NoInfer<Request>, clusterName: string) => readonly Permission[]
+  /** The audit log entry after a success; undefined if the request changed nothing. Must not include secrets. */
+  readonly audit?: (request: NoInfer<Request>) => readonly [message: string, details?: object] | undefined
+}
+
+const operation = <Request, Result>(spec: OperationSpec<Request, Result>): OperationSpec<Request, Result> => spec
+
+type Named = { readonly topic?: string | undefined; readonly group?: string | undefined }
+
+const anyone = (): Permission[] => []
+const cluster =
+  (action: Action) =>
+  (_request: unknown, name: string): Permission[] => [{ type: 'Cluster', name, actions: [action] }]
+/** On the topic and the group that the request names. */
+const named =
+  (...anyOf: readonly Action[]) =>
+  ({ topic, group }: Named): Permission[] => [...onTopic(topic, ...anyOf), ...onGroup(group, ...anyOf)]
+/** A whole metadata table, or one row of it, which a user who may write it may also read. */
+const tableOrRow =
+  (onRow: typeof onTopic) =>
+  ({ name = '' }: { readonly name?: string | undefined }, clusterName: string): Permission[] =>
+    name === '' ? cluster('Get')(undefined, clusterName) : onRow(name, 'Get', 'Create')
+
+const empty = shape({})
+const ofTopic = shape({ topic: isString })
+const ofGroup = shape({ group: isString })
+const queue = { topic: isString, queueId: int32 }
+const groupQueue = { group: isString, topic: isString, queueId: int32 }
+const page = shape({ name: maybe(isString), from: maybe(int32), count: maybe(int32) })
+const statistic = shape({ sum: isNumber, tps: isNumber, avgpt: isNumber })
+const lockRequest = shape({ group: isString, clientId: isString, queues: arrayOf(QueueRef) })
+const toLock = ({ group, queues }: Guarded<typeof lockRequest>): Permission[] => [
+  ...onGroup(group, 'Sub'),
+  ...queues.flatMap(({ topic }) => onTopic(topic, 'Sub')),
+]
+const requestMode = shape({ topic: isString, group: isString, mode: isString, popShareQueueNum: isInteger })
+
+const table = {
+  // Producing
+
+  /** Stores a message or a batch. The topic is created first if it is missing and auto-creation allows it. */
+  send: operation({
+    request: SendRequest,
+    result: SendResult,
+    placement: 'leader',
+    isUnsafeToRetry: true,
+    permissions: ({ topic }) => toSend(topic),
+  }),
+  /** Stores batches for many queues (`message/send-parts.ts`), each with its own outcome. */
+  sendMany: operation({
+    request: shape({ parts: bytes, defaultTopic: maybe(isString), defaultTopicQueueNums: maybe(int32) }),
+    result: shape({
+      parts: arrayOf(PartResult),
+      /** An offset message id is this prefix and the offset in 16 hex digits. */
+      messageIdPrefix: isString,
+      /** The broker may still read the request's `parts`, so their memory must not be reused. */
+      retainsRequest: isBoolean,
+    }),
+    placement: 'leader',
+    isUnsafeToRetry: true,
+    permissions: ({ parts }) => [...new Set(decodeSendParts(parts).map(({ topic }) => topic))].flatMap(toSend),
+  }),
+  /** Delivers a reply to the producer that sent the request message, and stores it if `storeReplyMessageEnable`. */
+  sendReply: operation({
+    request: SendRequest,
+    result: shape({ messageId: isString, queueId: isInteger, queueOffset: isInteger, deliveryError: maybe(isString) }),
+    placement: 'leader',
+    isUnsafeToRetry: true,
+    // Anyone may write to the cluster's reply topic, in any namespace. To any other topic it is a send.
+    permissions: ({ topic }, clusterName) => (`%${topic}`.endsWith(`%${replyTopic(clusterName)}`) ? [] : toSend(topic)),
+  }),
+  /** Cancels a timer message that is not due yet. */
+  recall: operation({
+    request: shape({ topic: isString, recallHandle: isString }),
+    result: shape({ uniqueKey: isString }),
+    placement: 'leader',
+    permissions: named('Pub'),
+  }),
+  /** Commits or rolls back the half message at `offset`. The outcome `unknown` leaves it pending. */
+  endTransaction: operation({
+    request: shape({
+      producerGroup: isString,
+      topic: maybe(isString),
+      offset: isInteger,
+      queueOffset: isInteger,
+      outcome: literal('commit', 'rollback', 'unknown'),
+      isFromCheck: maybe(isBoolean),
+    }),
+    result: shape({ wasAlreadyEnded: isBoolean }),
+    placement: 'leader',
+    // The reply to a transaction check names the half topic instead of the real one.
+    permissions: ({ topic = '' }) =>
+      topic === '' || topic === SystemTopic.transactionHalf ? [] : onTopic(topic, 'Pub'),
+  }),
+  /** Resumes the checks of a half message that exceeded `transactionCheckMax`. */
+  resumeTransactionCheck: operation({
+    request: shape({ topic: maybe(isString), messageId: isString }),
+    result: none,
+    placement: 'leader',
+    isUnsafeToRetry: true,
+    permissions: named('Update'),
+    audit: ({ topic, messageId }) => ['transaction check resumed', { topic, messageId }],
+  }),
+
+  // Pulling
+
+  /** Reads committed messages from a queue. Never completes if the session closes while it waits. */
+  pull: operation({ request: PullRequest, result: PullResult, placement: 'replica', permissions: named('Sub') }),
+  /** Schedules the message at `offset` for redelivery. `delayLevel` 0 backs off; a negative one dead-letters it. */
+  sendBack: operation({
+    request: shape({
+      group: isString,
+      offset: isInteger,
+      delayLevel: int32,
+      maxReconsumeTimes: maybe(int32),
+      unitMode: maybe(isBoolean),
+    }),
+    result: none,
+    placement: 'leader',
+    isUnsafeToRetry: true,
+    permissions: ({ group }) => onGroup(group, 'Sub'),
+  }),
+  /** Without a committed offset, suggests where to start unless `committedOnly`; otherwise fails with `BROKER_NOT_FOUND`. */
+  getConsumerOffset: operation({
+    request: shape({ ...groupQueue, committedOnly: maybe(isBoolean) }),
+    result: isInteger,
+    placement: 'leader',
+    staleReads: 'isolatedSlave',
+    permissions: named('Sub', 'Get'),
+  }),
+  /** With `isBestEffort` it completes before the offset is replicated. `wasReset`: ignored because of an offset reset. */
+  commitOffset: operation({
+    request: shape({ ...groupQueue, queueOffset: isInteger, isBestEffort: maybe(isBoolean) }),
+    result: shape({ wasReset: isBoolean }),
+    placement: 'leader',
+    permissions: named('Sub', 'Update'),
+  }),
+  /** The queue offset of the first (`lower`) or last (`upper`) message stored at `timestampMs`. */
+  searchOffset: operation({
+    request: shape({ ...queue, timestampMs: isInteger, boundary: literal('lower', 'upper') }),
+    result: isInteger,
+    placement: 'leader',
+    staleReads: 'isolatedSlave',
+    permissions: named('Get'),
+  }),
+  /** `max` is the queue offset that the next message gets. */
+  getQueueBounds: operation({
+    request: shape(queue),
+    result: shape({ min: isInteger, max: isInteger }),
+    placement: 'leader',
+    staleReads: 'isolatedSlave',
+    permissions: named('Get'),
+  }),
+  /** The store time of the oldest message in milliseconds, or -1. */
+  getEarliestStoreTime: operation({
+    request: shape(queue),
+    result: isInteger,
+    placement: 'leader',
+    staleReads: 'isolatedSlave',
+    permissions: named('Get'),
+  }),
+  /** Acquires or renews queue locks and returns those the client holds. No stale reads: they could grant a lock twice. */
+  lockQueues: operation({ request: lockRequest, result: arrayOf(QueueRef), placement: 'leader', permissions: toLock }),
+  unlockQueues: operation({ request: lockRequest, result: none, placement: 'leader', permissions: toLock }),
+
+  // POP
+
+  /** Takes messages and hides them for `invisibleMs`. Never completes if the session closes while it waits. */
+  pop: operation({
+    request: PopRequest,
+    result: PopResult,
+    placement: 'leader',
+    isUnsafeToRetry: true,
+    permissions: named('Sub'),
+  }),
+  /** Reads the messages that the group would get next, without taking them. */
+  peek: operation({
+    request: shape({ ...groupQueue, maxCount: int32 }),
+    result: shape({ slices: arrayOf(bytes), remaining: isInteger, timestampMs: isInteger }),
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: named('Sub'),
+  }),
+  /** Waits up to `waitMs` until a pop would return messages. */
+  waitForMessages: operation({
+    request: shape({
+      ...groupQueue,
+      waitMs: isInteger,
+      ordered: maybe(isBoolean),
+      attemptId: maybe(isString),
+      filter: maybe(MessageFilter),
+    }),
+    result: shape({ hasMessages: isBoolean, tooManyWaiters: isBoolean }),
+    placement: 'leader',
+    permissions: named('Sub'),
+  }),
+  countPopWaiters: operation({
+    request: shape(groupQueue),
+    result: isInteger,
+    placement: 'leader',
+    permissions: named('Get'),
+  }),
+  /** Acknowledges a popped message. A message that is no longer in flight is ignored. */
+  ack: operation({
+    request: shape({ ...groupQueue, queueOffset: isInteger, receipt: Receipt }),
+    result: none,
+    placement: 'leader',
+    permissions: toConsume,
+  }),
+  ackBatch: operation({
+    request: shape({ acks: arrayOf(shape({ ...groupQueue, queueOffsets: arrayOf(isInteger), receipt: Receipt })) }),
+    result: none,
+    placement: 'leader',
+    permissions: ({ acks }) => acks.flatMap(toConsume),
+  }),
+  /** Hides a popped message for `invisibleMs` from now, and returns the receipt that replaces the given one. */
+  changeInvisibility: operation({
+    request: shape({ ...groupQueue, queueOffset: isInteger, receipt: Receipt, invisibleMs: isInteger }),
+    result: shape({ receipt: Receipt, /** Counted from the receipt's `popTimeMs`. */ invisibleMs: isInteger }),
+    placement: 'leader',
+    permissions: toConsume,
+  }),
+  /** The queues that a consumer should read. Absent `queues`: it should keep its current ones. */
+  getAssignment: operation({
+    request: shape({
+      topic: isString,
+      group: isString,
+      clientId: isString,
+      messageModel: isString,
+      strategy: maybe(isString),
+    }),
+    result: shape({ mode: literal('PULL', 'POP'), queues: maybe(arrayOf(QueueRef)) }),
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: anyone,
+  }),
+  /** Sets whether a group consumes a topic by `PULL` or `POP`. */
+  setRequestMode: operation({
+    request: requestMode,
+    result: none,
+    placement: 'leader',
+    permissions: ({ group }) => onGroup(group, 'Update'),
+    audit: (request) => ['request mode changed', request],
+  }),
+  listRequestModes: operation({
+    request: empty,
+    result: arrayOf(requestMode),
+    placement: 'leader',
+    permissions: cluster('Get'),
+  }),
+
+  // Sessions
+
+  /** Registers the session's client in its groups. Only the leader returns a result. */
+  heartbeat: operation({
+    request: Heartbeat,
+    result: maybe(
+      shape({
+        /** A digest of the members of each consumer's group. */
+        memberDigests: strings,
+        /** Topics to which other members of a group subscribe differently. */
+        mismatchedTopics: strings,
+      }),
+    ),
+    placement: 'session',
+    permissions: ({ consumers }) =>
+      consumers.flatMap(({ groupName, subscriptionDataSet }) => [
+        ...onGroup(groupName, 'Sub'),
+        ...subscriptionDataSet.flatMap(({ topic }) => onTopic(topic, 'Sub')),
+      ]),
+  }),
+  unregisterClient: operation({
+    request: shape({ clientId: isString, producerGroup: maybe(isString), consumerGroup: maybe(isString) }),
+    result: none,
+    placement: 'session',
+    // C++ producers send an empty consumer group.
+    permissions: ({ consumerGroup = '' }) => (consumerGroup === '' ? [] : onGroup(consumerGroup, 'Sub')),
+  }),
+  /** Fails if the broker cannot evaluate the filter. */
+  checkFilter: operation({ request: MessageFilter, result: none, placement: 'node', permissions: anyone }),
+  /** The sorted client ids of a group. The same array is returned until the members change. */
+  listConsumerIds: operation({
+    request: ofGroup,
+    result: strings,
+    placement: 'leader',
+    staleReads: 'isolatedSlave',
+    permissions: named('Sub', 'Get'),
+  }),
+
+  // Administration: clients
+
+  describeConsumers: operation({
+    request: ofGroup,
+    result: shape({
+      members: arrayOf(ClientInfo),
+      consumeType: isString,
+      messageModel: isString,
+      consumeFromWhere: maybe(isString),
+      subscriptions: arrayOf(SubscriptionInfo),
+    }),
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: named('Get'),
+  }),
+  describeProducers: operation({
+    request: shape({ producerGroup: isString }),
+    result: arrayOf(ClientInfo),
+    placement: 'leader',
+    permissions: cluster('Get'),
+  }),
+  listProducers: operation({
+    request: empty,
+    result: pairs(isString, arrayOf(ClientInfo)),
+    placement: 'leader',
+    permissions: cluster('Get'),
+  }),
+  /** Asks a consumer for diagnostics. `fields` and `body` are relayed to it. */
+  getConsumerRunningInfo: operation({
+    request: shape({ group: isString, clientId: isString, fields: recordOf(isString), body: bytes }),
+    result: ClientReply,
+    placement: 'leader',
+    permissions: ({ group }) => onGroup(group, 'Get'),
+  }),
+  /** Makes a consumer process one stored message. `fields` are relayed to it. */
+  consumeMessageDirectly: operation({
+    request: shape({
+      group: isString,
+      clientId: maybe(isString),
+      topic: maybe(isString),
+      messageId: isString,
+      fields: recordOf(isString),
+    }),
+    result: ClientReply,
+    placement: 'leader',
+    permissions: named('Sub'),
+  }),
+  /** Asks consumers for their in-memory offsets; the result is by client id. */
+  getClientOffsets: operation({
+    request: shape({ topic: isString, group: isString, clientId: maybe(isString) }),
+    result: pairs(isString, OffsetTable),
+    placement: 'leader',
+    permissions: named('Get'),
+  }),
+
+  // Administration: topics
+
+  /** Creates or updates topics. Their `attributes` are changes: `+name` sets an attribute and `-name` removes it. */
+  updateTopics: operation({
+    request: shape({ topics: arrayOf(isTopicConfig) }),
+    result: none,
+    placement: 'leader',
+    permissions: ({ topics }) => topics.flatMap(({ topicName }) => onTopic(topicName, 'Create')),
+    audit({ topics }) {
+      const [first] = topics
+      if (first === undefined || topics.length > 1) return ['topics created or updated', { topics: topics.length }]
+      const { topicName: topic, readQueueNums, writeQueueNums, perm, attributes } = first
+      return ['topic created or updated', { topic, readQueueNums, writeQueueNums, perm, attributes }]
+    },
+  }),
+  deleteTopic: operation({
+    request: ofTopic,
+    result: none,
+    placement: 'leader',
+    permissions: named('Delete'),
+    audit: ({ topic }) => ['topic deleted', { topic }],
+  }),
+  getTopic: operation({
+    request: ofTopic,
+    result: isTopicConfig,
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: named('Get'),
+  }),
+  /** A page of the topics, sorted by name, or only the topic `name`. */
+  listTopics: operation({
+    request: page,
+    result: shape({ topics: arrayOf(isTopicConfig), total: isInteger, version: MetadataVersion }),
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: tableOrRow(onTopic),
+  }),
+  listSystemTopics: operation({ request: empty, result: strings, placement: 'leader', permissions: anyone }),
+  getTopicStats: operation({
+    request: ofTopic,
+    result: shape({
+      topicPutTps: isNumber,
+      offsetTable: pairs(
+        QueueRef,
+        shape({ minOffset: isInteger, maxOffset: isInteger, lastUpdateTimestamp: isInteger }),
+      ),
+    }),
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: named('Get'),
+  }),
+  listGroupsOfTopic: operation({
+    request: ofTopic,
+    result: strings,
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: named('Get'),
+  }),
+
+  // Administration: subscription groups
+
+  /** Creates or updates groups. Their `attributes` are changes, as for topics. */
+  updateGroups: operation({
+    request: shape({ groups: arrayOf(isSubscriptionGroup) }),
+    result: none,
+    placement: 'leader',
+    permissions: ({ groups }) => groups.flatMap(({ groupName }) => onGroup(groupName, 'Create')),
+    audit: ({ groups }) =>
+      groups.length === 1
+        ? ['group created or updated', { group: groups[0]?.groupName }]
+        : ['groups created or updated', { groups: groups.length }],
+  }),
+  deleteGroup: operation({
+    request: shape({ group: isString, withOffsets: maybe(isBoolean) }),
+    result: none,
+    placement: 'leader',
+    permissions: named('Delete'),
+    audit: ({ group, withOffsets }) => ['group deleted', { group, withOffsets }],
+  }),
+  /** Auto-creates the group, as RocketMQ does: its proxy asks for a group before the first consumer connects. */
+  getGroup: operation({
+    request: ofGroup,
+    result: isSubscriptionGroup,
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: named('Get'),
+  }),
+  /** A page of the groups, sorted by name, or only the group `name`. `forbidden` is by group, then topic. */
+  listGroups: operation({
+    request: page,
+    result: shape({
+      groups: arrayOf(isSubscriptionGroup),
+      total: isInteger,
+      version: MetadataVersion,
+      forbidden: pairs(isString, pairs(isString, isInteger)),
+    }),
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: tableOrRow(onGroup),
+  }),
+  /** Sets whether a group may read a topic, if `readable` is given, and returns the current value. */
+  setGroupReadable: operation({
+    request: shape({ group: isString, topic: isString, readable: maybe(isBoolean) }),
+    result: isBoolean,
+    placement: 'leader',
+    permissions: ({ group }) => onGroup(group, 'Update'),
+    audit: ({ group, topic, readable }) =>
+      readable === undefined ? undefined : ['group read permission changed', { group, topic, readable }],
+  }),
+  /** Progress in `topics`, else in `topic`, else in every topic for which the group has offsets. */
+  getGroupProgress: operation({
+    request: shape({ group: isString, topic: maybe(isString), topics: strings }),
+    result: GroupProgress,
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: (request) => [...named('Get')(request), ...request.topics.flatMap((topic) => onTopic(topic, 'Get'))],
+  }),
+  /** Progress by group, one entry per topic. `lag` and `inFlight` are totals, in messages. */
+  listGroupProgress: operation({
+    request: shape({ orderedOnly: maybe(isBoolean) }),
+    result: shape({ groups: pairs(isString, arrayOf(GroupProgress)), lag: isInteger, inFlight: isInteger }),
+    placement: 'leader',
+    permissions: cluster('Get'),
+  }),
+  listTopicsOfGroup: operation({ request: ofGroup, result: strings, placement: 'leader', permissions: named('Get') }),
+  getSubscription: operation({
+    request: shape({ group: isString, topic: maybe(isString) }),
+    result: maybe(SubscriptionInfo),
+    placement: 'leader',
+    permissions: named('Get'),
+  }),
+
+  // Administration: offsets and messages
+
+  /** Moves a group to `timestampMs` (negative: the end), or one queue to `queueOffset`. Returns the new offsets. */
+  resetOffsets: operation({
+    request: shape({
+      group: isString,
+      topic: isString,
+      timestampMs: isInteger,
+      queueId: maybe(int32),
+      queueOffset: maybe(isInteger),
+      force: maybe(isBoolean),
+    }),
+    result: OffsetTable,
+    placement: 'leader',
+    permissions: named('Update'),
+    audit: (request) => ['consumer offsets reset', request],
+  }),
+  /** Copies the offsets of `fromGroup` to `group`. Unless `offline`, topics it no longer subscribes to are skipped. */
+  cloneOffsets: operation({
+    request: shape({ fromGroup: isString, group: isString, topic: maybe(isString), offline: maybe(isBoolean) }),
+    result: none,
+    placement: 'leader',
+    permissions: named('Update'),
+    audit: ({ fromGroup, group, topic }) => ['consumer offsets cloned', { fromGroup, group, topic }],
+  }),
+  /** Committed offsets by `topic@group`, then queue id. */
+  listConsumerOffsets: operation({
+    request: empty,
+    result: pairs(isString, pairs(isInteger, isInteger)),
+    placement: 'leader',
+    staleReads: 'readOnlyLeader',
+    permissions: cluster('Get'),
+  }),
+  /** The queue offset of the next message to deliver, by delay level. */
+  listDelayOffsets: operation({
+    request: empty,
+    result: pairs(isInteger, isInteger),
+    placement: 'leader',
+    permissions: cluster('Get'),
+  }),
+  /** Store times of the first, last and last consumed message of each queue (RocketMQ QueueTimeSpan). */
+  getConsumeTimeSpans: operation({
+    request: shape({ topic: isString, group: isString }),
+    result: arrayOf(
+      shape({
+        messageQueue: QueueRef,
+        minTimeStamp: isInteger,
+        maxTimeStamp: isInteger,
+        consumeTimeStamp: isInteger,
+        delayTime: isNumber,
+      }),
+    ),
+    placement: 'leader',
+    permissions: named('Get'),
+  }),
+  /** By queue id, the lowest offset among groups other than `excludedGroups`, unless `group` has not reached it. */
+  getCorrectionOffsets: operation({
+    request: shape({ topic: isString, group: isString, excludedGroups: strings }),
+    result: pairs(isInteger, isInteger),
+    placement: 'leader',
+    permissions: (request) => [
+      ...request.excludedGroups.flatMap((group) => onGroup(group, 'Get')),
+      ...named('Get')(request),
+    ],
+  }),
+  /** Reads ConsumeQueue entries, and the subscription of `group` if it is online. */
+  readConsumeQueue: operation({
+    request: shape({ ...queue, queueOffset: isInteger, count: int32, group: maybe(isString) }),
+    result: shape({
+      minQueueOffset: isInteger,
+      maxQueueOffset: isInteger,
+      subscription: maybe(SubscriptionInfo),
+      entries: arrayOf(shape({ offset: isInteger, size: isInteger, tagsCode: isInteger })),
+    }),
+    placement: 'leader',
+    permissions: named('Get'),
+  }),
+  /** Finds stored records by message key, unique key or tag. */
+  queryMessages: operation({
+    request: shape({
+      topic: isString,
+      by: literal('key', 'uniqueKey', 'tag'),
+      key: isString,
+      maxCount: int32,
+      beginMs: isInteger,
+      endMs: isInteger,
+    }),
+    result: shape({ records: arrayOf(bytes), lastIndexedMs: isInteger, lastIndexedOffset: isInteger }),
+    placement: 'node',
+    permissions: named('Sub', 'Get'),
+  }),
+  /** The stored record at a CommitLog offset. */
+  viewMessage: operation({
+    request: shape({ topic: maybe(isString), offset: isInteger }),
+    result: bytes,
+    placement: 'node',
+    permissions: named('Get'),
+  }),
+
+  // Administration: users and ACLs
+
+  createUser: operation({
+    request: UserDetails,
+    result: none,
+    placement: 'leader',
+    permissions: cluster('Update'),
+    audit: ({ username }) => ['user created', { username }],
+  }),
+  updateUser: operation({
+    request: UserDetails,
+    result: none,
+    placement: 'leader',
+    permissions: cluster('Update'),
+    audit: ({ username }) => ['user updated', { username }],
+  }),
+  deleteUser: operation({
+    request: shape({ username: isString }),
+    result: none,
+    placement: 'leader',
+    permissions: cluster('Update'),
+    audit: ({ username }) => ['user deleted', { username }],
+  }),
+  getUser: operation({
+    request: shape({ username: isString }),
+    result: maybe(UserDetails),
+    placement: 'leader',
+    permissions: cluster('Get'),
+  }),
+  listUsers: operation({
+    request: shape({ filter: maybe(isString) }),
+    result: arrayOf(UserDetails),
+    placement: 'leader',
+    permissions: cluster('Get'),
+  }),
+  /** Adds policy entries, replacing those for the same resources. */
+  updateAcl: operation({
+    request: AclDetails,
+    result: none,
+    placement: 'leader',
+    permissions: cluster('Update'),
+    audit: ({ subject }) => ['ACL created or updated', { subject }],
+  }),
+  /** Deletes the entry for `resource`, or all policies of the subject if there is none. */
+  deleteAcl: operation({
+    request: shape({ subject: maybe(isString), policyType: maybe(isString), resource: maybe(isString) }),
+    result: none,
+    placement: 'leader',
+    permissions: cluster('Update'),
+    audit: ({ subject, resource }) => ['ACL deleted', { subject, resource }],
+  }),
+  getAcl: operation({
+    request: shape({ subject: maybe(isString) }),
+    result: maybe(AclDetails),
+    placement: 'leader',
+    permissions: cluster('Get'),
+  }),
+  listAcls: operation({
+    request: shape({ subjectFilter: maybe(isString), resourceFilter: maybe(isString) }),
+    result: arrayOf(AclDetails),
+    placement: 'leader',
+    permissions: cluster('Get'),
+  }),
+
+  // Administration: nodes and the Raft group
+
+  /** The effective configuration of this node, in properties format. */
+  getConfig: operation({
+    request: empty,
+    result: shape({ text: isString, version: MetadataVersion }),
+    placement: 'node',
+    permissions: cluster('Get'),
+  }),
+  /** Applies settings in properties format. `saveError`: they are in effect but could not be written to the file. */
+  updateConfig: operation({
+    request: shape({ text: isString }),
+    result: shape({ saveError: maybe(isString) }),
+    placement: 'node',
+    permissions: cluster('Update'),
+    audit: ({ text }) => ['configuration changed', { to: text.trim() }],
+  }),
+  getRuntimeInfo: operation({
+    request: empty,
+    result: pairs(isString, isString),
+    placement: 'node',
+    permissions: cluster('Get'),
+  }),
+  getStatistic: operation({
+    request: shape({ name: isString, key: isString }),
+    result: shape({ minute: statistic, hour: statistic, day: statistic }),
+    placement: 'node',
+    permissions: cluster('Get'),
+  }),
+  /** Deletes expired segments now, regardless of `deleteWhen`. */
+  deleteExpiredSegments: operation({
+    request: empty,
+    result: none,
+    placement: 'leader',
+    permissions: cluster('Update'),
+    audit: () => ['deletion of expired segments requested'],
+  }),
+  /** Stands for RocketMQ's clean-up requests. It has nothing to do: queues are removed with their topic or segments. */
+  cleanUp: operation({ request: empty, result: none, placement: 'leader', permissions: cluster('Update') }),
+  /** Replicas with the same `appliedIndex` have the same `digest`. */
+  getMetadataDigest: operation({
+    request: empty,
+    result: shape({ appliedIndex: isInteger, digest: isString }),
+    placement: 'node',
+    permissions: cluster('Get'),
+  }),
+  transferLeadership: operation({
+    request: shape({ to: isString }),
+    result: none,
+    placement: 'leader',
+    permissions: cluster('Update'),
+    audit: ({ to }) => ['leadership transferred', { to }],
+  }),
+  /** Until a leader is elected, accepts the votes of `voters` even if their logs may have lost entries. All must vote. */
+  acceptDoubt: operation({
+    request: shape({ voters: strings }),
+    result: none,
+    placement: 'node',
+    permissions: cluster('Update'),
+    audit: ({ voters }) => [
+      'votes of nodes with possibly incomplete logs are accepted until a leader is elected',
+      { voters: voters.join(',') },
+    ],
+  }),
+  listMembers: operation({
+    request: empty,
+    result: shape({
+      broker: isString,
+      term: isInteger,
+      isChanging: isBoolean,
+      members: arrayOf(
+        shape({
+          id: isString,
+          role: literal('voter', 'learner', 'leaving'),
+          place: either(isString, literal(null)),
+          isLeader: isBoolean,
+          isFilled: isBoolean,
+          matchIndex: isInteger,
+          lagEntries: isInteger,
+          lastContactMs: (value): value is number => typeof value === 'number',
+        }),
+      ),
+      /** The most recently removed ids. */
+      removed: strings,
+    }),
+    placement: 'leader',
+    permissions: cluster('Get'),
+  }),
+  /** `change` is `add` or `move` (with `place`), `promote`, `remove`, or `replace` (with `by`). Fails with `RAFT_*` codes. */
+  changeMembers: operation({
+    request: shape({ change: isString, id: isString, place: maybe(isString), by: maybe(isString) }),
+    result: none,
+    placement: 'leader',
+    permissions: cluster('Update'),
+    audit: ({ change, id, place, by }) => ['membership changed', { change, id, place, by }],
+  }),
+  /** Adds a slave to its master's group and returns its node id. */
+  joinMaster: operation({
+    request: shape({ place: isString, id: maybe(isString), clusterId: maybe(isString) }),
+    result: isString,
+    placement: 'leader',
+    permissions: cluster('Update'),
+  }),
+}
+
+export type OperationName = keyof typeof table
+export type RequestOf<Name extends OperationName> = Guarded<(typeof table)[Name]['request']>
+export type ResultOf<Name extends OperationName> = Guarded<(typeof table)[Name]['result']>
+
+export const operations: { readonly [Name in OperationName]: OperationSpec<RequestOf<Name>, ResultOf<Name>> } = table
+
+export function isOperationName(name: unknown): name is OperationName {
+  return typeof name === 'string' && Object.hasOwn(operations, name)
+}
+
+export interface LeadershipState {
+  readonly isReady: boolean
+  /** A slave whose master is unreachable. */
+  readonly isAlone: boolean
+  /** A leader that full disks keep from becoming ready. */
+  readonly isReadOnly: boolean
+}
+
+/** What a node that has finished recovery does with an operation. */
+export function dispositionOf(
+  { placement, staleReads }: OperationPolicy,
+  leadership: LeadershipState,
+): 'execute' | 'forward' | 'diskFull' {
+  if (leadership.isReady || placement !== 'leader') return 'execute'
+  if (leadership.isAlone && staleReads === 'isolatedSlave') return 'execute'
+  if (!leadership.isReadOnly) return 'forward'
+  return staleReads === undefined ? 'diskFull' : 'execute'
+}
+
+export function isForwardedDuringRecovery({ placement }: OperationPolicy): boolean {
+  return placement === 'leader' || placement === 'replica'
+}

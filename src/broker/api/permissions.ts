@@ -1,0 +1,35 @@
+/** The permissions that operations require (RocketMQ DefaultAuthorizationContextBuilder). */
+import { isRetryTopic, RETRY_TOPIC_PREFIX } from '../../message/topic-name.ts'
+
+export const actions = ['All', 'Pub', 'Sub', 'Create', 'Update', 'Delete', 'Get', 'List'] as const
+export type Action = (typeof actions)[number]
+
+export interface Permission {
+  readonly type: 'Cluster' | 'Topic' | 'Group'
+  readonly name: string
+  /** Any one of them is sufficient. */
+  readonly actions: readonly Action[]
+}
+
+/** A retry topic counts as its group. An absent name requires nothing. */
+export function onTopic(name: string | undefined, ...anyOf: readonly Action[]): Permission[] {
+  if (name === undefined) return []
+  return isRetryTopic(name) ? onGroup(name, ...anyOf) : [{ type: 'Topic', name, actions: anyOf }]
+}
+
+export function onGroup(name: string | undefined, ...anyOf: readonly Action[]): Permission[] {
+  if (name === undefined) return []
+  return [{ type: 'Group', name: isRetryTopic(name) ? name.slice(RETRY_TOPIC_PREFIX.length) : name, actions: anyOf }]
+}
+
+/** Sending to a retry topic is how ordered consumers return a failed message, so it counts as consuming. */
+export function toSend(topic: string): Permission[] {
+  return onTopic(topic, isRetryTopic(topic) ? 'Sub' : 'Pub')
+}
+
+/** The group's own POP retry topics (`%RETRY%group_topic`, `%RETRY%group+topic`) need no separate permission. */
+export function toConsume({ topic, group }: { readonly topic: string; readonly group: string }): Permission[] {
+  const prefix = RETRY_TOPIC_PREFIX + group
+  const isOwn = topic.startsWith(`${prefix}_`) || topic.startsWith(`${prefix}+`)
+  return [...onGroup(group, 'Sub'), ...(isOwn ? [] : onTopic(topic, 'Sub'))]
+}

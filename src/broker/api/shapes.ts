@@ -1,0 +1,312 @@
+/**
+ * Data shapes shared by several operations. Each is a type guard with a type of the same name: the guard validates the
+ * value when it arrives from another node. Values are plain data (no Map, no class), so that they can be forwarded.
+ */
+import { Loan } from '../../lib/buffer-pool.ts'
+import {
+  between,
+  type Guard,
+  arrayOf,
+  isString,
+  tupleOf,
+  shape,
+  isInteger,
+  type Guarded,
+  maybe,
+  isBoolean,
+  literal,
+  either,
+  isNumber,
+  struct,
+  recordOf,
+} from '../../lib/guards.ts'
+import type { SubscriptionGroup, GroupSubscription } from '../metadata/subscription-groups.ts'
+import type { TopicConfig } from '../metadata/topics.ts'
+
+export const int32 = between(-(2 ** 31), 2 ** 31 - 1)
+export const bytes: Guard<Buffer> = (value) => Buffer.isBuffer(value)
+export const none: Guard<void> = (value) => value === undefined
+export const strings = arrayOf(isString)
+/** A map, as a list of `[key, value]`. */
+export const pairs = <K, V>(key: Guard<K>, value: Guard<V>): Guard<readonly (readonly [K, V])[]> =>
+  arrayOf(tupleOf<[K, V]>(key, value))
+
+/** A queue within the cluster (RocketMQ MessageQueue). */
+export const QueueRef = shape({ brokerName: isString, topic: isString, queueId: isInteger })
+export type QueueRef = Guarded<typeof QueueRef>
+
+/** A queue offset for each queue. */
+export const OffsetTable = pairs(QueueRef, isInteger)
+export type OffsetTable = Guarded<typeof OffsetTable>
+
+export const SendRequest = shape({
+  topic: isString,
+  /** Negative: the broker picks a queue. */
+  queueId: int32,
+  /** The message body, or an encoded batch (`message/batch.ts`). Must not change until the operation completes. */
+  body: bytes,
+  isBatch: maybe(isBoolean),
+  /** Encoded properties: `name 0x01 value 0x02`, repeated. They carry tags, keys, delays and the transaction marker. */
+  properties: maybe(isString),
+  /** When the client created the message, by its own clock. */
+  bornMs: isInteger,
+  flag: maybe(int32),
+  /** Bits of `SysFlag`. The transaction bits are ignored. */
+  sysFlag: maybe(int32),
+  reconsumeTimes: maybe(int32),
+  maxReconsumeTimes: maybe(int32),
+  unitMode: maybe(isBoolean),
+  producerGroup: maybe(isString),
+  /** The template from which a missing topic is created, and the number of queues it gets. */
+  defaultTopic: maybe(isString),
+  defaultTopicQueueNums: maybe(int32),
+})
+export type SendRequest = Guarded<typeof SendRequest>
+
+/** The message is stored in every case. The last two mean that a SYNC_MASTER has no confirmation from a slave. */
+export const SendStatus = literal('stored', 'slaveUnavailable', 'slaveTimeout')
+export type SendStatus = Guarded<typeof SendStatus>
+
+export const SendResult = shape({
+  status: SendStatus,
+  /** The offset message id; comma-separated ids for a batch. */
+  messageId: isString,
+  /** For a delayed message, the queue it will be delivered to. */
+  queueId: isInteger,
+  /** Of the first message. */
+  queueOffset: isInteger,
+  uniqueKey: maybe(isString),
+  /** Present for a timer message: the argument of `recall`. */
+  recallHandle: maybe(isString),
+})
+export type SendResult = Guarded<typeof SendResult>
+
+/** The outcome of one part of `sendMany`. `offsets` are the CommitLog offsets of its messages. */
+export const PartResult = either(
+  shape({ status: SendStatus, queueId: isInteger, queueOffset: isInteger, offsets: arrayOf(isInteger) }),
+  shape({ status: literal('failed'), errorCode: maybe(isString), message: isString }),
+)
+export type PartResult = Guarded<typeof PartResult>
+
+/** `type` is `TAG` (the default; `expression` is `*` or `A || B`) or `SQL92`. */
+export const MessageFilter = shape({ type: maybe(isString), expression: maybe(isString) })
+export type MessageFilter = Guarded<typeof MessageFilter>
+
+export const PullRequest = shape({
+  group: isString,
+  topic: isString,
+  queueId: int32,
+  queueOffset: isInteger,
+  maxCount: int32,
+  /** One message is returned even if it is larger. */
+  maxBytes: maybe(int32),
+  /** How long to wait at the end of the queue. Absent: do not wait. */
+  waitMs: maybe(isInteger),
+  /** Committed as the group's offset on a best-effort basis, if this node is the leader. */
+  commitOffset: maybe(isInteger),
+  /** Absent: use the subscription from the group's heartbeats, which must not be older than `subscriptionVersion`. */
+  filter: maybe(MessageFilter),
+  subscriptionVersion: maybe(isInteger),
+  /** The client filters by tag itself, so it may be sent every message while its subscription here is outdated. */
+  clientFiltersTags: maybe(isBoolean),
+})
+export type PullRequest = Guarded<typeof PullRequest>
+
+export const PullResult = shape({
+  /** `retry`: nothing matched, pull again at once. `offsetMoved`: the offset is outside the queue, or was reset. */
+  outcome: literal('found', 'empty', 'retry', 'offsetMoved'),
+  /** The detail behind `outcome` (RocketMQ GetMessageStatus). */
+  reason: isString,
+  /** Stored records (`message/record.ts`), not copied. A slice may hold several. */
+  slices: arrayOf(bytes),
+  /** End it once `slices` are no longer read, to reuse their memory. Otherwise they are garbage-collected. */
+  lease: maybe((value): value is Loan => value instanceof Loan),
+  /** Where the next pull starts, whatever the outcome. */
+  nextQueueOffset: isInteger,
+  minQueueOffset: isInteger,
+  maxQueueOffset: isInteger,
+  /** The node that the next pull should go to; 0 is the leader. */
+  suggestedBrokerId: isInteger,
+  topicSysFlag: isInteger,
+  groupSysFlag: isInteger,
+})
+export type PullResult = Guarded<typeof PullResult>
+
+export const PopRequest = shape({
+  group: isString,
+  topic: isString,
+  /** -1: all queues of the topic. */
+  queueId: int32,
+  /** 1 to 32. */
+  maxCount: int32,
+  /** Messages that are not acknowledged within this time are delivered again. */
+  invisibleMs: isInteger,
+  /** How long to wait for a message. Default 0. */
+  waitMs: maybe(isInteger),
+  /** Where a group without an offset starts. Default `min`. */
+  initMode: maybe(literal('min', 'max')),
+  ordered: maybe(isBoolean),
+  /** Identifies retries of one ordered pop, which return the same messages. */
+  attemptId: maybe(isString),
+  filter: maybe(MessageFilter),
+})
+export type PopRequest = Guarded<typeof PopRequest>
+
+/** The messages that a pop took from one queue. */
+export const PoppedQueue = shape({
+  /** The requested topic, or one of the group's retry topics. */
+  topic: isString,
+  queueId: isInteger,
+  /** `Receipt.start` of these messages. */
+  start: isInteger,
+  /** Their queue offsets. */
+  offsets: arrayOf(isInteger),
+  /** For an ordered pop: how often each was delivered before. */
+  counts: maybe(arrayOf(isInteger)),
+})
+export type PoppedQueue = Guarded<typeof PoppedQueue>
+
+export const PopResult = shape({
+  outcome: literal('found', 'empty', 'tooManyWaiters'),
+  popTimeMs: isInteger,
+  queues: arrayOf(PoppedQueue),
+  /** Stored records, in the order of `queues`. */
+  slices: arrayOf(bytes),
+  /** Messages left in the queues. */
+  remaining: isInteger,
+})
+export type PopResult = Guarded<typeof PopResult>
+
+/** Identifies the delivery of a popped message. */
+export const Receipt = shape({ start: isInteger, popTimeMs: isInteger, ordered: isBoolean })
+export type Receipt = Guarded<typeof Receipt>
+
+/** RocketMQ SubscriptionData. `codeSet` holds the hash codes of `tagsSet`. */
+export const SubscriptionInfo = shape({
+  topic: isString,
+  expressionType: isString,
+  subString: isString,
+  subVersion: isInteger,
+  tagsSet: strings,
+  codeSet: arrayOf(isInteger),
+  classFilterMode: isBoolean,
+})
+export type SubscriptionInfo = Guarded<typeof SubscriptionInfo>
+
+/** RocketMQ ConsumerData. */
+export const ConsumerInfo = shape({
+  groupName: isString,
+  /** CONSUME_ACTIVELY, CONSUME_PASSIVELY or CONSUME_POP. */
+  consumeType: isString,
+  /** BROADCASTING or CLUSTERING. */
+  messageModel: isString,
+  consumeFromWhere: maybe(isString),
+  subscriptionDataSet: arrayOf(SubscriptionInfo),
+  unitMode: isBoolean,
+})
+export type ConsumerInfo = Guarded<typeof ConsumerInfo>
+
+/** A client's groups and subscriptions. Pass the same object while nothing changes: followers then report it less often. */
+export const Heartbeat = shape({
+  clientId: isString,
+  /** A LanguageCode. */
+  language: isInteger,
+  version: isInteger,
+  /** `ip:port` of the client. */
+  address: isString,
+  producerGroups: strings,
+  consumers: arrayOf(ConsumerInfo),
+  /** The subscriptions are omitted because they have not changed. */
+  withoutSubscriptions: isBoolean,
+})
+export type Heartbeat = Guarded<typeof Heartbeat>
+
+export const ClientInfo = shape({
+  clientId: isString,
+  address: isString,
+  language: isInteger,
+  version: isInteger,
+  lastHeartbeatAtMs: isNumber,
+})
+export type ClientInfo = Guarded<typeof ClientInfo>
+
+/** A consumer group's position in each queue (RocketMQ ConsumeStats). */
+export const GroupProgress = shape({
+  consumeTps: isNumber,
+  offsetTable: pairs(
+    QueueRef,
+    shape({ brokerOffset: isInteger, consumerOffset: isInteger, pullOffset: isInteger, lastTimestamp: isInteger }),
+  ),
+})
+export type GroupProgress = Guarded<typeof GroupProgress>
+
+/** The version of a metadata table (RocketMQ DataVersion). `stateVersion` is the leader's term. */
+export const MetadataVersion = shape({ stateVersion: isInteger, counter: isInteger, timestamp: isNumber })
+
+export const isTopicConfig = struct<TopicConfig>({
+  topicName: isString,
+  readQueueNums: isInteger,
+  writeQueueNums: isInteger,
+  perm: isInteger,
+  topicFilterType: literal('SINGLE_TAG', 'MULTI_TAG'),
+  topicSysFlag: isInteger,
+  order: isBoolean,
+  attributes: recordOf(isString),
+})
+
+const anything = (_value: unknown): _value is unknown => true
+
+export const isSubscriptionGroup = struct<SubscriptionGroup>({
+  groupName: isString,
+  consumeEnable: isBoolean,
+  consumeFromMinEnable: isBoolean,
+  consumeBroadcastEnable: isBoolean,
+  consumeMessageOrderly: isBoolean,
+  retryQueueNums: isInteger,
+  retryMaxTimes: isInteger,
+  groupRetryPolicy: struct<SubscriptionGroup['groupRetryPolicy']>({
+    type: isString,
+    customizedRetryPolicy: anything,
+    exponentialRetryPolicy: anything,
+  }),
+  brokerId: isInteger,
+  whichBrokerWhenConsumeSlowly: isInteger,
+  notifyConsumerIdsChangedEnable: isBoolean,
+  groupSysFlag: isInteger,
+  consumeTimeoutMinute: isInteger,
+  subscriptionDataSet: either(
+    literal(null),
+    arrayOf(
+      struct<GroupSubscription>({
+        topic: isString,
+        expressionType: isString,
+        expression: maybe(isString),
+        version: isInteger,
+      }),
+    ),
+  ),
+  attributes: recordOf(isString),
+})
+
+/** `userType` is `Super` or `Normal` and `userStatus` is `enable` or `disable`, in any case; other values are ignored. */
+export const UserDetails = shape({
+  username: isString,
+  password: maybe(isString),
+  userType: maybe(isString),
+  userStatus: maybe(isString),
+})
+export type UserDetails = Guarded<typeof UserDetails>
+
+/** The policies of the subject `User:name`, before validation (RocketMQ AclInfo). */
+export const AclDetails = shape({
+  subject: maybe(isString),
+  policies: arrayOf(
+    shape({
+      policyType: maybe(isString),
+      entries: arrayOf(
+        shape({ resource: maybe(isString), actions: strings, sourceIps: strings, decision: maybe(isString) }),
+      ),
+    }),
+  ),
+})
+export type AclDetails = Guarded<typeof AclDetails>

@@ -1,0 +1,104 @@
+/** Broker-side queue assignment, and the choice between PULL and POP (RocketMQ QueryAssignmentProcessor). */
+import { isRetryTopic } from '../../message/topic-name.ts'
+import type { Handlers } from '../api/broker-api.ts'
+import type { RequestOf } from '../api/operations.ts'
+import type { QueueRef } from '../api/shapes.ts'
+import { refusal } from '../common/errors.ts'
+import type { Proposals } from '../common/ports.ts'
+import type { AutoCreate } from '../metadata/auto-create.ts'
+import { type RequestModes, type RequestMode, requestModeCommands } from '../metadata/request-modes.ts'
+import type { Topics } from '../metadata/topics.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import type { Clients } from '../sessions/clients.ts'
+import type { PullResets } from './pull-resets.ts'
+import type { TopicQueues } from './topic-queues.ts'
+
+export interface AssignmentDeps {
+  readonly topics: Topics
+  readonly autoCreate: Pick<AutoCreate, 'group'>
+  readonly modes: RequestModes
+  readonly resets: Pick<PullResets, 'forget'>
+  readonly topicQueues: Pick<TopicQueues, 'of'>
+  readonly clients: Pick<Clients, 'clientIds'>
+  readonly proposals: Pick<Proposals, 'command'>
+  readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly options: {
+    readonly serverLoadBalancerEnable: boolean
+    readonly defaultMessageRequestMode: RequestMode['mode']
+    readonly defaultPopShareQueueNum: number
+  }
+}
+
+type Strategy = (queues: readonly QueueRef[], clients: readonly string[], index: number) => QueueRef[]
+
+/** One client's share of the sorted queues (RocketMQ AllocateMessageQueueAveragely and …ByCircle). */
+const STRATEGIES: Readonly<Record<string, Strategy>> = {
+  AVG(queues, clients, index) {
+    const remainder = queues.length % clients.length
+    const floor = Math.floor(queues.length / clients.length)
+    const start = index < remainder ? index * (floor + 1) : index * floor + remainder
+    return queues.slice(start, start + (index < remainder ? floor + 1 : floor))
+  },
+  AVG_BY_CIRCLE: (queues, clients, index) => queues.filter((_queue, at) => at % clients.length === index),
+}
+
+const PULL_MODE: RequestMode = { mode: 'PULL', popShareQueueNum: 0 }
+
+export function assignmentHandlers(deps: AssignmentDeps) {
+  const { topics, modes, clients, options } = deps
+  const defaultMode: RequestMode = {
+    mode: options.defaultMessageRequestMode,
+    popShareQueueNum: options.defaultPopShareQueueNum,
+  }
+
+  return {
+    async getAssignment(request) {
+      await deps.leadership.readBarrier()
+      const mode = modes.get(request.topic, request.group) ?? (isRetryTopic(request.topic) ? PULL_MODE : defaultMode)
+      return { mode: mode.mode, queues: assign(request, mode, await deps.topicQueues.of(request.topic)) }
+    },
+
+    async setRequestMode({ topic, group, mode, popShareQueueNum }) {
+      if (isRetryTopic(topic)) throw refusal('BROKER_NO_PERMISSION', 'retry topic is not allowed to set mode')
+      if (!topics.has(topic)) throw refusal('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist`)
+      if (mode !== 'PULL' && mode !== 'POP')
+        throw refusal('BROKER_INVALID_PARAMETER', `mode must be PULL or POP, got ${mode}`)
+      if ((await deps.autoCreate.group(group)) === undefined)
+        throw refusal('BROKER_GROUP_NOT_EXIST', 'subscription group does not exist')
+      await deps.proposals.command(requestModeCommands.set(topic, group, { mode, popShareQueueNum }))
+      // A POP consumer never sees a pending reset, and would apply it much later if it returned to pulling.
+      deps.resets.forget((resetTopic, resetGroup) => resetTopic === topic && resetGroup === group)
+    },
+
+    listRequestModes: () => modes.all().map(({ topic, group, mode }) => ({ topic, group, ...mode })),
+  } satisfies Partial<Handlers>
+
+  function assign(
+    { topic, group, clientId, messageModel, strategy: strategyName = 'AVG' }: RequestOf<'getAssignment'>,
+    { mode, popShareQueueNum }: RequestMode,
+    queues: readonly QueueRef[],
+  ): readonly QueueRef[] | undefined {
+    if (queues.length === 0) return undefined
+    if (messageModel === 'BROADCASTING' || !options.serverLoadBalancerEnable) return queues
+    const ids = clients.clientIds(group)
+    const strategy = Object.hasOwn(STRATEGIES, strategyName) ? STRATEGIES[strategyName] : undefined
+    if (ids.length === 0 || strategy === undefined) return undefined
+    const index = ids.indexOf(clientId)
+    const share = (at: number): QueueRef[] => (at < 0 ? [] : strategy(queues, ids, at % ids.length))
+    if (mode === 'PULL') return share(index)
+    if (popShareQueueNum <= 0 || popShareQueueNum >= ids.length - 1) {
+      // Every client reads all queues, with one pop per broker.
+      return [...new Set(queues.map(({ brokerName }) => brokerName))].map((brokerName) => ({
+        topic,
+        brokerName,
+        queueId: -1,
+      }))
+    }
+    if (ids.length > queues.length) {
+      const only = queues[index % queues.length]
+      return index < 0 || only === undefined ? [] : [only]
+    }
+    const sharers = index < 0 ? [] : Array.from({ length: popShareQueueNum + 1 }, (_, at) => index + at)
+    return [...new Set(sharers.flatMap(share))]
+  }
+}

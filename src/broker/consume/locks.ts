@@ -1,0 +1,40 @@
+/** Queue locks for ordered consumption (RocketMQ AdminBrokerProcessor.lockBatchMQ). */
+import { groupFault } from '../../message/topic-name.ts'
+import type { Handlers } from '../api/broker-api.ts'
+import type { QueueRef } from '../api/shapes.ts'
+import { refusal } from '../common/errors.ts'
+import type { QueueLocks } from '../metadata/queue-locks.ts'
+import type { Topics } from '../metadata/topics.ts'
+import type { Leadership } from '../replication/leadership.ts'
+
+export interface QueueLockDeps {
+  readonly topics: Pick<Topics, 'get'>
+  readonly locks: Pick<QueueLocks, 'lock' | 'unlock'>
+  readonly leadership: Pick<Leadership, 'readBarrier'>
+}
+
+export function queueLockHandlers({
+  topics,
+  locks,
+  leadership,
+}: QueueLockDeps): Pick<Handlers, 'lockQueues' | 'unlockQueues'> {
+  return {
+    async lockQueues({ group, clientId, queues }) {
+      const fault = groupFault(group)
+      if (fault !== undefined) throw refusal('BROKER_INVALID_PARAMETER', fault)
+      // A renewal writes no log entry, so leadership must be confirmed.
+      await leadership.readBarrier()
+      // Locks on queues that do not exist would let a client grow the table without bound.
+      return locks.lock(group, clientId, queues.filter(exists))
+    },
+
+    async unlockQueues({ group, clientId, queues }) {
+      await locks.unlock(group, clientId, queues)
+    },
+  }
+
+  function exists({ topic, queueId }: QueueRef): boolean {
+    const config = topics.get(topic)
+    return config !== undefined && queueId >= 0 && queueId < Math.max(config.readQueueNums, config.writeQueueNums)
+  }
+}

@@ -1,0 +1,86 @@
+/**
+ * Consumer offsets and queue positions (RocketMQ ConsumerManageProcessor, AdminBrokerProcessor). Reads are linearizable and
+ * cover committed messages only, so a consumer can safely start at any offset that they return.
+ */
+import type { MessageStore } from '../../store/message-store.ts'
+import { fail, DEFERRED, type Handlers } from '../api/broker-api.ts'
+import { refusal } from '../common/errors.ts'
+import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
+import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
+import { type Topics, TOPIC_QUEUES_MAX } from '../metadata/topics.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import type { OffsetCommits } from './offset-commits.ts'
+import type { PullResets } from './pull-resets.ts'
+import type { TruncatedQueues } from './truncated-queues.ts'
+
+export interface OffsetHandlersDeps {
+  readonly topics: Topics
+  readonly groups: SubscriptionGroups
+  readonly offsets: ConsumerOffsets
+  readonly commits: OffsetCommits
+  readonly resets: Pick<PullResets, 'outdates' | 'begins'>
+  readonly truncatedQueues: Pick<TruncatedQueues, 'met'>
+  readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly store: Pick<MessageStore, 'isYoung' | 'queueBounds' | 'queueOffsetByTime' | 'earliestTime'>
+}
+
+export function offsetHandlers(deps: OffsetHandlersDeps) {
+  const { topics, groups, offsets, commits, leadership, store } = deps
+  const boundsOf = (topic: string, queueId: number) => store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+
+  return {
+    async getConsumerOffset({ group, topic, queueId, committedOnly }) {
+      await leadership.readBarrier()
+      const committed = commits.pending(topic, group, queueId) ?? offsets.get(topic, group, queueId)
+      if (committed !== undefined) return committed
+      if (committedOnly === true)
+        throw refusal('BROKER_NOT_FOUND', 'Not found, do not set to zero, maybe this group boot first')
+      deps.resets.begins(topic, group, queueId)
+      // After "not found", stock clients ask for the end of the queue and would skip messages that arrive in between.
+      const { min, max } = boundsOf(topic, queueId)
+      if (min === max) return max
+      // A recently created queue is consumed from its start.
+      if (await store.isYoung(topic, queueId)) return 0
+      throw refusal('BROKER_NOT_FOUND', 'Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first')
+    },
+
+    commitOffset({ group, topic, queueId, queueOffset, isBestEffort }, _context, done) {
+      if (!groups.has(group)) throw refusal('BROKER_GROUP_NOT_EXIST', `Group ${group} not exist!`)
+      if (!topics.has(topic)) throw refusal('BROKER_TOPIC_NOT_EXIST', `Topic ${topic} not exist!`)
+      // Bounds the table: every queue id becomes a row on every node.
+      if (queueId < 0 || queueId >= TOPIC_QUEUES_MAX || queueOffset < 0) {
+        throw refusal(
+          'BROKER_INVALID_PARAMETER',
+          `cannot commit offset ${queueOffset} of queue ${queueId}: out of range`,
+        )
+      }
+      const offset = { topic, group, queueId, queueOffset }
+      if (deps.resets.outdates(offset)) return { wasReset: true }
+      deps.truncatedQueues.met({ topic, queueId, readTo: queueOffset, end: boundsOf(topic, queueId).max })
+      if (isBestEffort === true) {
+        commits.offer(offset)
+        return { wasReset: false }
+      }
+      commits.commit(offset, (error) =>
+        error === undefined ? done(undefined, { wasReset: false }) : fail(done, error),
+      )
+      return DEFERRED
+    },
+
+    async searchOffset({ topic, queueId, timestampMs, boundary }) {
+      await leadership.readBarrier()
+      return store.queueOffsetByTime(topic, queueId, timestampMs, boundary)
+    },
+
+    async getQueueBounds({ topic, queueId }) {
+      await leadership.readBarrier()
+      const { min, max } = boundsOf(topic, queueId)
+      return { min, max }
+    },
+
+    async getEarliestStoreTime({ topic, queueId }) {
+      await leadership.readBarrier()
+      return (await store.earliestTime(topic, queueId)) ?? -1
+    },
+  } satisfies Partial<Handlers>
+}

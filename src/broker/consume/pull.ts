@@ -1,0 +1,349 @@
+/**
+ * Serves pulls from the local log, up to the commit index that this node knows, on leaders and followers alike (RocketMQ
+ * PullMessageProcessor, DefaultPullMessageResultHandler). A pull that finds nothing is parked in `PullHold` and runs again.
+ */
+import { Loan } from '../../lib/buffer-pool.ts'
+import type { Clock } from '../../lib/clock.ts'
+import { Perm } from '../../lib/topic-flags.ts'
+import { recordOffset } from '../../message/record.ts'
+import {
+  type PullRequest as StorePull,
+  type PullResult as StoreResult,
+  type PullStatus,
+  emptyResult,
+} from '../../store/consumequeue/consume-queue-pull.ts'
+import type { MessageStore } from '../../store/message-store.ts'
+import { type Callback, type Handlers, fail, DEFERRED } from '../api/broker-api.ts'
+import { type RequestContext, pollDeadline } from '../api/context.ts'
+import type { PullRequest, PullResult } from '../api/shapes.ts'
+import { refusal } from '../common/errors.ts'
+import type { BrokerIdentity } from '../common/identity.ts'
+import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
+import type { AutoCreate } from '../metadata/auto-create.ts'
+import type { GroupForbidden } from '../metadata/group-forbidden.ts'
+import { type SubscriptionGroups, type SubscriptionGroup, subscriptionGroup } from '../metadata/subscription-groups.ts'
+import { type Topics, type TopicConfig, isReadable } from '../metadata/topics.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import type { Clients } from '../sessions/clients.ts'
+import type { SubscriptionWaits } from '../sessions/subscription-waits.ts'
+import { type Subscription, checkExpressionType, parseSubscription, isTagExpression } from '../sessions/subscription.ts'
+import type { BrokerStats } from '../stats/broker-stats.ts'
+import { FilterCache } from './filter-cache.ts'
+import type { MissingTopics } from './missing-topics.ts'
+import type { OffsetCommits } from './offset-commits.ts'
+import type { PullHold } from './pull-hold.ts'
+import type { PullOffsets } from './pull-offsets.ts'
+import type { PullResets } from './pull-resets.ts'
+import { ownRetries } from './retry-topics.ts'
+import type { TruncatedQueues } from './truncated-queues.ts'
+
+export interface PullDeps {
+  readonly topics: Topics
+  readonly groups: SubscriptionGroups
+  readonly autoCreate: AutoCreate
+  readonly forbidden: Pick<GroupForbidden, 'isReadForbidden'>
+  readonly clients: Pick<Clients, 'subscription' | 'consumerGroup'>
+  readonly store: Pick<MessageStore, 'endOffset' | 'pull' | 'queueBounds'>
+  readonly hold: PullHold
+  readonly subscriptionWaits: Pick<SubscriptionWaits, 'wait'>
+  readonly pullOffsets: Pick<PullOffsets, 'record'>
+  readonly resets: PullResets
+  readonly missingTopics: MissingTopics
+  readonly truncatedQueues: Pick<TruncatedQueues, 'met'>
+  readonly commits: Pick<OffsetCommits, 'isOpen' | 'offer'>
+  readonly corruptMessages: Pick<CorruptMessages, 'behind'>
+  readonly members: { followerFor(brokerId: number): number }
+  /** Whether too many response bytes are waiting to be written to clients. */
+  readonly responses: { readonly isBackedUp: boolean }
+  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly identity: BrokerIdentity
+  readonly stats: Pick<BrokerStats, 'got' | 'getMissed'>
+  readonly clock: Clock
+  readonly options: {
+    readonly brokerPermission: number
+    readonly enablePropertyFilter: boolean
+    readonly longPollingEnable: boolean
+    readonly shortPollingTimeMills: number
+    readonly maxTransferBytesOnMessageInMemory: number
+    readonly maxTransferCountOnMessageInMemory: number
+    readonly slaveReadEnable: boolean
+    readonly slowPullBytes: number
+  }
+}
+
+/** A validated pull that is running or parked. */
+interface Pull {
+  readonly request: PullRequest
+  readonly context: RequestContext
+  readonly done: Callback<PullResult>
+  readonly topic: TopicConfig
+  readonly group: SubscriptionGroup
+  /** Undefined: any tag. */
+  readonly tagsCodes: ReadonlySet<number> | undefined
+  /** A filter that needs the record: SQL92, or the owner of a retry. */
+  readonly accept: ((record: Buffer) => boolean) | undefined
+  /** Where the next read starts. Messages that did not match are not read again. */
+  readonly queueOffset: number
+  /** It was parked before, so messages that do not match do not end its wait. */
+  readonly isResumed: boolean
+  /** Undefined: it may not wait. */
+  readonly deadlineMs: number | undefined
+  readonly lease: Loan
+}
+
+type Status = Pick<PullResult, 'outcome' | 'reason'>
+
+const STATUSES: Readonly<Record<PullStatus, Status>> = {
+  found: { outcome: 'found', reason: 'FOUND' },
+  noMatched: { outcome: 'retry', reason: 'NO_MATCHED_MESSAGE' },
+  removing: { outcome: 'retry', reason: 'MESSAGE_WAS_REMOVING' },
+  offsetFoundNull: { outcome: 'empty', reason: 'OFFSET_FOUND_NULL' },
+  overflowOne: { outcome: 'empty', reason: 'OFFSET_OVERFLOW_ONE' },
+  overflowBadly: { outcome: 'offsetMoved', reason: 'OFFSET_OVERFLOW_BADLY' },
+  tooSmall: { outcome: 'offsetMoved', reason: 'OFFSET_TOO_SMALL' },
+  noMessageInQueue: { outcome: 'offsetMoved', reason: 'NO_MESSAGE_IN_QUEUE' },
+  noSuchQueue: { outcome: 'offsetMoved', reason: 'NO_MATCHED_LOGIC_QUEUE' },
+}
+
+/** Offset 0 is valid in an empty queue. */
+const STATUSES_AT_START: Readonly<Partial<Record<PullStatus, Status>>> = {
+  noMessageInQueue: { outcome: 'empty', reason: 'NO_MESSAGE_IN_QUEUE' },
+  noSuchQueue: { outcome: 'empty', reason: 'NO_MATCHED_LOGIC_QUEUE' },
+}
+
+/** The queue ends before the requested offset. */
+const BEYOND_END: ReadonlySet<PullStatus> = new Set(['overflowBadly', 'noMessageInQueue', 'noSuchQueue'])
+/** Replaces `BEYOND_END` on a node that may lag. `offsetMoved` would make the client rewind and consume messages again. */
+const LAGGING: Status = { outcome: 'empty', reason: 'OFFSET_OVERFLOW_ONE' }
+const OFFSET_RESET: Status = { outcome: 'offsetMoved', reason: 'OFFSET_RESET' }
+
+const MASTER_ID = 0
+
+export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
+  const { topics, groups, clients, store, hold, leadership, clock, options } = deps
+  const filters = new FilterCache()
+
+  return {
+    pull(request, context, done) {
+      const resume = (): void => {
+        try {
+          start(request, context, done)
+        } catch (error) {
+          fail(done, error)
+        }
+      }
+      if (!needsHeartbeat(request) || !deps.subscriptionWaits.wait(request.group, resume)) start(request, context, done)
+      return DEFERRED
+    },
+  }
+
+  /** Whether the pull may wait and relies on a subscription that its client's heartbeat has not delivered yet. */
+  function needsHeartbeat({ waitMs, filter, group, topic }: PullRequest): boolean {
+    if (waitMs === undefined || filter !== undefined) return false
+    return topics.get(topic) !== undefined && clients.subscription(group, topic) === undefined
+  }
+
+  function start(request: PullRequest, context: RequestContext, done: Callback<PullResult>): void {
+    const pull = validate(request, context, done)
+    const { topic, group, queueId, commitOffset = -1 } = request
+    // Consumers also commit every few seconds, so this offset may be dropped. Relayed by a follower it could arrive out of order.
+    if (commitOffset >= 0 && leadership.isReady && deps.commits.isOpen) {
+      const offset = { topic, group, queueId, queueOffset: commitOffset }
+      if (!deps.resets.outdates(offset)) deps.commits.offer(offset)
+    }
+    run(pull, pull.deadlineMs !== undefined)
+  }
+
+  /** A parked pull is validated again: its topic may have been deleted or its subscription changed. */
+  function unpark({ request, context, done, deadlineMs, queueOffset }: Pull, mayPark: boolean): void {
+    // Messages read for a client that is gone would count as pulled.
+    if (context.session.closed) return
+    let pull: Pull
+    try {
+      pull = validate(request, context, done)
+    } catch (error) {
+      return fail(done, error)
+    }
+    run({ ...pull, deadlineMs, queueOffset, isResumed: true }, mayPark)
+  }
+
+  function run(pull: Pull, mayPark: boolean): void {
+    const { request, tagsCodes, accept } = pull
+    const { topic, queueId } = request
+    // Resets compare with the client's offset, not with the position after skipped messages.
+    const resetTo = deps.resets.elsewhere(request) ?? deps.missingTopics.elsewhere(request, pull.context.session)
+    if (resetTo !== undefined) {
+      const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+      return complete(pull, emptyResult('tooSmall', resetTo, min, max), OFFSET_RESET)
+    }
+    // The store always returns at least one message.
+    const maxBytes = deps.responses.isBackedUp ? 1 : options.maxTransferBytesOnMessageInMemory
+    const read: StorePull = {
+      topic,
+      queueId,
+      queueOffset: pull.queueOffset,
+      maxCount: Math.max(1, Math.min(request.maxCount, options.maxTransferCountOnMessageInMemory)),
+      maxBytes: Math.min(request.maxBytes ?? maxBytes, maxBytes),
+      tagsCodes,
+      accept,
+      loan: pull.lease,
+    }
+    const result = store.pull(read)
+    if (!(result instanceof Promise)) return finish(pull, result, mayPark)
+    result
+      .catch((error: unknown) => deps.corruptMessages.behind(read, error))
+      .then(
+        (value) => finish(pull, value, mayPark),
+        (error: unknown) => fail(pull.done, error),
+      )
+  }
+
+  function finish(pull: Pull, result: StoreResult, mayPark: boolean): void {
+    const { topic, queueId, group } = pull.request
+    const isBeyondEnd = BEYOND_END.has(result.status)
+    const status =
+      isBeyondEnd && !leadership.isReady
+        ? LAGGING
+        : ((pull.queueOffset === 0 ? STATUSES_AT_START[result.status] : undefined) ?? STATUSES[result.status])
+    if (status.outcome === 'offsetMoved' && isBeyondEnd) {
+      deps.truncatedQueues.met({ topic, queueId, readTo: pull.queueOffset, end: result.maxQueueOffset })
+    }
+    if (status.outcome === 'empty' && mayPark && park(pull)) return
+    const skippedAll = result.status === 'noMatched' && result.nextQueueOffset >= result.maxQueueOffset
+    if (pull.isResumed && skippedAll && park({ ...pull, queueOffset: result.nextQueueOffset })) return
+    if (status.outcome === 'found') deps.stats.got(topic, group, result.count, result.bytes)
+    else deps.stats.getMissed()
+    complete(pull, result, status)
+  }
+
+  function complete(pull: Pull, result: StoreResult, status: Status): void {
+    const { topic, group, queueId } = pull.request
+    const isLagging = status === LAGGING
+    const nextQueueOffset = isLagging ? pull.queueOffset : result.nextQueueOffset
+    deps.pullOffsets.record({ topic, group, queueId, queueOffset: nextQueueOffset })
+    pull.done(undefined, {
+      outcome: status.outcome,
+      reason: status.reason,
+      slices: result.status === 'found' ? result.slices : [],
+      lease: pull.lease,
+      nextQueueOffset,
+      minQueueOffset: result.minQueueOffset,
+      maxQueueOffset: isLagging ? Math.max(pull.queueOffset, result.maxQueueOffset) : result.maxQueueOffset,
+      suggestedBrokerId: suggestBroker(pull.group, result),
+      topicSysFlag: pull.topic.topicSysFlag,
+      groupSysFlag: pull.group.groupSysFlag,
+    })
+  }
+
+  /** Parks the pull, or runs it again if a message arrived during the disk read. False: it may not wait. */
+  function park(pull: Pull): boolean {
+    const { request, deadlineMs, queueOffset, tagsCodes } = pull
+    if (deadlineMs === undefined || deadlineMs <= clock.monotonicMs()) return false
+    // Releases the records that were read and did not match.
+    pull.lease.end()
+    if ((store.queueBounds(request.topic, request.queueId)?.max ?? 0) > queueOffset) {
+      run(pull, false)
+      return true
+    }
+    const isParked = hold.park(request.topic, request.queueId, {
+      queueOffset,
+      tagsCodes,
+      deadlineMs,
+      resume: (mayPark) => unpark(pull, mayPark),
+    })
+    // BROKER_BUSY makes clients back off; an empty result would cause immediate retries.
+    if (!isParked) pull.done(refusal('BROKER_BUSY', `${hold.parkedCount} pulls wait for messages`))
+    return true
+  }
+
+  /** Consumers that are far behind are sent to a follower, which keeps the leader's page cache for those that keep up. */
+  function suggestBroker(group: SubscriptionGroup, { slices: [first] }: StoreResult): number {
+    if (!options.slaveReadEnable) return MASTER_ID
+    const isFarBehind = first !== undefined && store.endOffset - recordOffset(first, 0) > options.slowPullBytes
+    const brokerId = isFarBehind ? group.whichBrokerWhenConsumeSlowly : group.brokerId
+    return brokerId === MASTER_ID ? brokerId : deps.members.followerFor(brokerId)
+  }
+
+  function validate(request: PullRequest, context: RequestContext, done: Callback<PullResult>): Pull {
+    const { queueId, queueOffset, waitMs } = request
+    if ((options.brokerPermission & Perm.read) === 0) {
+      throw refusal('BROKER_NO_PERMISSION', `the broker[${deps.identity.ip}] pulling message is forbidden`)
+    }
+    const group = groupOf(request.group)
+    if (!group.consumeEnable)
+      throw refusal('BROKER_NO_PERMISSION', `subscription group no permission, ${request.group}`)
+    const topic = topics.get(request.topic)
+    if (topic === undefined) {
+      if (leadership.isReady) deps.missingTopics.asked(request, context.session)
+      throw refusal('BROKER_TOPIC_NOT_EXIST', `topic[${request.topic}] not exist, apply first please! `)
+    }
+    if (!isReadable(topic))
+      throw refusal('BROKER_NO_PERMISSION', `the topic[${request.topic}] pulling message is forbidden`)
+    if (queueId < 0 || queueId >= topic.readQueueNums) {
+      throw refusal(
+        'BROKER_INVALID_PARAMETER',
+        `queueId[${queueId}] is illegal, topic:[${request.topic}] topicConfig.readQueueNums:` +
+          `[${topic.readQueueNums}] consumer:[${context.session.remoteAddress}]`,
+      )
+    }
+    const { tagsCodes, filter } = subscriptionFor(request, group)
+    const accept = ownRetries(groups, request, filter?.accepts)
+    const deadlineMs =
+      waitMs === undefined
+        ? undefined
+        : pollDeadline(context, options.longPollingEnable ? waitMs : options.shortPollingTimeMills, clock.monotonicMs())
+    return {
+      request,
+      context,
+      done,
+      topic,
+      group,
+      tagsCodes,
+      accept,
+      queueOffset,
+      isResumed: false,
+      deadlineMs,
+      lease: new Loan(),
+    }
+  }
+
+  /** A pull does not wait for its group to be created; it uses the default settings meanwhile. */
+  function groupOf(name: string): SubscriptionGroup {
+    const group = groups.get(name) ?? deps.autoCreate.group(name)
+    if (group === undefined) throw refusal('BROKER_GROUP_NOT_EXIST', `subscription group [${name}] does not exist, `)
+    if (!(group instanceof Promise)) return group
+    // Creation fails on a follower. The consumer's heartbeat creates the group on the leader.
+    group.catch(() => undefined)
+    return subscriptionGroup(name)
+  }
+
+  function subscriptionFor(request: PullRequest, group: SubscriptionGroup): Subscription {
+    const { topic, filter, subscriptionVersion: version = 0 } = request
+    if (filter !== undefined) {
+      checkExpressionType(filter.type, options)
+      return parseSubscription({ topic, expression: filter.expression, type: filter.type, version }, filters.compile)
+    }
+    const members = clients.consumerGroup(request.group)
+    if (members === undefined) throw refusal('BROKER_SUBSCRIPTION_NOT_EXIST', "the consumer's group info not exist")
+    if (!group.consumeBroadcastEnable && members.messageModel === 'BROADCASTING') {
+      throw refusal('BROKER_NO_PERMISSION', `the consumer group[${request.group}] can not consume by broadcast way`)
+    }
+    if (deps.forbidden.isReadForbidden(request.group, topic)) {
+      throw refusal('BROKER_NO_PERMISSION', `the consumer group[${request.group}] is forbidden for topic[${topic}]`)
+    }
+    const known = members.subscriptions.get(topic)
+    if (known === undefined) throw refusal('BROKER_SUBSCRIPTION_NOT_EXIST', "the consumer's subscription not exist")
+    if (known.data.subVersion < version) {
+      if (request.clientFiltersTags === true) return { data: known.data, tagsCodes: undefined, filter: undefined }
+      throw refusal('BROKER_SUBSCRIPTION_NOT_LATEST', "the consumer's subscription not latest")
+    }
+    checkExpressionType(known.data.expressionType, options)
+    if (known.filter === undefined && !isTagExpression(known.data.expressionType)) {
+      throw refusal(
+        'BROKER_FILTER_NOT_EXIST',
+        "The broker's consumer filter data is not exist!Your expression may be wrong!",
+      )
+    }
+    return known
+  }
+}

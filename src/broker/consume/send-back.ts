@@ -1,0 +1,120 @@
+/**
+ * Redelivers a message that a consumer failed to process (RocketMQ AbstractSendMessageProcessor.consumerSendMsgBack). It goes
+ * to the group's retry topic with a growing delay, and to the dead-letter topic once the retries are exhausted.
+ */
+import type { Random } from '../../lib/prng.ts'
+import { Perm, TopicFlag } from '../../lib/topic-flags.ts'
+import { encodeOffsetMessageId } from '../../message/message-id.ts'
+import { findProperty, PropertyName, removeProperty, replaceProperty } from '../../message/properties.ts'
+import { draftFrom } from '../../message/real-destination.ts'
+import { oneMoreTime } from '../../message/reconsume-times.ts'
+import { decodeRecord, type StoredMessage, type RecordDraft } from '../../message/record.ts'
+import type { MessageStore } from '../../store/message-store.ts'
+import type { Handlers } from '../api/broker-api.ts'
+import type { RequestOf } from '../api/operations.ts'
+import { toConsume } from '../api/permissions.ts'
+import { type Authorizer, consumedTopic } from '../auth/authorizer.ts'
+import { refusal } from '../common/errors.ts'
+import type { BrokerIdentity } from '../common/identity.ts'
+import type { Proposals } from '../common/ports.ts'
+import type { AutoCreate } from '../metadata/auto-create.ts'
+import { groupNotThere, type SubscriptionGroup } from '../metadata/subscription-groups.ts'
+import { isWritable, type TopicConfig } from '../metadata/topics.ts'
+import type { Admission } from '../replication/admission.ts'
+import { type DelayLevels, delayedDraft } from '../schedule/delay-levels.ts'
+import { type BrokerStats, putOf } from '../stats/broker-stats.ts'
+
+export interface SendBackDeps {
+  readonly authorizer: Authorizer
+  readonly autoCreate: AutoCreate
+  readonly store: Pick<MessageStore, 'recordAt'>
+  readonly proposals: Pick<Proposals, 'records'>
+  readonly admission: Admission
+  readonly delayLevels: DelayLevels
+  readonly stats: Pick<BrokerStats, 'put' | 'sentBack'>
+  readonly identity: BrokerIdentity
+  readonly random: Random
+  readonly options: { readonly brokerPermission: number }
+}
+
+/** The delay level of the first retry. Each further retry uses the next level. */
+const FIRST_DELAY_LEVEL = 3
+
+export function sendBackHandlers(deps: SendBackDeps): Pick<Handlers, 'sendBack'> {
+  const { autoCreate, identity, options } = deps
+  return {
+    async sendBack(request, context) {
+      const group = await autoCreate.group(request.group)
+      if (group === undefined) throw groupNotThere(request.group)
+      if ((options.brokerPermission & Perm.write) === 0) {
+        throw refusal('BROKER_NO_PERMISSION', `the broker[${identity.ip}] sending message is forbidden`)
+      }
+      if (group.retryQueueNums <= 0) return
+      const retries = await autoCreate.retryTopic(group, { sysFlag: request.unitMode === true ? TopicFlag.unitSub : 0 })
+      if (!isWritable(retries))
+        throw refusal('BROKER_NO_PERMISSION', `the topic[${retries.topicName}] sending message is forbidden`)
+      const record = await deps.store.recordAt(request.offset)
+      if (record === undefined) throw refusal('BROKER_REFUSED', `look message by offset failed, ${request.offset}`)
+      deps.authorizer.checkMessage('sendBack', context, record, (stored) =>
+        toConsume({ topic: consumedTopic(stored), group: request.group }),
+      )
+      const message = decodeRecord(record, 0)
+      await store(await retryDraft(request, message, group, retries))
+      deps.stats.sentBack(findProperty(message.properties, PropertyName.RETRY_TOPIC) ?? message.topic, request.group)
+    },
+  }
+
+  async function retryDraft(
+    request: RequestOf<'sendBack'>,
+    message: StoredMessage,
+    group: SubscriptionGroup,
+    retries: TopicConfig,
+  ): Promise<RecordDraft> {
+    const isExhausted =
+      message.reconsumeTimes >= (request.maxReconsumeTimes ?? group.retryMaxTimes) || request.delayLevel < 0
+    const requestedLevel = request.delayLevel === 0 ? FIRST_DELAY_LEVEL + message.reconsumeTimes : request.delayLevel
+    const delayLevel = isExhausted ? 0 : Math.min(requestedLevel, deps.delayLevels.max)
+    const topic = isExhausted ? await autoCreate.dlqTopic(request.group) : retries
+    // A retry topic that a send created may have more queues than the group is configured with.
+    const queues = isExhausted ? topic.writeQueueNums : Math.min(topic.writeQueueNums, group.retryQueueNums)
+    const draft = draftFrom(message, {
+      topic: topic.topicName,
+      queueId: deps.random.integer(0, Math.max(0, queues - 1)),
+      storeHost: identity.storeHost,
+      reconsumeTimes: oneMoreTime(message.reconsumeTimes),
+      preparedTransactionOffset: 0,
+      properties: retryProperties(message, delayLevel),
+    })
+    return delayLevel > 0 ? delayedDraft(draft, delayLevel) : draft
+  }
+
+  function store(draft: RecordDraft): Promise<void> {
+    deps.admission.enter()
+    return new Promise((resolve, reject) => {
+      deps.proposals.records([draft], (error) => {
+        deps.admission.leave()
+        if (error !== undefined) return reject(error)
+        deps.stats.put(putOf(draft))
+        resolve()
+      })
+    })
+  }
+}
+
+/** Records the original topic and message id on the first retry. */
+function retryProperties(message: StoredMessage, delayLevel: number): Buffer {
+  // It would assign the message to the group of an earlier POP retry (`consume/retry-topics.ts`).
+  let properties = removeProperty(message.properties, PropertyName.ORIGIN_GROUP)
+  if (findProperty(properties, PropertyName.RETRY_TOPIC) === undefined) {
+    properties = replaceProperty(properties, PropertyName.RETRY_TOPIC, message.topic)
+  }
+  if (findProperty(properties, PropertyName.ORIGIN_MESSAGE_ID) === undefined) {
+    properties = replaceProperty(
+      properties,
+      PropertyName.ORIGIN_MESSAGE_ID,
+      encodeOffsetMessageId(message.storeHost, message.offset),
+    )
+  }
+  properties = replaceProperty(properties, PropertyName.WAIT, 'false')
+  return replaceProperty(properties, PropertyName.DELAY, String(delayLevel))
+}

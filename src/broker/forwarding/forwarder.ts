@@ -1,0 +1,146 @@
+/**
+ * Forwards requests to the leader. Clients learn of a new leader late (stock clients poll routes every 30 s), so a node waits
+ * briefly for a leader, sends the request on and relays the response. A node that is no longer the leader has done nothing,
+ * so the request is retried until the deadline.
+ *
+ * A request that reached a leader and got no response may have been executed. It is retried only if that is safe, and
+ * otherwise fails with `BROKER_UNDECIDED`.
+ */
+import type { Clock } from '../../lib/clock.ts'
+import { errorCode } from '../../lib/errors.ts'
+import type { OperationPolicy } from '../api/operations.ts'
+import type { LeaderLocator, LeaderPlace } from '../cluster/leader-locator.ts'
+import { refusal } from '../common/errors.ts'
+import type { ServiceRequest, ServiceAnswer } from '../peers/peer-link.ts'
+import type { Peers } from '../peers/peers.ts'
+
+export interface ForwarderDeps {
+  readonly ownId: string
+  readonly locator: LeaderLocator
+  readonly peers: Pick<Peers, 'request'>
+  /** Mentioned when no leader is found, because elections take longer on full disks. */
+  readonly isDiskFull: () => boolean
+  readonly clock: Clock
+  readonly options: {
+    /** Total time to find a leader and get its response. Below the 3 s timeout of stock clients. */
+    readonly withinMs: number
+    /** Further requests fail with `BROKER_BUSY`. */
+    readonly maxInFlight: number
+    /** Likewise in bytes. A larger request is accepted when nothing else is in flight. */
+    readonly maxInFlightBytes: number
+  }
+}
+
+/** A request in some encoding. Exactly one of `executeHere`, `succeed` and `fail` is called. */
+export interface Forwardable<Response> {
+  readonly policy: OperationPolicy
+  readonly bytes: number
+  /** Monotonic; can only shorten `withinMs`. */
+  readonly deadlineMs?: number | undefined
+  /** Whether the client that waited for the response has disconnected. */
+  isAbandoned(): boolean
+  encode(): Omit<ServiceRequest, 'timeoutMs'>
+  /** `notLeader`: the peer did nothing. Undefined: the response is malformed. */
+  decode(answer: ServiceAnswer): Response | 'notLeader' | undefined
+  /** This node has become the leader. */
+  executeHere(): void
+  succeed(response: Response): void
+  fail(error: Error): void
+}
+
+interface Pending {
+  readonly request: Forwardable<unknown>
+  readonly deadlineMs: number
+}
+
+/** Delay before a retry, unless another leader becomes known sooner. */
+const RETRY_MS = 50
+
+export class Forwarder {
+  readonly #deps: ForwarderDeps
+  #inFlight = 0
+  #bytes = 0
+
+  constructor(deps: ForwarderDeps) {
+    this.#deps = deps
+  }
+
+  /** `hasFailedHere`: it failed here with `BROKER_NOT_LEADER`, so this node is skipped in its current term. */
+  forward<Response>(request: Forwardable<Response>, hasFailedHere = false): void {
+    const { options, clock, locator, ownId } = this.#deps
+    const isFull = this.#bytes > 0 && this.#bytes + request.bytes > options.maxInFlightBytes
+    if (this.#inFlight >= options.maxInFlight || isFull) {
+      return request.fail(refusal('BROKER_BUSY', 'too many requests wait for the leader'))
+    }
+    this.#inFlight++
+    this.#bytes += request.bytes
+    const deadlineMs = Math.min(clock.monotonicMs() + options.withinMs, request.deadlineMs ?? Infinity)
+    const leader = locator.current()
+    this.#locate({ request, deadlineMs }, hasFailedHere && leader?.id === ownId ? leader : undefined)
+  }
+
+  /** For a request that a peer forwarded: reports whether this node is the leader, waiting if it is about to be ready. */
+  awaitLeadership(done: (isLeader: boolean) => void): void {
+    const { locator, ownId, options } = this.#deps
+    locator.locate(options.withinMs, undefined, (leader) => done(leader?.id === ownId))
+  }
+
+  #locate(pending: Pending, skipped?: LeaderPlace): void {
+    const { clock, locator } = this.#deps
+    locator.locate(pending.deadlineMs - clock.monotonicMs(), skipped, (leader) => {
+      if (leader === undefined) return this.#failWithoutLeader(pending, 'no leader is known')
+      if (pending.request.policy.isUnsafeToRetry !== true) return this.#deliver(pending, leader)
+      // A disconnect is read after the client's data, so it is known only at the end of the turn.
+      clock.endOfTurn(() => this.#deliver(pending, leader))
+    })
+  }
+
+  #deliver(pending: Pending, leader: LeaderPlace): void {
+    const { peers, clock, ownId } = this.#deps
+    const { request } = pending
+    const isUnsafe = request.policy.isUnsafeToRetry === true
+    // The client has probably sent it to another node since, so this would be a duplicate.
+    if (isUnsafe && request.isAbandoned()) return this.#failWithoutLeader(pending, 'the client has disconnected')
+    if (leader.id === ownId) return this.#release(pending).executeHere()
+    const timeoutMs = Math.max(1, pending.deadlineMs - clock.monotonicMs())
+    peers.request(leader.id, { ...request.encode(), timeoutMs }, (error, answer) => {
+      const response = answer === undefined ? undefined : request.decode(answer)
+      if (response === 'notLeader') return this.#retry(pending, leader)
+      if (response !== undefined) return this.#release(pending).succeed(response)
+      const wasNotSent = ['PEER_UNREACHABLE', 'PEER_BUSY'].includes(errorCode(error) ?? '')
+      if (wasNotSent || !isUnsafe) return this.#retry(pending, leader)
+      this.#release(pending).fail(refusal('BROKER_UNDECIDED', 'the leader did not answer'))
+    })
+  }
+
+  /** Tries the next leader at once, or `previous` again after a delay: it may have been unreachable only briefly. */
+  #retry(pending: Pending, previous: LeaderPlace): void {
+    const { clock, locator } = this.#deps
+    if (clock.monotonicMs() >= pending.deadlineMs)
+      return this.#failWithoutLeader(pending, 'no leader took the request in time')
+    let isWaiting = true
+    const resume = (): void => {
+      if (!isWaiting) return
+      isWaiting = false
+      timer.cancel()
+      this.#locate(pending)
+    }
+    const timer = clock.after(RETRY_MS, resume)
+    locator.locate(RETRY_MS, previous, (next) => {
+      if (next !== undefined) resume()
+    })
+  }
+
+  #failWithoutLeader(pending: Pending, reason: string): void {
+    const { isDiskFull, ownId } = this.#deps
+    this.#release(pending).fail(
+      refusal('BROKER_NOT_LEADER', isDiskFull() ? `${reason}; disk full on ${ownId}` : reason),
+    )
+  }
+
+  #release({ request }: Pending): Forwardable<unknown> {
+    this.#inFlight--
+    this.#bytes -= request.bytes
+    return request
+  }
+}

@@ -1,0 +1,126 @@
+/** Assembles the handlers of all features into a `BrokerApi` that authorizes, executes and audits on this node. */
+import type { Log } from '../lib/log.ts'
+import { type AccessAdminDeps, accessAdminHandlers } from './admin/access.ts'
+import { type ClientAdminDeps, clientAdminHandlers } from './admin/clients.ts'
+import { type GroupAdminDeps, groupAdminHandlers } from './admin/groups.ts'
+import { type MessageAdminDeps, messageAdminHandlers } from './admin/messages.ts'
+import { type NodeAdminDeps, nodeAdminHandlers } from './admin/node.ts'
+import { type OffsetAdminDeps, offsetAdminHandlers } from './admin/offsets.ts'
+import { type TopicAdminDeps, topicAdminHandlers } from './admin/topics.ts'
+import { type Handlers, type BrokerApi, type Callback, type Handler, fail, DEFERRED } from './api/broker-api.ts'
+import type { RequestContext } from './api/context.ts'
+import { type OperationName, type RequestOf, type ResultOf, operations } from './api/operations.ts'
+import type { Authorizer } from './auth/authorizer.ts'
+import { type AssignmentDeps, assignmentHandlers } from './consume/assignment.ts'
+import { type QueueLockDeps, queueLockHandlers } from './consume/locks.ts'
+import { type OffsetHandlersDeps, offsetHandlers } from './consume/offsets.ts'
+import { type PullDeps, pullHandlers } from './consume/pull.ts'
+import { type SendBackDeps, sendBackHandlers } from './consume/send-back.ts'
+import { type AckDeps, ackHandlers } from './pop/ack.ts'
+import { type PopHandlersDeps, popHandlers } from './pop/handlers.ts'
+import { type RecallDeps, recallHandlers } from './produce/recall.ts'
+import { type ReplyDeps, replyHandlers } from './produce/reply.ts'
+import { type SendManyDeps, sendManyHandlers } from './produce/send-many.ts'
+import { type SendDeps, sendHandlers } from './produce/send.ts'
+import { type SessionHandlersDeps, sessionHandlers } from './sessions/handlers.ts'
+import { type TransactionHandlersDeps, transactionHandlers } from './transaction/handlers.ts'
+
+/** The dependencies of all handlers. */
+export type LocalBrokerDeps = Parameters<typeof handlersOf>[0] & { readonly log: Log }
+
+function handlersOf(
+  deps: SendDeps &
+    SendManyDeps &
+    ReplyDeps &
+    RecallDeps &
+    TransactionHandlersDeps &
+    PullDeps &
+    SendBackDeps &
+    OffsetHandlersDeps &
+    QueueLockDeps &
+    AssignmentDeps &
+    PopHandlersDeps &
+    AckDeps &
+    SessionHandlersDeps &
+    ClientAdminDeps &
+    TopicAdminDeps &
+    GroupAdminDeps &
+    OffsetAdminDeps &
+    MessageAdminDeps &
+    AccessAdminDeps &
+    NodeAdminDeps,
+): Handlers {
+  return {
+    ...sendHandlers(deps),
+    ...sendManyHandlers(deps),
+    ...replyHandlers(deps),
+    ...recallHandlers(deps),
+    ...transactionHandlers(deps),
+    ...pullHandlers(deps),
+    ...sendBackHandlers(deps),
+    ...offsetHandlers(deps),
+    ...queueLockHandlers(deps),
+    ...assignmentHandlers(deps),
+    ...popHandlers(deps),
+    ...ackHandlers(deps),
+    ...sessionHandlers(deps),
+    ...clientAdminHandlers(deps),
+    ...topicAdminHandlers(deps),
+    ...groupAdminHandlers(deps),
+    ...offsetAdminHandlers(deps),
+    ...messageAdminHandlers(deps),
+    ...accessAdminHandlers(deps),
+    ...nodeAdminHandlers(deps),
+  }
+}
+
+/** Does not forward: the caller checks `dispositionOf` first, as `ForwardingBroker` does. */
+export class LocalBroker implements BrokerApi {
+  readonly #handlers: Handlers
+  readonly #authorizer: Authorizer
+  readonly #log: Log
+
+  constructor(deps: LocalBrokerDeps) {
+    this.#handlers = handlersOf(deps)
+    this.#authorizer = deps.authorizer
+    this.#log = deps.log
+  }
+
+  call<Name extends OperationName>(
+    operation: Name,
+    context: RequestContext,
+    request: RequestOf<Name>,
+    callback: Callback<ResultOf<Name>>,
+  ): void {
+    const done =
+      operations[operation].audit === undefined ? callback : this.#audited(operation, context, request, callback)
+    let result: ReturnType<Handler<Name>>
+    try {
+      this.#authorizer.check(operation, context, request)
+      result = this.#handlers[operation](request, context, done)
+    } catch (error) {
+      return fail(done, error)
+    }
+    if (result === DEFERRED) return
+    if (result instanceof Promise)
+      result.then(
+        (value) => done(undefined, value),
+        (error: unknown) => fail(done, error),
+      )
+    else done(undefined, result)
+  }
+
+  #audited<Name extends OperationName>(
+    operation: Name,
+    { session, principal }: RequestContext,
+    request: RequestOf<Name>,
+    done: Callback<ResultOf<Name>>,
+  ): Callback<ResultOf<Name>> {
+    return (...outcome) => {
+      const entry = outcome[0] === undefined ? operations[operation].audit?.(request) : undefined
+      const user = principal.username === '' ? undefined : principal.username
+      if (entry !== undefined) this.#log.info({ client: session.remoteAddress, user, ...entry[1] }, entry[0])
+      done(...outcome)
+    }
+  }
+}

@@ -1,0 +1,165 @@
+/**
+ * Acknowledges popped messages and changes their invisibility (RocketMQ AckMessageProcessor, ChangeInvisibleTimeProcessor).
+ * As in RocketMQ, a receipt for a message that is no longer in flight succeeds without effect, but only after this node has
+ * confirmed that it is still the leader.
+ */
+import type { Clock } from '../../lib/clock.ts'
+import type { MessageStore } from '../../store/message-store.ts'
+import type { Handlers } from '../api/broker-api.ts'
+import type { RequestOf } from '../api/operations.ts'
+import type { Receipt } from '../api/shapes.ts'
+import { refusal } from '../common/errors.ts'
+import type { TruncatedQueues } from '../consume/truncated-queues.ts'
+import type { Topics } from '../metadata/topics.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import { type AcksInFlight, messageKey } from './acks-in-flight.ts'
+import type { PopProposer } from './checkpoint-proposer.ts'
+import { type PopCheckpoints, checkpointKey, popChanges, type PopChange } from './checkpoints.ts'
+import { orderChanges } from './ordered-pops.ts'
+import type { PopHold } from './pop-hold.ts'
+import type { PopQueue } from './pop-queue.ts'
+
+export interface AckDeps {
+  readonly topics: Topics
+  readonly checkpoints: PopCheckpoints
+  readonly proposer: PopProposer
+  readonly acks: AcksInFlight
+  readonly popHold: PopHold
+  readonly truncatedQueues: Pick<TruncatedQueues, 'met'>
+  readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly store: Pick<MessageStore, 'queueBounds'>
+  readonly clock: Clock
+  readonly options: { readonly popInflightMessageThreshold: number }
+}
+
+/** Entries in one batch, and messages in one entry. Far more than a pop returns. */
+export const ACKS_MAX = 1_000
+const INVISIBLE_MAX_MS = 365 * 86_400_000
+
+export function checkInvisibleTime(invisibleMs: number, minMs: number): void {
+  if (invisibleMs >= minMs && invisibleMs <= INVISIBLE_MAX_MS) return
+  throw refusal(
+    'BROKER_INVALID_PARAMETER',
+    `invisibleTime must be ${minMs} to ${INVISIBLE_MAX_MS} ms, got ${invisibleMs}`,
+  )
+}
+
+export function ackHandlers(deps: AckDeps): Pick<Handlers, 'ack' | 'ackBatch' | 'changeInvisibility'> {
+  const { topics, checkpoints, proposer, leadership, store, clock } = deps
+
+  return {
+    ack: (request) => acknowledge(checkedQueue(request), request.receipt, [request.queueOffset]),
+
+    async ackBatch({ acks }) {
+      if (acks.length === 0) throw refusal('BROKER_NO_MESSAGE', 'the batch has no acknowledgements')
+      if (acks.length > ACKS_MAX || acks.some(({ queueOffsets }) => queueOffsets.length > ACKS_MAX)) {
+        throw refusal('BROKER_INVALID_PARAMETER', `more than ${ACKS_MAX} acknowledgements`)
+      }
+      await Promise.all(
+        acks.map(({ topic, group, queueId, receipt, queueOffsets }) => {
+          const queue = { topic, group, queueId }
+          noteDelivered(queue, queueOffsets.at(-1) ?? 0)
+          return acknowledge(queue, receipt, queueOffsets)
+        }),
+      )
+    },
+
+    async changeInvisibility(request) {
+      const queue = checkedQueue(request)
+      const { queueOffset: offset, invisibleMs, receipt } = request
+      // `checkedQueue` accepts the end of the queue, as RocketMQ does for an acknowledgement.
+      if (offset === boundsOf(queue).max) throw refusal('BROKER_NO_MESSAGE', `there is no message at ${offset}`)
+      checkInvisibleTime(invisibleMs, 0)
+      const { popTimeMs } = receipt
+      const nowMs = clock.nowMs()
+      if (receipt.ordered) {
+        const visibleMs = nowMs + invisibleMs
+        await proposer.propose(orderChanges.move(queue, popTimeMs, { offset, visibleMs }))
+        // The queue may be unblocked sooner than its waiters expect.
+        deps.popHold.wake(queue.topic, queue.group)
+        return { receipt, invisibleMs: visibleMs - popTimeMs }
+      }
+      const key = checkpointKey(queue, receipt.start, popTimeMs)
+      const isInFlight = (): boolean => checkpoints.get(key)?.pending.has(offset) === true
+      if (!isInFlight()) await leadership.readBarrier()
+      // The new checkpoint needs a key that differs from the old one.
+      const movedMs = Math.max(nowMs, popTimeMs + 1)
+      const isMoved =
+        isInFlight() && (await change(key, [offset], popChanges.move(key, offset, movedMs, invisibleMs))) === true
+      // A repeated request must return the receipt that the first one produced.
+      const moved = (isMoved ? undefined : checkpoints.movedTo(queue, offset, popTimeMs)) ?? {
+        popTimeMs: movedMs,
+        invisibleMs,
+      }
+      return { receipt: { start: offset, popTimeMs: moved.popTimeMs, ordered: false }, invisibleMs: moved.invisibleMs }
+    },
+  }
+
+  async function acknowledge(queue: PopQueue, receipt: Receipt, offsets: readonly number[]): Promise<void> {
+    if (receipt.ordered) {
+      await Promise.all(offsets.map((offset) => proposer.propose(orderChanges.ack(queue, receipt.popTimeMs, offset))))
+      // The following messages may be popped now.
+      deps.popHold.wake(queue.topic, queue.group)
+      return
+    }
+    const key = checkpointKey(queue, receipt.start, receipt.popTimeMs)
+    const inFlight = (): readonly number[] => {
+      const pending = checkpoints.get(key)?.pending
+      return offsets.filter((offset) => pending?.has(offset) === true)
+    }
+    // A deposed leader does not know the messages that its successor delivered.
+    if (inFlight().length < offsets.length) await leadership.readBarrier()
+    const left = inFlight()
+    if (left.length === 0) return
+    const wasFull = isFull(queue)
+    await change(key, left, popChanges.ack(key, left))
+    // Waiting pops were blocked by the in-flight limit, so no new message would wake them.
+    if (wasFull && !isFull(queue)) deps.popHold.wake(queue.topic, queue.group)
+  }
+
+  function isFull(queue: PopQueue): boolean {
+    return checkpoints.inFlight(queue) >= deps.options.popInflightMessageThreshold
+  }
+
+  function change(key: string, offsets: readonly number[], wanted: PopChange): Promise<unknown> {
+    return deps.acks.during(
+      offsets.map((offset) => messageKey(key, offset)),
+      () => proposer.propose(wanted),
+    )
+  }
+
+  function boundsOf({ topic, queueId }: PopQueue) {
+    return store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
+  }
+
+  /** Detects a queue that has become shorter than what a consumer has seen. */
+  function noteDelivered(queue: PopQueue, queueOffset: number): void {
+    deps.truncatedQueues.met({
+      topic: queue.topic,
+      queueId: queue.queueId,
+      readTo: queueOffset + 1,
+      end: boundsOf(queue).max,
+    })
+  }
+
+  function checkedQueue({ topic, group, queueId, queueOffset }: RequestOf<'ack'>): PopQueue {
+    const config = topics.get(topic)
+    if (config === undefined) throw refusal('BROKER_TOPIC_NOT_EXIST', `topic[${topic}] not exist, apply first please! `)
+    if (queueId < 0 || queueId >= config.readQueueNums) {
+      throw refusal(
+        'BROKER_MESSAGE_ILLEGAL',
+        `queueId[${queueId}] is illegal, topic:[${topic}] topicConfig.readQueueNums:[${config.readQueueNums}]`,
+      )
+    }
+    const queue = { topic, group, queueId }
+    noteDelivered(queue, queueOffset)
+    const { min, max } = boundsOf(queue)
+    if (queueOffset < min || queueOffset > max) {
+      throw refusal(
+        'BROKER_NO_MESSAGE',
+        `offset is illegal, key:${topic}@${queueId}, commit:${queueOffset}, store:${min}~${max}`,
+      )
+    }
+    return queue
+  }
+}

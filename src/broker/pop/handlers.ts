@@ -1,0 +1,253 @@
+/** Pop, peek and long polling (RocketMQ PopMessageProcessor, PeekMessageProcessor, NotificationProcessor). */
+import type { Clock } from '../../lib/clock.ts'
+import { Perm } from '../../lib/topic-flags.ts'
+import { popRetryTopics } from '../../message/pop-retries.ts'
+import type { MessageStore } from '../../store/message-store.ts'
+import { type Callback, DEFERRED, type Handlers, fail } from '../api/broker-api.ts'
+import { type ClientSession, pollDeadline } from '../api/context.ts'
+import type { PopResult, PopRequest } from '../api/shapes.ts'
+import { refusal } from '../common/errors.ts'
+import type { BrokerIdentity } from '../common/identity.ts'
+import { FilterCache } from '../consume/filter-cache.ts'
+import type { PullOffsets } from '../consume/pull-offsets.ts'
+import type { PullResets } from '../consume/pull-resets.ts'
+import { ownRetries } from '../consume/retry-topics.ts'
+import type { AutoCreate } from '../metadata/auto-create.ts'
+import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
+import type { GroupForbidden } from '../metadata/group-forbidden.ts'
+import type { SubscriptionGroups } from '../metadata/subscription-groups.ts'
+import { type Topics, isReadable } from '../metadata/topics.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import { type Subscription, parseSubscription } from '../sessions/subscription.ts'
+import type { BrokerStats } from '../stats/broker-stats.ts'
+import { checkInvisibleTime } from './ack.ts'
+import type { PopHold } from './pop-hold.ts'
+import type { PopQueue } from './pop-queue.ts'
+import type { PopRequest as Selection, PopResult as Taken, Pops } from './pops.ts'
+
+export interface PopHandlersDeps {
+  readonly topics: Topics
+  readonly groups: Pick<SubscriptionGroups, 'has'>
+  readonly autoCreate: AutoCreate
+  readonly offsets: ConsumerOffsets
+  readonly forbidden: Pick<GroupForbidden, 'isReadForbidden'>
+  readonly pops: Pops
+  readonly popHold: PopHold
+  readonly pullOffsets: Pick<PullOffsets, 'record'>
+  readonly resets: Pick<PullResets, 'popped'>
+  readonly store: Pick<MessageStore, 'pull' | 'queueBounds'>
+  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly stats: Pick<BrokerStats, 'got' | 'getMissed'>
+  readonly identity: BrokerIdentity
+  readonly clock: Clock
+  readonly options: { readonly brokerPermission: number; readonly maxTransferBytesOnMessageInMemory: number }
+}
+
+/** RocketMQ's limit for one pop. */
+const MESSAGES_MAX = 32
+/** Immediate retries of a pop that reads messages but finds none to deliver. */
+const ROUNDS_MAX = 8
+
+interface PendingPop {
+  readonly selection: Selection
+  readonly session: ClientSession
+  readonly deadlineMs: number
+  readonly done: Callback<PopResult>
+}
+
+export function popHandlers(deps: PopHandlersDeps) {
+  const { topics, offsets, pops, popHold, store, identity, clock, options } = deps
+  const filters = new FilterCache()
+
+  return {
+    pop(request, context, done) {
+      const { maxCount, invisibleMs, waitMs = 0, initMode = 'min' } = request
+      if (maxCount > MESSAGES_MAX || maxCount < 1) {
+        throw refusal(
+          'BROKER_INVALID_PARAMETER',
+          `the broker[${identity.ip}] pop message's num is greater than ${MESSAGES_MAX}`,
+        )
+      }
+      checkInvisibleTime(invisibleMs, 1)
+      checkAccess(request)
+      const { tagsCodes, filter } = parseFilter(request)
+      const selection = { ...unfiltered(request), maxCount, invisibleMs, initMode, tagsCodes, accept: filter?.accepts }
+      attempt(
+        { selection, session: context.session, deadlineMs: pollDeadline(context, waitMs, clock.monotonicMs()), done },
+        waitMs > 0,
+        0,
+      )
+      return DEFERRED
+    },
+
+    waitForMessages(request, context, done) {
+      checkAccess(request)
+      parseFilter(request)
+      const selection = unfiltered(request)
+      const deadlineMs = pollDeadline(context, request.waitMs, clock.monotonicMs())
+      const poll = (mayWait: boolean): void => {
+        const hasMessages = pops.isWorthwhile(selection)
+        const shouldWait = !hasMessages && mayWait && deadlineMs > clock.monotonicMs()
+        if (
+          shouldWait &&
+          popHold.wait({
+            deadlineMs,
+            ...awaitedQueues(selection),
+            againMs: unblockedMs(selection),
+            isNotice: true,
+            resume: poll,
+          })
+        )
+          return
+        done(undefined, { hasMessages, tooManyWaiters: shouldWait })
+      }
+      poll(request.waitMs > 0)
+      return DEFERRED
+    },
+
+    countPopWaiters(request) {
+      checkAccess(request)
+      return popHold.count(request.topic, request.group, request.queueId)
+    },
+
+    async peek(request) {
+      checkAccess(request)
+      const { topic, group } = request
+      const own = queuesOf(topic).filter(({ queueId }) => request.queueId < 0 || request.queueId === queueId)
+      const slices: Buffer[] = []
+      let left = Math.min(request.maxCount, MESSAGES_MAX)
+      let maxBytes = options.maxTransferBytesOnMessageInMemory
+      let remaining = 0
+      for (const queue of [...own, ...popRetryTopics(topic, group).flatMap(queuesOf)]) {
+        const { min, max } = store.queueBounds(queue.topic, queue.queueId) ?? { min: 0, max: 0 }
+        const from = Math.max(min, offsets.get(queue.topic, group, queue.queueId) ?? min)
+        remaining += Math.max(0, max - from)
+        if (left <= 0) continue
+        const accept = ownRetries(deps.groups, { topic: queue.topic, group })
+        const result = await store.pull({ queueOffset: from, maxCount: left, maxBytes, accept, ...queue })
+        // As with a pop, the first message is returned whatever its size.
+        const fits = result.bytes <= maxBytes || slices.length === 0
+        if (fits) slices.push(...result.slices)
+        left = fits ? left - result.count : 0
+        maxBytes -= result.bytes
+      }
+      return { slices, remaining, timestampMs: clock.nowMs() }
+    },
+  } satisfies Partial<Handlers>
+
+  function attempt(pop: PendingPop, mayWait: boolean, round: number): void {
+    if (!deps.leadership.isReady) return pop.done(refusal('BROKER_NOT_LEADER', 'this node stepped down'))
+    pops.pop(pop.selection).then(
+      (taken) => {
+        if (taken.count > 0) return deliver(pop, taken)
+        // There is no await between this check and parking, so a new message cannot be missed.
+        const hasMore = pops.isWorthwhile(pop.selection)
+        if (hasMore && round < ROUNDS_MAX) attempt(pop, mayWait, round + 1)
+        else parkOrComplete(pop, mayWait, hasMore)
+      },
+      (error: unknown) => fail(pop.done, error),
+    )
+  }
+
+  function deliver({ selection: { topic, group }, done }: PendingPop, taken: Taken): void {
+    const { popTimeMs, queues, slices, rest: remaining } = taken
+    deps.stats.got(topic, group, taken.count, taken.bytes)
+    for (const { topic: source, queueId, start, offsets: popped } of queues) {
+      deps.resets.popped(source, group, queueId)
+      deps.pullOffsets.record({ topic: source, group, queueId, queueOffset: (popped.at(-1) ?? start) + 1 })
+    }
+    // Other pops could not read these queues in the meantime.
+    if (remaining > 0) popHold.wake(topic, group)
+    done(undefined, { outcome: 'found', popTimeMs, queues, slices, remaining })
+  }
+
+  function parkOrComplete(pop: PendingPop, mayWait: boolean, hasMore: boolean): void {
+    const { selection, deadlineMs } = pop
+    const shouldWait = mayWait && deadlineMs > clock.monotonicMs()
+    const isParked =
+      shouldWait &&
+      popHold.wait({
+        deadlineMs,
+        ...awaitedQueues(selection),
+        // A match may lie further ahead: continue after other requests have had their turn.
+        againMs: hasMore ? clock.monotonicMs() : unblockedMs(selection),
+        resume: (mayWaitAgain) => {
+          // A disconnected client must not take messages, so the next waiter is woken (PopLongPollingService.wakeUp).
+          if (pop.session.closed) popHold.wake(selection.topic, selection.group)
+          else attempt(pop, mayWaitAgain, 0)
+        },
+      })
+    if (isParked) return
+    deps.stats.getMissed()
+    pop.done(undefined, {
+      outcome: shouldWait ? 'tooManyWaiters' : 'empty',
+      popTimeMs: clock.nowMs(),
+      queues: [],
+      slices: [],
+      remaining: 0,
+    })
+  }
+
+  /** When a queue that an ordered pop blocks becomes available (RocketMQ enableNotifyAfterPopOrderLockRelease). */
+  function unblockedMs(selection: Selection): number | undefined {
+    const inMs = pops.opensInMs(selection)
+    return inMs === undefined ? undefined : clock.monotonicMs() + inMs
+  }
+
+  function queuesOf(topic: string): { readonly topic: string; readonly queueId: number }[] {
+    return Array.from({ length: topics.get(topic)?.readQueueNums ?? 0 }, (_, queueId) => ({ topic, queueId }))
+  }
+
+  function parseFilter({ topic, filter }: Pick<PopRequest, 'topic' | 'filter'>): Subscription {
+    return parseSubscription({ topic, expression: filter?.expression, type: filter?.type, version: 0 }, filters.compile)
+  }
+
+  function checkAccess({ topic: name, group: groupName, queueId }: PopQueue): void {
+    if ((options.brokerPermission & Perm.read) === 0) {
+      throw refusal('BROKER_NO_PERMISSION', `the broker[${identity.ip}] pop message is forbidden`)
+    }
+    const topic = topics.get(name)
+    if (topic === undefined) throw refusal('BROKER_TOPIC_NOT_EXIST', `topic[${name}] not exist, apply first please! `)
+    if (!isReadable(topic)) throw refusal('BROKER_NO_PERMISSION', `the topic[${name}] peeking message is forbidden`)
+    if (queueId >= topic.readQueueNums) {
+      throw refusal(
+        'BROKER_INVALID_PARAMETER',
+        `queueId[${queueId}] is illegal, topic:[${name}] topicConfig.readQueueNums:[${topic.readQueueNums}]`,
+      )
+    }
+    const group = deps.autoCreate.group(groupName)
+    if (group === undefined)
+      throw refusal('BROKER_GROUP_NOT_EXIST', `subscription group [${groupName}] does not exist, `)
+    if (group instanceof Promise) group.catch(() => undefined)
+    else if (!group.consumeEnable)
+      throw refusal('BROKER_NO_PERMISSION', `subscription group no permission, ${groupName}`)
+    if (deps.forbidden.isReadForbidden(groupName, name)) {
+      throw refusal('BROKER_NO_PERMISSION', `the consumer group[${groupName}] is forbidden for topic[${name}]`)
+    }
+  }
+}
+
+function unfiltered({
+  topic,
+  group,
+  queueId,
+  ordered = false,
+  attemptId,
+}: PopQueue & Pick<PopRequest, 'ordered' | 'attemptId'>): Selection {
+  return {
+    topic,
+    group,
+    queueId,
+    ordered,
+    attemptId,
+    maxCount: MESSAGES_MAX,
+    invisibleMs: 0,
+    initMode: 'min',
+    tagsCodes: undefined,
+    accept: undefined,
+  }
+}
+
+function awaitedQueues({ topic, group, queueId, ordered }: Selection) {
+  return { topics: [topic, ...(ordered ? [] : popRetryTopics(topic, group))], group, queueId }
+}

@@ -1,0 +1,39 @@
+/** Cancels a timer message before it is due (RocketMQ RecallMessageProcessor). */
+import type { Clock } from '../../lib/clock.ts'
+import type { Handlers } from '../api/broker-api.ts'
+import { refusal } from '../common/errors.ts'
+import type { BrokerIdentity } from '../common/identity.ts'
+import type { Topics } from '../metadata/topics.ts'
+import { decodeRecallHandle } from '../schedule/recall-handle.ts'
+import type { TimerSchedule } from '../schedule/timer-schedule.ts'
+
+export interface RecallDeps {
+  readonly topics: Topics
+  readonly timers: Pick<TimerSchedule, 'recall'>
+  readonly identity: BrokerIdentity
+  readonly clock: Clock
+  readonly options: { readonly recallMessageEnable: boolean; readonly timerMaxDelaySec: number }
+}
+
+export function recallHandlers({ topics, timers, identity, clock, options }: RecallDeps): Pick<Handlers, 'recall'> {
+  return {
+    async recall(request) {
+      if (!options.recallMessageEnable) throw refusal('BROKER_NO_PERMISSION', 'recall failed, operation is forbidden')
+      if (!topics.has(request.topic))
+        throw refusal('BROKER_TOPIC_NOT_EXIST', `recall failed, the topic[${request.topic}] not exist`)
+      const { topic, brokerName, timestampMs, uniqueKey } = decodeRecallHandle(request.recallHandle)
+      if (topic !== request.topic) throw recallFailed('topic not match')
+      if (brokerName !== identity.brokerName) throw recallFailed('broker service not available')
+      const leftMs = timestampMs - clock.nowMs()
+      if (leftMs <= 0) throw recallFailed('timestamp invalid')
+      const dueMs = timestampMs - 1
+      const isRecalled = await timers.recall({ topic, uniqueKey, dueMs })
+      // A message that is not found but could still be pending counts as recalled earlier; RocketMQ does not check at all.
+      const couldBePending = dueMs > clock.nowMs() && leftMs <= options.timerMaxDelaySec * 1_000 + 1
+      if (!isRecalled && !couldBePending) throw recallFailed('timestamp invalid')
+      return { uniqueKey }
+    },
+  }
+}
+
+const recallFailed = (reason: string): Error => refusal('BROKER_ILLEGAL_OPERATION', `recall failed, ${reason}`)

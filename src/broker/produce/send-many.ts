@@ -1,0 +1,175 @@
+/**
+ * Sends to many queues in one request, so that a producer with many topics does not need a request per message. Each part is
+ * validated like a batch send and has its own outcome. The valid parts share one log entry.
+ */
+import { present, assert } from '../../lib/assert.ts'
+import type { Clock, Timer } from '../../lib/clock.ts'
+import { errorCode, errorMessage } from '../../lib/errors.ts'
+import { draftMessages } from '../../message/batch-draft.ts'
+import { encodeOffsetMessageId } from '../../message/message-id.ts'
+import { decodeSendParts, type SendPart } from '../../message/send-parts.ts'
+import { type Handlers, DEFERRED } from '../api/broker-api.ts'
+import type { ClientSession } from '../api/context.ts'
+import type { RequestOf } from '../api/operations.ts'
+import type { SendRequest, PartResult } from '../api/shapes.ts'
+import { refusal } from '../common/errors.ts'
+import { type SendDeps, type PreparedSend, SendValidator, SendWriter } from './send.ts'
+
+export type SendManyDeps = SendDeps & {
+  readonly clock: Clock
+  /** After `decideWithinMs`, parts that are still undecided fail with `BROKER_UNDECIDED`. */
+  readonly options: { readonly decideWithinMs: number }
+}
+
+/** The client's largest `batch.maxBytes`, which is accepted even where `maxMessageSize` is smaller. */
+const PARTS_BYTES_MAX = 4 * 1024 * 1024
+const OFFSET_HEX_DIGITS = 16
+
+/** Prepared parts, and the position of each in the request. */
+interface PreparedParts {
+  readonly sends: PreparedSend[]
+  readonly positions: number[]
+}
+
+export function sendManyHandlers(deps: SendManyDeps): Pick<Handlers, 'sendMany'> {
+  const { clock, options } = deps
+  const validator = new SendValidator(deps)
+  const writer = new SendWriter(deps)
+  const messageIdPrefix = encodeOffsetMessageId(deps.identity.storeHost, 0).slice(0, -OFFSET_HEX_DIGITS)
+
+  return {
+    sendMany(request, { session }, done) {
+      const bytesMax = Math.max(options.maxMessageSize, PARTS_BYTES_MAX)
+      if (request.parts.length > bytesMax)
+        throw refusal('BROKER_MESSAGE_ILLEGAL', `the parts are over ${bytesMax} bytes together`)
+      // Clients probe for support with an empty request.
+      if (request.parts.length === 0) return { parts: [], messageIdPrefix, retainsRequest: false }
+      const rejection = writer.rejection(request.parts.length)
+      if (rejection !== undefined) throw rejection
+      const parts = decodeSendParts(request.parts)
+      const prepared: PreparedParts = { sends: [], positions: [] }
+      const unresolved: { readonly at: number; readonly part: SendPart }[] = []
+      let timeout: Timer | undefined
+      const results = new PartResults(parts.length, (all) => {
+        timeout?.cancel()
+        done(undefined, { parts: all, messageIdPrefix, retainsRequest: timeout !== undefined })
+      })
+      // One object is reused for thousands of parts; the validator does not keep it.
+      const batch = batchRequest(request)
+      for (let at = 0; at < parts.length; at++) {
+        const part = present(parts[at], 'the index is within the parts')
+        try {
+          const topic = validator.existingTopic(select(batch, part))
+          if (topic === undefined) unresolved.push({ at, part })
+          else {
+            prepared.sends.push(validator.prepare(batch, session, topic, part))
+            prepared.positions.push(at)
+          }
+        } catch (error) {
+          results.settle(at, failedPart(error))
+        }
+      }
+      // If all parts fail together, the whole request fails and can be retried elsewhere like any send.
+      store(prepared, results, prepared.sends.length === parts.length ? done : undefined)
+      if (unresolved.length > 0) {
+        timeout = clock.after(options.decideWithinMs, () =>
+          results.settleRest(failedPart(refusal('BROKER_UNDECIDED', 'not every part was decided in time'))),
+        )
+        void resolveAndStore(request, session, unresolved, results)
+      }
+      return DEFERRED
+    },
+  }
+
+  function store(
+    { sends, positions }: PreparedParts,
+    results: PartResults,
+    failRequest?: (error: Error) => void,
+  ): void {
+    if (sends.length === 0) return
+    // The callbacks must not capture the drafts, which would stay in memory until the entry commits.
+    const queueIds = sends.map((send) => send.queueId)
+    const counts = sends.map((send) => draftMessages(send.draft))
+    const records = counts.reduce((sum, count) => sum + count, 0)
+    const failParts = (error: Error): void => {
+      for (const at of positions) results.settle(at, failedPart(error))
+    }
+    writer.write(sends, failRequest ?? failParts, (stored, status) => {
+      assert(stored.length === records, 'every record of the parts was stored')
+      let from = 0
+      for (let n = 0; n < queueIds.length; n++) {
+        const queueOffset = stored[from]?.queueOffset ?? 0
+        const offsets: number[] = []
+        for (const end = from + (counts[n] ?? 0); from < end; from++) offsets.push(stored[from]?.offset ?? 0)
+        results.settle(positions[n] ?? 0, { status, queueId: queueIds[n] ?? 0, queueOffset, offsets })
+      }
+    })
+  }
+
+  /** Stores the parts whose topics must be created first. They keep their order, because they may share a queue. */
+  async function resolveAndStore(
+    request: RequestOf<'sendMany'>,
+    session: ClientSession,
+    unresolved: readonly { readonly at: number; readonly part: SendPart }[],
+    results: PartResults,
+  ): Promise<void> {
+    const topics = await Promise.allSettled(
+      unresolved.map(({ part }) => validator.resolveTopic(select(batchRequest(request), part))),
+    )
+    const prepared: PreparedParts = { sends: [], positions: [] }
+    for (const [n, { at, part }] of unresolved.entries()) {
+      const topic = topics[n]
+      try {
+        if (topic?.status !== 'fulfilled') throw topic?.reason
+        prepared.sends.push(validator.prepare(select(batchRequest(request), part), session, topic.value, part))
+        prepared.positions.push(at)
+      } catch (error) {
+        results.settle(at, failedPart(error))
+      }
+    }
+    store(prepared, results)
+  }
+}
+
+type MutableSend = { -readonly [Name in keyof SendRequest]: SendRequest[Name] }
+
+function batchRequest({ parts, defaultTopic, defaultTopicQueueNums }: RequestOf<'sendMany'>): MutableSend {
+  return { topic: '', queueId: 0, bornMs: 0, body: parts, isBatch: true, defaultTopic, defaultTopicQueueNums }
+}
+
+/** Makes `batch` describe `part`. */
+function select(batch: MutableSend, part: SendPart): SendRequest {
+  batch.topic = part.topic
+  batch.queueId = part.queueId
+  batch.bornMs = part.bornMs
+  return batch
+}
+
+function failedPart(error: unknown): PartResult {
+  if (errorCode(error) === 'RMQ_ASSERTION') throw error
+  return { status: 'failed', errorCode: errorCode(error), message: errorMessage(error) }
+}
+
+/** Collects the first outcome of each part, and calls `complete` once all are known. */
+class PartResults {
+  readonly #results: (PartResult | undefined)[] = []
+  readonly #complete: (results: readonly PartResult[]) => void
+  #missing: number
+
+  constructor(count: number, complete: (results: readonly PartResult[]) => void) {
+    // Much faster than `Array.from` for hundreds of parts.
+    for (let part = 0; part < count; part++) this.#results.push(undefined)
+    this.#complete = complete
+    this.#missing = count
+  }
+
+  settle(part: number, result: PartResult): void {
+    if (this.#results[part] !== undefined) return
+    this.#results[part] = result
+    if (--this.#missing === 0) this.#complete(this.#results.filter((one) => one !== undefined))
+  }
+
+  settleRest(result: PartResult): void {
+    for (let part = 0; part < this.#results.length; part++) this.settle(part, result)
+  }
+}

@@ -1,0 +1,460 @@
+/**
+ * The send path: validates a send, turns it into record drafts and stores them (RocketMQ SendMessageProcessor,
+ * AbstractSendMessageProcessor, HookUtils). Error messages are RocketMQ's, because clients and tools match on them.
+ */
+import { Buffer } from 'node:buffer'
+import { present } from '../../lib/assert.ts'
+import { toError, errorCode } from '../../lib/errors.ts'
+import type { Random } from '../../lib/prng.ts'
+import type { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
+import { TopicFlag, Perm } from '../../lib/topic-flags.ts'
+import { type MessagesDraft, batchDraft } from '../../message/batch-draft.ts'
+import { type BatchPlace, bodyLengthInBatch } from '../../message/batch.ts'
+import { FRAME_RECORDS_MAX } from '../../message/entry-frame.ts'
+import { offsetMessageIds } from '../../message/message-id.ts'
+import { parseProperties, PropertyName, findProperty } from '../../message/properties.ts'
+import { type RecordHead, PROPERTIES_BYTES_MAX, type RecordDraft, type Host } from '../../message/record.ts'
+import { withTransactionType, SysFlag, transactionType } from '../../message/sys-flag.ts'
+import { isRetryTopic, topicFault, RETRY_TOPIC_PREFIX, isClosedForSend, SystemTopic } from '../../message/topic-name.ts'
+import { ipBytes } from '../../net/ip-bytes.ts'
+import { type Handlers, fail, DEFERRED, type Callback } from '../api/broker-api.ts'
+import type { ClientSession } from '../api/context.ts'
+import type { SendRequest, SendResult, SendStatus } from '../api/shapes.ts'
+import { refusal } from '../common/errors.ts'
+import type { BrokerIdentity } from '../common/identity.ts'
+import type { AckWhen, Proposals, Stored } from '../common/ports.ts'
+import type { AutoCreate } from '../metadata/auto-create.ts'
+import { MESSAGE_TYPE, checkMessageType } from '../metadata/message-types.ts'
+import type { QueueLocks } from '../metadata/queue-locks.ts'
+import { checkGroupOfRetries, groupNotThere } from '../metadata/subscription-groups.ts'
+import type { TopicConfig, Topics } from '../metadata/topics.ts'
+import type { Admission } from '../replication/admission.ts'
+import type { SlaveAcks, SlaveAnswer } from '../replication/slave-acks.ts'
+import { encodeRecallHandle } from '../schedule/recall-handle.ts'
+import type { ScheduledMessages } from '../schedule/scheduled-messages.ts'
+import { type BrokerStats, putOf } from '../stats/broker-stats.ts'
+import { halfDraft } from '../transaction/half-messages.ts'
+
+export type SendDeps = SendValidatorDeps & SendWriterDeps
+
+export function sendHandlers(deps: SendDeps): Pick<Handlers, 'send'> {
+  const validator = new SendValidator(deps)
+  const writer = new SendWriter(deps)
+  const messageId = offsetMessageIds(deps.identity.storeHost)
+
+  return {
+    send(request, { session }, done) {
+      const topic = validator.existingTopic(request)
+      if (topic !== undefined) store(request, session, topic, done)
+      else {
+        validator.resolveTopic(request).then(
+          (resolved) => {
+            try {
+              store(request, session, resolved, done)
+            } catch (error) {
+              fail(done, error)
+            }
+          },
+          (error: unknown) => fail(done, error),
+        )
+      }
+      return DEFERRED
+    },
+  }
+
+  function store(request: SendRequest, session: ClientSession, topic: TopicConfig, done: Callback<SendResult>): void {
+    const rejection = writer.rejection(request.body.length)
+    if (rejection !== undefined) return done(rejection)
+    const prepared = validator.prepare(request, session, topic)
+    const { queueId, uniqueKey, recallHandle } = prepared
+    writer.write([prepared], done, (stored, status) => {
+      const { offset, queueOffset } = present(stored[0], 'a send stores at least one record')
+      const ids = stored.length === 1 ? messageId(offset) : stored.map((record) => messageId(record.offset)).join(',')
+      done(undefined, { status, messageId: ids, queueId, queueOffset, uniqueKey, recallHandle })
+    })
+  }
+}
+
+export interface SendValidatorDeps {
+  readonly topics: Topics
+  readonly autoCreate: AutoCreate
+  readonly locks: Pick<QueueLocks, 'isGroupLocked'>
+  readonly identity: BrokerIdentity
+  readonly scheduledMessages: Pick<ScheduledMessages, 'placed'>
+  readonly random: Random
+  /** Generates the UNIQ_KEY of a message that has none. */
+  readonly uniqueId: () => string
+  readonly options: {
+    readonly maxMessageSize: number
+    readonly brokerPermission: number
+    readonly rejectTransactionMessage: boolean
+    readonly enableTopicMessageTypeCheck: boolean
+  }
+}
+
+/** A validated send, ready to be stored. */
+export interface PreparedSend {
+  readonly draft: MessagesDraft
+  /** For a delayed message, the queue it will be delivered to. */
+  readonly queueId: number
+  readonly uniqueKey: string | undefined
+  readonly recallHandle: string | undefined
+  readonly ackWhen: AckWhen
+}
+
+/** Properties that need more than plain storage. */
+// oxlint-disable-next-line no-control-regex -- the separators of encoded properties are control characters
+const SPECIAL = /(?:^|\u0002)(?:DELAY|TRAN_MSG|POP_CK|INNER_NUM|TIMER_DELAY_SEC|TIMER_DELAY_MS|TIMER_DELIVER_MS)\u0001/
+/** Properties that delay a message. RocketMQ does not accept them on a batch. */
+// oxlint-disable-next-line no-control-regex -- the separators of encoded properties are control characters
+const DELAYED = /(?:^|\u0002)(?:DELAY\u0001[1-9]|TIMER_(?:DELAY_SEC|DELAY_MS|DELIVER_MS)\u0001)/
+
+/** Its methods throw `BROKER_*` errors for sends that must be rejected. */
+export class SendValidator {
+  readonly #deps: SendValidatorDeps
+  /** The properties that the broker appends to every single message. */
+  readonly #suffix: Buffer
+
+  constructor(deps: SendValidatorDeps) {
+    this.#deps = deps
+    const { regionId, traceOn, clusterName } = deps.identity
+    this.#suffix = Buffer.from(
+      propertyText([
+        [PropertyName.MSG_REGION, regionId],
+        [PropertyName.TRACE_ON, String(traceOn)],
+        [PropertyName.CLUSTER, clusterName],
+      ]),
+    )
+  }
+
+  /** The synchronous fast path. Undefined if the send needs `resolveTopic`. */
+  existingTopic(request: SendRequest): TopicConfig | undefined {
+    const topic = this.#deps.topics.get(request.topic)
+    if (topic === undefined || isRetryTopic(request.topic)) return undefined
+    this.#check(request, topic)
+    return topic
+  }
+
+  /** Creates missing topics and groups. Resolves with the destination, which may be a dead-letter topic. */
+  async resolveTopic(request: SendRequest): Promise<TopicConfig> {
+    const { topic: name, defaultTopic, defaultTopicQueueNums: queueNums } = request
+    const fault = topicFault(name)
+    if (fault !== undefined) throw refusal('BROKER_INVALID_PARAMETER', fault)
+    const isRetry = isRetryTopic(name)
+    if (isRetry) checkGroupOfRetries(name)
+    const sysFlag = request.unitMode === true ? (isRetry ? TopicFlag.unitSub : TopicFlag.unit) : 0
+    const topic =
+      (await this.#deps.autoCreate.topicOfSend({ topic: name, defaultTopic, queueNums, sysFlag })) ??
+      (isRetry ? await this.#createRetryTopic(name, sysFlag) : undefined)
+    if (topic === undefined) throw refusal('BROKER_TOPIC_NOT_EXIST', `topic[${name}] not exist, apply first please!`)
+    this.#check(request, topic)
+    return isRetry && request.isBatch !== true ? this.#retryOrDeadLetter(request, topic) : topic
+  }
+
+  /** `range` locates a batch that is only a part of the request's body. */
+  prepare(request: SendRequest, session: ClientSession, topic: TopicConfig, range?: BatchPlace): PreparedSend {
+    const { random, identity } = this.#deps
+    const isDeadLetter = topic.topicName !== request.topic
+    // The broker decides the transaction state of a record, not the client.
+    let sysFlag = withTransactionType(request.sysFlag ?? 0, 0)
+    if (topic.topicFilterType === 'MULTI_TAG') sysFlag |= SysFlag.multiTags
+    const head: RecordHead = {
+      topic: topic.topicName,
+      queueId: request.queueId >= 0 && !isDeadLetter ? request.queueId : random.integer(0, topic.writeQueueNums - 1),
+      sysFlag,
+      bornTimestampMs: request.bornMs,
+      bornHost: bornHost(session),
+      storeHost: identity.storeHost,
+      reconsumeTimes: request.reconsumeTimes ?? 0,
+      preparedTransactionOffset: 0,
+    }
+    return request.isBatch === true
+      ? this.#prepareBatch(request, head, range)
+      : this.#prepareSingle(request, head, isDeadLetter)
+  }
+
+  async #createRetryTopic(name: string, sysFlag: number): Promise<TopicConfig | undefined> {
+    const { autoCreate } = this.#deps
+    const group = await autoCreate.group(name.slice(RETRY_TOPIC_PREFIX.length))
+    return group === undefined ? undefined : autoCreate.retryTopic({ ...group, retryQueueNums: 1 }, { sysFlag })
+  }
+
+  /** A message is dead-lettered when it has been retried too often, or its group consumes in order. */
+  async #retryOrDeadLetter(request: SendRequest, topic: TopicConfig): Promise<TopicConfig> {
+    const { autoCreate, locks } = this.#deps
+    const groupName = request.topic.slice(RETRY_TOPIC_PREFIX.length)
+    const group = await autoCreate.group(groupName)
+    if (group === undefined) throw groupNotThere(groupName)
+    const times = request.reconsumeTimes ?? 0
+    // A consumer that returns a message sets a limit. Without one, an operator sent it for a consumer to receive.
+    const isReturned = times > 0 || request.maxReconsumeTimes !== undefined
+    const isExhausted =
+      times > (request.maxReconsumeTimes ?? group.retryMaxTimes) || (isReturned && locks.isGroupLocked(groupName))
+    return isExhausted ? autoCreate.dlqTopic(groupName) : topic
+  }
+
+  /**
+   * RocketMQ msgCheck. A topic's write permission only affects routes: producers keep sending to a topic that is being
+   * drained until they refresh their route.
+   */
+  #check(request: SendRequest, topic: TopicConfig): void {
+    const { options, identity } = this.#deps
+    if ((options.brokerPermission & Perm.write) === 0 && topic.order) {
+      throw refusal('BROKER_NO_PERMISSION', `the broker[${identity.ip}] sending message is forbidden`)
+    }
+    if (isClosedForSend(topic.topicName)) {
+      throw refusal('BROKER_NO_PERMISSION', `Sending message to topic[${topic.topicName}] is forbidden.`)
+    }
+    if (request.queueId >= Math.max(topic.writeQueueNums, topic.readQueueNums)) {
+      const queues = `writeQueueNums=${topic.writeQueueNums}, readQueueNums=${topic.readQueueNums}`
+      throw refusal(
+        'BROKER_INVALID_PARAMETER',
+        `request queueId[${request.queueId}] is illegal, TopicConfig [topicName=${topic.topicName}, ${queues}]`,
+      )
+    }
+    if ((request.reconsumeTimes ?? 0) < 0) {
+      throw refusal('BROKER_INVALID_PARAMETER', `reconsumeTimes must be non-negative, got ${request.reconsumeTimes}`)
+    }
+    if (topic.attributes[MESSAGE_TYPE] !== undefined && options.enableTopicMessageTypeCheck) {
+      checkMessageType(topic, request.properties ?? '')
+    }
+    if (request.queueId < 0 && topic.writeQueueNums === 0) {
+      throw refusal('BROKER_INVALID_PARAMETER', `topic[${topic.topicName}] has no queue to write to`)
+    }
+  }
+
+  #prepareSingle(request: SendRequest, head: RecordHead, isDeadLetter: boolean): PreparedSend {
+    const { options, uniqueId, scheduledMessages } = this.#deps
+    if (request.body.length > options.maxMessageSize) throw this.#illegalMessage()
+    let properties = request.properties ?? ''
+    if (properties.length > 0 && properties.charCodeAt(properties.length - 1) !== 2) properties += '\u0002'
+    const isSpecial = isDeadLetter || isRetryTopic(head.topic) || SPECIAL.test(properties)
+    if (isSpecial) properties = this.#sanitize(properties, head, isDeadLetter)
+    let uniqueKey = lastProperty(properties, PropertyName.UNIQ_KEY)
+    if (uniqueKey === undefined) {
+      uniqueKey = uniqueId()
+      properties += `${PropertyName.UNIQ_KEY}\u0001${uniqueKey}\u0002`
+    }
+    const encoded = propertyBytes(properties, this.#suffix)
+    if (encoded.length > PROPERTIES_BYTES_MAX) throw this.#illegalMessage()
+    // Listed one by one, because an object spread is slow on this path.
+    let draft: RecordDraft = {
+      topic: head.topic,
+      queueId: head.queueId,
+      flag: request.flag ?? 0,
+      sysFlag: head.sysFlag,
+      bornTimestampMs: head.bornTimestampMs,
+      bornHost: head.bornHost,
+      storeHost: head.storeHost,
+      reconsumeTimes: head.reconsumeTimes,
+      preparedTransactionOffset: 0,
+      body: request.body,
+      properties: encoded,
+    }
+    let ackWhen = ackWhenOf(properties)
+    if (isSpecial) {
+      const isHalf = this.#isHalfMessage(request, properties)
+      // Also validates the delay of a half message: an error at commit time would never reach its producer.
+      const scheduled = scheduledMessages.placed(draft)
+      draft = isHalf ? halfDraft(draft, uniqueKey) : scheduled
+      if (isHalf) ackWhen = 'applied'
+    }
+    return {
+      draft,
+      queueId: head.queueId,
+      uniqueKey,
+      recallHandle: this.#recallHandle(request, draft, uniqueKey),
+      ackWhen,
+    }
+  }
+
+  /** Removes the properties that only the broker may set, as RocketMQ's hooks do. */
+  #sanitize(text: string, { topic, sysFlag }: RecordHead, isDeadLetter: boolean): string {
+    const properties = parseProperties(text)
+    properties.delete(PropertyName.POP_CK)
+    // It would assign the record to another group (`consume/retry-topics.ts`).
+    if (isRetryTopic(topic)) properties.delete(PropertyName.ORIGIN_GROUP)
+    if (properties.has(PropertyName.INNER_NUM) && (sysFlag & SysFlag.innerBatch) === 0) throw this.#illegalMessage()
+    if (isDeadLetter) properties.set(PropertyName.DELAY, '-1')
+    return propertyText(properties)
+  }
+
+  #isHalfMessage(request: SendRequest, text: string): boolean {
+    const { options, identity } = this.#deps
+    const properties = parseProperties(text)
+    if (properties.get(PropertyName.TRAN_MSG)?.toLowerCase() !== 'true') return false
+    // Clients before 4.6.1 keep the transaction marker on a message that they return for a retry.
+    if ((request.reconsumeTimes ?? 0) > 0 && Number.parseInt(properties.get(PropertyName.DELAY) ?? '0', 10) > 0)
+      return false
+    if (options.rejectTransactionMessage) {
+      throw refusal('BROKER_NO_PERMISSION', `the broker[${identity.ip}] sending transaction message is forbidden`)
+    }
+    return true
+  }
+
+  #prepareBatch(request: SendRequest, head: RecordHead, range: BatchPlace | undefined): PreparedSend {
+    const { body, properties = '' } = request
+    if (isRetryTopic(request.topic)) {
+      throw refusal('BROKER_MESSAGE_ILLEGAL', `batch request does not support retry group ${request.topic}`)
+    }
+    if (transactionType(request.sysFlag ?? 0) !== 0 || DELAYED.test(properties)) throw this.#illegalMessage()
+    const { start, end } = range ?? { start: 0, end: body.length }
+    const draft = batchDraft(head, body, range ?? { start, end })
+    // A single message that the client only combined with other sends is limited by its body, as if sent alone.
+    const size = range !== undefined && draft.messages === 1 ? bodyLengthInBatch(body, start) : end - start
+    if (size > this.#deps.options.maxMessageSize) throw this.#illegalMessage()
+    const uniqueKey = lastProperty(properties, PropertyName.UNIQ_KEY)
+    return { draft, queueId: head.queueId, uniqueKey, recallHandle: undefined, ackWhen: ackWhenOf(properties) }
+  }
+
+  /** RocketMQ attachRecallHandle. */
+  #recallHandle({ topic }: SendRequest, draft: RecordDraft, uniqueKey: string): string | undefined {
+    if (draft.topic !== SystemTopic.timer || isRetryTopic(topic)) return undefined
+    const timestampMs = Number(findProperty(draft.properties, PropertyName.TIMER_OUT_MS)) + 1
+    return encodeRecallHandle({ topic, brokerName: this.#deps.identity.brokerName, timestampMs, uniqueKey })
+  }
+
+  /** RocketMQ uses this one text for every MESSAGE_ILLEGAL. */
+  #illegalMessage(): Error {
+    return refusal(
+      'BROKER_MESSAGE_ILLEGAL',
+      'the message is illegal, maybe msg body or properties length not matched. msg body length limit ' +
+        `${this.#deps.options.maxMessageSize}B, msg properties length limit 32KB.`,
+    )
+  }
+}
+
+export interface SendWriterDeps {
+  readonly proposals: Pick<Proposals, 'records' | 'refusalOf'>
+  readonly admission: Admission
+  /** Present on a SYNC_MASTER. */
+  readonly slaveAcks: Pick<SlaveAcks, 'confirm'> | undefined
+  readonly stats: Pick<BrokerStats, 'put' | 'putFailed'>
+  readonly warnings: Pick<RateLimitedLogger, 'warn'>
+}
+
+const STATUS_OF_SLAVE_ANSWER: Readonly<Record<SlaveAnswer, SendStatus>> = {
+  held: 'stored',
+  unavailable: 'slaveUnavailable',
+  late: 'slaveTimeout',
+}
+
+/** Failures caused by the state of the broker rather than by the request, which operators need to know about. */
+const WARNINGS: ReadonlyMap<string | undefined, string> = new Map([
+  ['BROKER_BUSY', 'sends are refused: the broker is busy'],
+  ['BROKER_DISK_FULL', 'sends are refused: disk full'],
+  ['BROKER_UNDECIDED', 'sends timed out: their producers do not know whether they were stored'],
+])
+
+/** Admits prepared sends, proposes them, and waits for a slave where the master must. */
+export class SendWriter {
+  readonly #deps: SendWriterDeps
+
+  constructor(deps: SendWriterDeps) {
+    this.#deps = deps
+  }
+
+  /** The error that a send of this size would fail with now, counted as a failure. Lets overload skip the parsing. */
+  rejection(bodyBytes: number): Error | undefined {
+    const error = this.#deps.proposals.refusalOf(bodyBytes)
+    return error && this.#countFailure(error)
+  }
+
+  /** Stores the sends in one log entry. Calls exactly one of the callbacks, possibly before it returns. */
+  write(
+    sends: readonly PreparedSend[],
+    onError: (error: Error) => void,
+    onStored: (stored: readonly Stored[], status: SendStatus) => void,
+  ): void {
+    const { admission, proposals, slaveAcks, stats } = this.#deps
+    const puts = sends.map((send) => putOf(send.draft))
+    const messages = puts.reduce((sum, put) => sum + put.messages, 0)
+    if (messages > FRAME_RECORDS_MAX) {
+      return onError(
+        refusal('BROKER_MESSAGE_ILLEGAL', `${messages} messages at once are more than ${FRAME_RECORDS_MAX}`),
+      )
+    }
+    try {
+      admission.enter()
+    } catch (error) {
+      return onError(this.#countFailure(toError(error)))
+    }
+    const when = strictest(sends)
+    const onDecided = (error: Error | undefined, stored: readonly Stored[] | undefined): void => {
+      const first = stored?.[0]
+      if (stored === undefined || first === undefined) {
+        admission.leave()
+        return onError(this.#countFailure(present(error, 'a proposal either stores records or fails')))
+      }
+      const complete = (status: SendStatus): void => {
+        admission.leave()
+        for (const put of puts) stats.put(put)
+        onStored(stored, status)
+      }
+      if (when === 'written' || slaveAcks === undefined) complete('stored')
+      else slaveAcks.confirm(first.index, (answer) => complete(STATUS_OF_SLAVE_ANSWER[answer]))
+    }
+    proposals.records(
+      sends.map(({ draft }) => draft),
+      onDecided,
+      when,
+    )
+  }
+
+  #countFailure(error: Error): Error {
+    this.#deps.stats.putFailed()
+    const warning = WARNINGS.get(errorCode(error))
+    if (warning !== undefined) this.#deps.warnings.warn({ reason: error.message }, warning)
+    return error
+  }
+}
+
+/** Sends that share an entry are acknowledged together. */
+function strictest(sends: readonly PreparedSend[]): AckWhen {
+  if (sends.some(({ ackWhen }) => ackWhen === 'applied')) return 'applied'
+  return sends.every(({ ackWhen }) => ackWhen === 'written') ? 'written' : 'byMode'
+}
+
+/** RocketMQ Message.isWaitStoreMsgOK: true by default, otherwise Boolean.parseBoolean. */
+function ackWhenOf(properties: string): AckWhen {
+  const value = lastProperty(properties, PropertyName.WAIT)
+  return value === undefined || value === 'true' || value.toLowerCase() === 'true' ? 'byMode' : 'written'
+}
+
+const bornHosts = new WeakMap<ClientSession, Host>()
+
+/** The client's address as records store it, parsed once per session. */
+export function bornHost(session: ClientSession): Host {
+  let host = bornHosts.get(session)
+  if (host === undefined) bornHosts.set(session, (host = { ip: ipBytes(session.remoteHost), port: session.remotePort }))
+  return host
+}
+
+function propertyText(properties: Iterable<readonly [name: string, value: string]>): string {
+  let text = ''
+  for (const [name, value] of properties) text += `${name}\u0001${value}\u0002`
+  return text
+}
+
+export function propertyBytes(properties: string, suffix: Uint8Array): Buffer {
+  const encoded = Buffer.allocUnsafe(Buffer.byteLength(properties) + suffix.length)
+  encoded.set(suffix, encoded.write(properties))
+  return encoded
+}
+
+/** The value of `name` in encoded properties; the last one if it is repeated. */
+export function lastProperty(
+  properties: string,
+  name: (typeof PropertyName)[keyof typeof PropertyName],
+): string | undefined {
+  if (properties === '') return undefined
+  let start = -1
+  // Searches forwards, because `lastIndexOf` is a call into the V8 runtime.
+  for (let at = properties.indexOf(name); at >= 0; at = properties.indexOf(name, at + 1)) {
+    const nameEnd = at + name.length
+    if ((at === 0 || properties.charCodeAt(at - 1) === 2) && properties.charCodeAt(nameEnd) === 1) start = nameEnd + 1
+  }
+  if (start < 0) return undefined
+  const end = properties.indexOf('\u0002', start)
+  return end < 0 ? properties.slice(start) : properties.slice(start, end)
+}

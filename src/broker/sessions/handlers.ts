@@ -1,0 +1,36 @@
+/** Client registration and group membership (RocketMQ ClientManageProcessor, ConsumerManageProcessor). */
+import type { Handlers } from '../api/broker-api.ts'
+import { refusal } from '../common/errors.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import type { ClientSessions } from './client-sessions.ts'
+import type { Clients } from './clients.ts'
+import { isTagExpression, checkExpressionType, compileFilter } from './subscription.ts'
+
+export interface SessionHandlersDeps {
+  readonly sessions: Pick<ClientSessions, 'heartbeat' | 'unregister'>
+  readonly clients: Pick<Clients, 'clientIds'>
+  readonly leadership: Pick<Leadership, 'readBarrier'>
+  readonly options: { readonly enablePropertyFilter: boolean }
+}
+
+export function sessionHandlers({ sessions, clients, leadership, options }: SessionHandlersDeps) {
+  return {
+    heartbeat: (heartbeat, { session }) => sessions.heartbeat(session, heartbeat),
+
+    unregisterClient: ({ clientId, producerGroup, consumerGroup }, { session }) =>
+      sessions.unregister(session, { clientId, producerGroup, consumerGroup }),
+
+    checkFilter({ type = '', expression = '' }) {
+      if (isTagExpression(type)) return
+      checkExpressionType(type, options)
+      compileFilter(type, expression)
+    },
+
+    async listConsumerIds({ group }) {
+      await leadership.readBarrier()
+      const ids = clients.clientIds(group)
+      if (ids.length === 0) throw refusal('BROKER_REFUSED', `no consumer for this group, ${group}`)
+      return ids
+    },
+  } satisfies Partial<Handlers>
+}

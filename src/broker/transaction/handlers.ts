@@ -1,0 +1,74 @@
+/** Ends transactions and resumes their checks (RocketMQ EndTransactionProcessor, resumeCheckHalfMessage). */
+import { errorCode, errorMessage } from '../../lib/errors.ts'
+import { decodeOffsetMessageId } from '../../message/message-id.ts'
+import { removeProperty, PropertyName, replaceProperty } from '../../message/properties.ts'
+import { decodeRecord, type RecordDraft } from '../../message/record.ts'
+import { SystemTopic } from '../../message/topic-name.ts'
+import type { MessageStore } from '../../store/message-store.ts'
+import type { Handlers } from '../api/broker-api.ts'
+import { onTopic } from '../api/permissions.ts'
+import { type Authorizer, originalTopic } from '../auth/authorizer.ts'
+import { refusal } from '../common/errors.ts'
+import type { Proposals } from '../common/ports.ts'
+import type { Leadership } from '../replication/leadership.ts'
+import type { Transactions } from './transactions.ts'
+
+export interface TransactionHandlersDeps {
+  readonly authorizer: Authorizer
+  readonly transactions: Pick<Transactions, 'end'>
+  readonly leadership: Pick<Leadership, 'isReady'>
+  readonly store: Pick<MessageStore, 'recordAt'>
+  readonly proposals: Pick<Proposals, 'records'>
+}
+
+export function transactionHandlers(
+  deps: TransactionHandlersDeps,
+): Pick<Handlers, 'endTransaction' | 'resumeTransactionCheck'> {
+  const { authorizer, store } = deps
+  return {
+    async endTransaction({ producerGroup: group, queueOffset, offset, outcome, isFromCheck = false }, context) {
+      if (outcome === 'unknown') return { wasAlreadyEnded: false }
+      const half = authorizer.isEnforced ? await store.recordAt(offset) : undefined
+      if (half !== undefined)
+        authorizer.checkMessage('endTransaction', context, half, (message) => onTopic(originalTopic(message), 'Pub'))
+      try {
+        const isEnded = await deps.transactions.end({
+          group,
+          queueOffset,
+          offset,
+          isCommit: outcome === 'commit',
+          isFromCheck,
+        })
+        return { wasAlreadyEnded: !isEnded }
+      } catch (error) {
+        // Ending is idempotent, so an attempt that lost its leader is retried at the next one.
+        if (errorCode(error) !== 'BROKER_UNDECIDED' || deps.leadership.isReady) throw error
+        throw refusal('BROKER_NOT_LEADER', errorMessage(error))
+      }
+    },
+
+    async resumeTransactionCheck({ messageId }) {
+      let record: Buffer | undefined
+      try {
+        record = await store.recordAt(decodeOffsetMessageId(messageId).offset)
+      } catch (error) {
+        if (errorCode(error) !== 'MESSAGE_BAD_ID') throw error
+      }
+      const message = record === undefined ? undefined : decodeRecord(record, 0)
+      // A pending half message is checked anyway, and an ended one must not start again.
+      if (message?.topic !== SystemTopic.transactionCheckMax) {
+        throw refusal('BROKER_REFUSED', 'Exception was thrown when putting message back to RMQ_SYS_TRANS_HALF_TOPIC.')
+      }
+      const properties = removeProperty(message.properties, PropertyName.TRAN_PREPARED_QUEUE_OFFSET)
+      const draft: RecordDraft = {
+        ...message,
+        topic: SystemTopic.transactionHalf,
+        queueId: 0,
+        properties: replaceProperty(properties, PropertyName.TRANSACTION_CHECK_TIMES, '0'),
+      }
+      await new Promise<void>((resolve, reject) => {
+        deps.proposals.records([draft], (error) => (error === undefined ? resolve() : reject(error)))
+      })
+    },
+  }
+}

@@ -1,0 +1,168 @@
+/**
+ * Authenticates remoting requests by their signature, against the users of ACL 2.0 (RocketMQ DefaultAuthenticationHandler) and
+ * the accounts of ACL 1.0. If both are enabled, both must accept it. Authorization is the broker's (`Authorizer`).
+ */
+import { randomBytes } from 'node:crypto'
+import type { Authorizer } from '../../broker/auth/authorizer.ts'
+import type { PlainAcl } from '../../broker/auth/plain-acl.ts'
+import type { Users, User } from '../../broker/metadata/users.ts'
+import { Version } from '../../lib/client-versions.ts'
+import { errorCode } from '../../lib/errors.ts'
+import { type AuthThrottle, type AuthRefusal, WRONG_SIGNATURE, THROTTLED } from '../../net/auth-throttle.ts'
+import { SigningKey } from '../../net/signing-key.ts'
+import { VerifyAdminBody } from '../../remoting/bodies/namesrv.ts'
+import { requestCodeName, VERIFY_ADMIN, ResponseCode } from '../../remoting/codes.ts'
+import { Fields } from '../../remoting/fields.ts'
+import { EmptyHeader } from '../../remoting/header.ts'
+import { type Reply, type Route, route } from '../../remoting/route.ts'
+import { Signatures, AccessField } from '../../remoting/signature.ts'
+import { type RequestFrame, usernameOf, protocolRequestOf, SUCCESS } from './bindings/binding.ts'
+import { accessDenied } from './bindings/response-codes.ts'
+import { bindingOf } from './routes.ts'
+
+export interface AccessCheckDeps {
+  readonly users: Pick<Users, 'get'>
+  /** Present with `aclEnable=true`. */
+  readonly plainAcl?: { readonly current: PlainAcl } | undefined
+  readonly authorizer: Authorizer
+  readonly authThrottle: AuthThrottle
+  /** The whitelists hold the request codes that are exempt. */
+  readonly options: {
+    readonly authenticationEnabled: boolean
+    readonly authenticationWhitelist: readonly string[]
+    readonly authorizationWhitelist: readonly string[]
+  }
+}
+
+export type CheckedCall = RequestFrame & {
+  /** The code that was signed, if a name server has its request checked under the `code` of an equivalent one. */
+  readonly signedCode?: number
+}
+
+/** Added after signing by old clients (RocketMQ MixAll.UNIQUE_MSG_QUERY_FLAG). */
+const UNSIGNED_FIELD = '_UNIQUE_KEY_QUERY'
+
+type Failure = readonly [kind: AuthRefusal, remark: string]
+
+export class AccessCheck {
+  readonly #deps: AccessCheckDeps
+  readonly #signatures = new Signatures()
+  readonly #skipsAuthentication: ReadonlySet<number>
+  readonly #skipsAuthorization: ReadonlySet<number>
+  /** Derived once for each version of a user. */
+  readonly #keys = new WeakMap<User, SigningKey>()
+  /** Stands in for the key of an unknown user, so that the rejection takes as long as for a wrong password. */
+  readonly #decoy = new SigningKey(randomBytes(32).toString('hex'))
+
+  constructor(deps: AccessCheckDeps) {
+    this.#deps = deps
+    this.#skipsAuthentication = new Set(deps.options.authenticationWhitelist.map(Number))
+    this.#skipsAuthorization = new Set(deps.options.authorizationWhitelist.map(Number))
+  }
+
+  /** The response to a request with missing or wrong credentials; undefined if it may proceed. */
+  authenticate(call: CheckedCall): Reply | undefined {
+    return this.#reject(call, this.#authenticationFailure(call), true)
+  }
+
+  /** Also asks the broker whether it would authorize the request. Only a final rejection is counted and logged. */
+  precheck(call: CheckedCall, isFinal = true): Reply | undefined {
+    return this.#reject(call, this.#authenticationFailure(call) ?? this.#authorizationFailure(call), isFinal)
+  }
+
+  #reject(call: CheckedCall, failure: Failure | undefined, isFinal: boolean): Reply | undefined {
+    if (failure === undefined) return undefined
+    const [kind, remark] = failure
+    if (isFinal)
+      this.#deps.authThrottle.record(
+        kind,
+        { request: requestCodeName(call.code), connection: call.connection },
+        usernameOf(call),
+        remark,
+      )
+    return accessDenied(call.code, remark)
+  }
+
+  #authenticationFailure(call: CheckedCall): Failure | undefined {
+    return this.#checkAccount(call) ?? this.#checkUser(call)
+  }
+
+  #checkUser(call: CheckedCall): Failure | undefined {
+    const { options, users } = this.#deps
+    if (!options.authenticationEnabled || this.#skipsAuthentication.has(call.code)) return undefined
+    const username = usernameOf(call)
+    if (username === '') return ['failed', 'username cannot be null.']
+    const user = users.get(username)
+    const failure = this.#verify(call, user && this.#keyOf(user), call.version <= Version.V4_9_3)
+    return failure ?? (user?.userStatus === 'disable' ? ['failed', `User:${username} is disabled.`] : undefined)
+  }
+
+  #checkAccount(call: CheckedCall): Failure | undefined {
+    const acl = this.#deps.plainAcl?.current
+    if (acl === undefined) return undefined
+    const username = usernameOf(call)
+    if (acl.isAllowlisted(username, call.connection)) {
+      call.connection.authenticated?.()
+      return undefined
+    }
+    if (username === '') return ['failed', 'No accessKey is configured']
+    return this.#verify(call, acl.account(username)?.key, true)
+  }
+
+  /** `key` is undefined for an unknown user. `isFlagUnsigned`: the signature may leave out `UNSIGNED_FIELD`. */
+  #verify(call: CheckedCall, key: SigningKey | undefined, isFlagUnsigned: boolean): Failure | undefined {
+    const { body, signedCode: code = call.code } = call
+    const signature = call.fields.get(AccessField.signature) ?? ''
+    const covers = (fields: Readonly<Record<string, string>>): boolean =>
+      this.#signatures.isSignedBy(key ?? this.#decoy, { code, fields, body }, signature) && key !== undefined
+    const outcome = this.#deps.authThrottle.verify(call, usernameOf(call), () => {
+      const fields = call.fields.toRecord()
+      if (covers(fields)) return true
+      if (!isFlagUnsigned || !Object.hasOwn(fields, UNSIGNED_FIELD)) return false
+      return covers(Object.fromEntries(Object.entries(fields).filter(([name]) => name !== UNSIGNED_FIELD)))
+    })
+    if (outcome === 'ok') call.connection.authenticated?.()
+    return outcome === 'ok' ? undefined : [outcome, outcome === 'failed' ? WRONG_SIGNATURE : THROTTLED]
+  }
+
+  #authorizationFailure(call: CheckedCall): Failure | undefined {
+    const { code, connection: session } = call
+    const principal = { username: usernameOf(call), isWhitelisted: this.#skipsAuthorization.has(code) }
+    try {
+      const denial = bindingOf(code)?.denial(
+        this.#deps.authorizer,
+        { principal, session, protocolRequest: protocolRequestOf(code) },
+        call,
+      )
+      return denial === undefined ? undefined : ['denied', denial]
+    } catch (error) {
+      if (errorCode(error) === 'RMQ_ASSERTION') throw error
+      // A malformed request fails with its decoding error when it is executed. A name server has only this check.
+      return call.signedCode === undefined ? undefined : ['denied', 'parse authorization context error.']
+    }
+  }
+
+  #keyOf(user: User): SigningKey {
+    let key = this.#keys.get(user)
+    if (key === undefined) this.#keys.set(user, (key = new SigningKey(user.password)))
+    return key
+  }
+}
+
+/**
+ * Verifies administrative requests on behalf of name servers, which hold no users (docs/operations/name-servers.md). Served on
+ * the connections that this node opens to them. `check` returns undefined until the node controls access.
+ */
+export function adminVerification(check: () => Pick<AccessCheck, 'precheck'> | undefined): Route<unknown> {
+  return route({
+    code: VERIFY_ADMIN,
+    request: EmptyHeader,
+    handle(_, call) {
+      const access = check()
+      if (access === undefined) return { code: ResponseCode.SERVICE_NOT_AVAILABLE, remark: 'no access control here' }
+      const { code, signedCode, version, fields, body, remoteHost } = VerifyAdminBody.decode(call.body)
+      const frame = { fields: Fields.ofRecord(Object.fromEntries(fields)), body: Buffer.from(body, 'base64') }
+      return access.precheck({ code, signedCode, version, ...frame, connection: { remoteHost } }) ?? SUCCESS
+    },
+  })
+}

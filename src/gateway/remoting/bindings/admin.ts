@@ -1,0 +1,467 @@
+/** Administration of topics, groups, offsets, messages and clients. */
+import type { ClientReply } from '../../../broker/api/context.ts'
+import type { ClientInfo } from '../../../broker/api/shapes.ts'
+import { parseAttributeChanges } from '../../../broker/metadata/attributes.ts'
+import type { SubscriptionGroup } from '../../../broker/metadata/subscription-groups.ts'
+import { type TopicConfig, topicConfig } from '../../../broker/metadata/topics.ts'
+import { languageName } from '../../../lib/client-versions.ts'
+import { QueryConsumeQueueResponseBody } from '../../../remoting/bodies/broker.ts'
+import {
+  type ClientConnection,
+  QuerySubscriptionResponseBody,
+  ConsumerConnection,
+  ProducerConnection,
+  ProducerTableInfo,
+} from '../../../remoting/bodies/client.ts'
+import { noDataVersion } from '../../../remoting/bodies/data-version.ts'
+import {
+  GroupForbidden,
+  SubscriptionGroupConfig,
+  GroupList,
+  SubscriptionGroupList,
+  SubscriptionGroupWrapper,
+} from '../../../remoting/bodies/group.ts'
+import {
+  TopicStatsTable,
+  ConsumeStats,
+  ConsumeStatsList,
+  ResetOffsetBody,
+  ConsumerOffsetSerializeWrapper,
+  DelayOffsetSerializeWrapper,
+  QueryConsumeTimeSpanBody,
+  QueryCorrectionOffsetBody,
+  GetConsumerStatusBody,
+} from '../../../remoting/bodies/queue.ts'
+import { TopicList } from '../../../remoting/bodies/route.ts'
+import {
+  type TopicConfig as TopicBody,
+  CreateTopicListRequestBody,
+  TopicConfigAndQueueMapping,
+  TopicConfigWrapper,
+} from '../../../remoting/bodies/topic.ts'
+import { RequestCode, ResponseCode } from '../../../remoting/codes.ts'
+import { EmptyHeader } from '../../../remoting/header.ts'
+import { GetConsumeStatsInBrokerRequestHeader } from '../../../remoting/headers/broker.ts'
+import {
+  ResetOffsetRequestHeader,
+  GetConsumerConnectionListRequestHeader,
+  GetProducerConnectionListRequestHeader,
+  GetConsumerRunningInfoRequestHeader,
+  ConsumeMessageDirectlyResultRequestHeader,
+  GetConsumerStatusRequestHeader,
+} from '../../../remoting/headers/client.ts'
+import {
+  DeleteSubscriptionGroupRequestHeader,
+  GetSubscriptionGroupConfigRequestHeader,
+  GetAllSubscriptionGroupRequestHeader,
+  UpdateGroupForbiddenRequestHeader,
+  GetConsumeStatsRequestHeader,
+  QueryTopicsByConsumerRequestHeader,
+  QuerySubscriptionByConsumerRequestHeader,
+  CloneGroupOffsetRequestHeader,
+  QueryConsumeTimeSpanRequestHeader,
+  QueryCorrectionOffsetRequestHeader,
+} from '../../../remoting/headers/group.ts'
+import {
+  QueryConsumeQueueRequestHeader,
+  QueryMessageRequestHeader,
+  ViewMessageRequestHeader,
+} from '../../../remoting/headers/query.ts'
+import {
+  CreateTopicRequestHeader,
+  DeleteTopicRequestHeader,
+  GetTopicConfigRequestHeader,
+  GetAllTopicConfigRequestHeader,
+  GetTopicStatsInfoRequestHeader,
+  QueryTopicConsumeByWhoRequestHeader,
+} from '../../../remoting/headers/topic.ts'
+import type { Reply } from '../../../remoting/route.ts'
+import { unsigned } from '../../../remoting/signature.ts'
+import { type Binding, bind, withBody, withHeader, SUCCESS } from './binding.ts'
+
+export function topicBody(topic: TopicConfig): TopicBody {
+  return { ...topic, attributes: new Map(Object.entries(topic.attributes)) }
+}
+
+const filterType = (text: string | undefined): TopicConfig['topicFilterType'] =>
+  text === 'MULTI_TAG' ? text : 'SINGLE_TAG'
+
+function topicFromBody(body: TopicBody): TopicConfig {
+  return { ...body, topicFilterType: filterType(body.topicFilterType), attributes: Object.fromEntries(body.attributes) }
+}
+
+function groupBody(group: SubscriptionGroup): SubscriptionGroupConfig {
+  return {
+    ...group,
+    attributes: new Map(Object.entries(group.attributes)),
+    subscriptionDataSet: group.subscriptionDataSet ?? undefined,
+  }
+}
+
+function groupFromBody(body: SubscriptionGroupConfig): SubscriptionGroup {
+  return {
+    ...body,
+    subscriptionDataSet: body.subscriptionDataSet ?? null,
+    attributes: Object.fromEntries(body.attributes),
+  }
+}
+
+function connectionBody({ address, clientId, language, version }: ClientInfo): ClientConnection {
+  return { clientAddr: address, clientId, language: languageName(language), version }
+}
+
+const nestedMap = <Key, Inner>(entries: readonly (readonly [Key, readonly (readonly [Inner, number])[]])[]) =>
+  new Map(entries.map(([key, inner]) => [key, new Map(inner)]))
+const split = (list: string | undefined, separator: string): string[] =>
+  (list ?? '').split(separator).filter((name) => name !== '')
+const relayReply = ({ status, message, fields, body }: ClientReply): Reply => ({
+  code: status,
+  remark: message,
+  header: fields,
+  body,
+})
+
+/** RocketMQ MessageConst.INDEX_TAG_TYPE. */
+const TAG_INDEX = 'T'
+
+const topicBindings: readonly Binding[] = [
+  bind('updateTopics', {
+    code: RequestCode.UPDATE_AND_CREATE_TOPIC,
+    header: CreateTopicRequestHeader,
+    decode({
+      topic,
+      readQueueNums,
+      writeQueueNums,
+      perm,
+      topicFilterType,
+      topicSysFlag = 0,
+      order = false,
+      attributes,
+    }) {
+      const settings = {
+        readQueueNums,
+        writeQueueNums,
+        perm,
+        topicFilterType: filterType(topicFilterType),
+        topicSysFlag,
+        order,
+      }
+      return { topics: [{ ...topicConfig(topic, settings), attributes: parseAttributeChanges(attributes) }] }
+    },
+  }),
+  bind('updateTopics', {
+    code: RequestCode.UPDATE_AND_CREATE_TOPIC_LIST,
+    header: EmptyHeader,
+    decode: (_header, { body }) => ({
+      topics: CreateTopicListRequestBody.decode(body).topicConfigList.map(topicFromBody),
+    }),
+  }),
+  bind('deleteTopic', {
+    code: RequestCode.DELETE_TOPIC_IN_BROKER,
+    header: DeleteTopicRequestHeader,
+    invalidHeaderCode: ResponseCode.INVALID_PARAMETER,
+    decode: (header) => header,
+  }),
+  bind('getTopic', {
+    code: RequestCode.GET_TOPIC_CONFIG,
+    header: GetTopicConfigRequestHeader,
+    decode: (header) => header,
+    encode: (topic) => withBody(TopicConfigAndQueueMapping.encode({ ...topicBody(topic), mappingDetail: undefined })),
+  }),
+  bind('listTopics', {
+    code: RequestCode.GET_ALL_TOPIC_CONFIG,
+    header: GetAllTopicConfigRequestHeader,
+    decode: ({ topic, topicSeq, maxTopicNum }) => ({ name: topic, from: topicSeq, count: maxTopicNum }),
+    encode: ({ topics, total, version }) => ({
+      ...withHeader({ totalTopicNum: total }),
+      body: TopicConfigWrapper.encode({
+        dataVersion: version,
+        mappingDataVersion: version,
+        topicConfigTable: new Map(topics.map((topic) => [topic.topicName, topicBody(topic)])),
+        topicQueueMappingDetailMap: new Map(),
+        topicQueueMappingInfoMap: new Map(),
+      }),
+    }),
+  }),
+  bind('listSystemTopics', {
+    code: RequestCode.GET_SYSTEM_TOPIC_LIST_FROM_BROKER,
+    header: EmptyHeader,
+    decode: () => ({}),
+    encode: (topicList) => withBody(TopicList.encode({ brokerAddr: undefined, topicList })),
+  }),
+  bind('getTopicStats', {
+    code: RequestCode.GET_TOPIC_STATS_INFO,
+    header: GetTopicStatsInfoRequestHeader,
+    decode: (header) => header,
+    encode: (stats) => withBody(TopicStatsTable.encode(stats)),
+  }),
+  bind('listGroupsOfTopic', {
+    code: RequestCode.QUERY_TOPIC_CONSUME_BY_WHO,
+    header: QueryTopicConsumeByWhoRequestHeader,
+    decode: (header) => header,
+    encode: (groupList) => withBody(GroupList.encode({ groupList })),
+  }),
+]
+
+const groupBindings: readonly Binding[] = [
+  bind('updateGroups', {
+    code: RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP,
+    header: EmptyHeader,
+    decode: (_header, { body }) => ({ groups: [groupFromBody(SubscriptionGroupConfig.decode(body))] }),
+  }),
+  bind('updateGroups', {
+    code: RequestCode.UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST,
+    header: EmptyHeader,
+    decode: (_header, { body }) => ({ groups: SubscriptionGroupList.decode(body).groupConfigList.map(groupFromBody) }),
+  }),
+  bind('deleteGroup', {
+    code: RequestCode.DELETE_SUBSCRIPTIONGROUP,
+    header: DeleteSubscriptionGroupRequestHeader,
+    decode: ({ groupName, cleanOffset }) => ({ group: groupName, withOffsets: cleanOffset }),
+  }),
+  bind('getGroup', {
+    code: RequestCode.GET_SUBSCRIPTIONGROUP_CONFIG,
+    header: GetSubscriptionGroupConfigRequestHeader,
+    decode: (header) => header,
+    encode: (group) => withBody(SubscriptionGroupConfig.encode(groupBody(group))),
+  }),
+  bind('listGroups', {
+    code: RequestCode.GET_ALL_SUBSCRIPTIONGROUP_CONFIG,
+    header: GetAllSubscriptionGroupRequestHeader,
+    decode: ({ group, groupSeq, maxGroupNum }) => ({ name: group, from: groupSeq, count: maxGroupNum }),
+    encode: ({ groups, total, version, forbidden }) => ({
+      ...withHeader({ totalGroupNum: total }),
+      body: SubscriptionGroupWrapper.encode({
+        dataVersion: version,
+        forbiddenTable: nestedMap(forbidden),
+        subscriptionGroupTable: new Map(groups.map((group) => [group.groupName, groupBody(group)])),
+      }),
+    }),
+  }),
+  bind('setGroupReadable', {
+    code: RequestCode.UPDATE_AND_GET_GROUP_FORBIDDEN,
+    header: UpdateGroupForbiddenRequestHeader,
+    decode: (header) => header,
+    encode: (readable, { group, topic }) => withBody(GroupForbidden.encode({ group, topic, readable })),
+  }),
+  bind('getGroupProgress', {
+    code: RequestCode.GET_CONSUME_STATS,
+    header: GetConsumeStatsRequestHeader,
+    decode: ({ consumerGroup, topic, topicList }) => ({ group: consumerGroup, topic, topics: split(topicList, ';') }),
+    encode: (progress) => withBody(ConsumeStats.encode(progress)),
+  }),
+  bind('listGroupProgress', {
+    code: RequestCode.GET_BROKER_CONSUME_STATS,
+    header: GetConsumeStatsInBrokerRequestHeader,
+    decode: ({ isOrder }) => ({ orderedOnly: isOrder }),
+    encode({ groups, lag, inFlight }, _header, { address }) {
+      const consumeStatsList = groups.map((group) => new Map([group]))
+      return withBody(
+        ConsumeStatsList.encode({ brokerAddr: address, consumeStatsList, totalDiff: lag, totalInflightDiff: inFlight }),
+      )
+    },
+  }),
+  bind('listTopicsOfGroup', {
+    code: RequestCode.QUERY_TOPICS_BY_CONSUMER,
+    header: QueryTopicsByConsumerRequestHeader,
+    decode: (header) => header,
+    encode: (topicList, _header, { address }) => withBody(TopicList.encode({ brokerAddr: address, topicList })),
+  }),
+  bind('getSubscription', {
+    code: RequestCode.QUERY_SUBSCRIPTION_BY_CONSUMER,
+    header: QuerySubscriptionByConsumerRequestHeader,
+    decode: (header) => header,
+    encode: (subscriptionData, { group, topic }) =>
+      withBody(QuerySubscriptionResponseBody.encode({ group, topic, subscriptionData })),
+  }),
+]
+
+const offsetBindings: readonly Binding[] = [
+  bind('resetOffsets', {
+    code: RequestCode.INVOKE_BROKER_TO_RESET_OFFSET,
+    header: ResetOffsetRequestHeader,
+    decode: ({ group, topic, timestamp, queueId, offset, isForce }) => ({
+      group,
+      topic,
+      timestampMs: timestamp,
+      queueId,
+      queueOffset: offset,
+      force: isForce,
+    }),
+    encode: (offsetTable) => withBody(ResetOffsetBody.encode({ offsetTable })),
+  }),
+  bind('cloneOffsets', {
+    code: RequestCode.CLONE_GROUP_OFFSET,
+    header: CloneGroupOffsetRequestHeader,
+    decode: ({ srcGroup, destGroup, topic, offline }) => ({ fromGroup: srcGroup, group: destGroup, topic, offline }),
+  }),
+  bind('listConsumerOffsets', {
+    code: RequestCode.GET_ALL_CONSUMER_OFFSET,
+    header: EmptyHeader,
+    decode: () => ({}),
+    encode: (offsets) =>
+      withBody(ConsumerOffsetSerializeWrapper.encode({ dataVersion: noDataVersion, offsetTable: nestedMap(offsets) })),
+  }),
+  bind('listDelayOffsets', {
+    code: RequestCode.GET_ALL_DELAY_OFFSET,
+    header: EmptyHeader,
+    decode: () => ({}),
+    encode: (offsets) =>
+      withBody(DelayOffsetSerializeWrapper.encode({ dataVersion: noDataVersion, offsetTable: new Map(offsets) })),
+  }),
+  bind('getConsumeTimeSpans', {
+    code: RequestCode.QUERY_CONSUME_TIME_SPAN,
+    header: QueryConsumeTimeSpanRequestHeader,
+    decode: (header) => header,
+    encode: (consumeTimeSpanSet) => withBody(QueryConsumeTimeSpanBody.encode({ consumeTimeSpanSet })),
+  }),
+  bind('getCorrectionOffsets', {
+    code: RequestCode.QUERY_CORRECTION_OFFSET,
+    header: QueryCorrectionOffsetRequestHeader,
+    decode: ({ topic, compareGroup, filterGroups }) => ({
+      topic,
+      group: compareGroup,
+      excludedGroups: split(filterGroups, ','),
+    }),
+    encode: (offsets) => withBody(QueryCorrectionOffsetBody.encode({ correctionOffsets: new Map(offsets) })),
+  }),
+]
+
+const messageBindings: readonly Binding[] = [
+  bind('readConsumeQueue', {
+    code: RequestCode.QUERY_CONSUME_QUEUE,
+    header: QueryConsumeQueueRequestHeader,
+    decode: ({ topic = '', queueId = 0, index = 0, count = 0, consumerGroup }) => ({
+      topic,
+      queueId,
+      queueOffset: index,
+      count,
+      group: consumerGroup,
+    }),
+    encode(
+      { minQueueOffset, maxQueueOffset, subscription, entries },
+      { topic = '', queueId = 0, index = 0, count = 0, consumerGroup },
+    ) {
+      if (entries.length === 0 && count > 0)
+        return { ...SUCCESS, remark: `Index ${index} of ${queueId}@${topic} is not exist!` }
+      const isOffline = consumerGroup !== undefined && subscription === undefined
+      const unused = { eval: false, bitMap: undefined, extendDataJson: undefined, msg: undefined }
+      return withBody(
+        QueryConsumeQueueResponseBody.encode({
+          minQueueIndex: minQueueOffset,
+          maxQueueIndex: maxQueueOffset,
+          subscriptionData: subscription,
+          filterData: isOffline ? `${consumerGroup}@${topic} is not online!` : undefined,
+          queueData: entries.map(({ offset, size, tagsCode }) => ({
+            physicOffset: offset,
+            physicSize: size,
+            tagsCode,
+            ...unused,
+          })),
+        }),
+      )
+    },
+  }),
+  bind('queryMessages', {
+    code: RequestCode.QUERY_MESSAGE,
+    header: QueryMessageRequestHeader,
+    decode({ topic, key, maxNum, beginTimestamp, endTimestamp, indexType }, { fields }) {
+      const by = fields.get('_UNIQUE_KEY_QUERY') === 'true' ? 'uniqueKey' : indexType === TAG_INDEX ? 'tag' : 'key'
+      return { topic, by, key, maxCount: maxNum, beginMs: beginTimestamp, endMs: endTimestamp }
+    },
+    encode: ({ records, lastIndexedMs, lastIndexedOffset }) => ({
+      ...withHeader({ indexLastUpdateTimestamp: lastIndexedMs, indexLastUpdatePhyoffset: lastIndexedOffset }),
+      body: records,
+    }),
+  }),
+  bind('viewMessage', {
+    code: RequestCode.VIEW_MESSAGE_BY_ID,
+    header: ViewMessageRequestHeader,
+    decode: (header) => header,
+    encode: withBody,
+  }),
+]
+
+const clientBindings: readonly Binding[] = [
+  bind('describeConsumers', {
+    code: RequestCode.GET_CONSUMER_CONNECTION_LIST,
+    header: GetConsumerConnectionListRequestHeader,
+    decode: ({ consumerGroup }) => ({ group: consumerGroup }),
+    encode({ members, subscriptions, consumeType, messageModel, consumeFromWhere }) {
+      const subscriptionTable = new Map(subscriptions.map((subscription) => [subscription.topic, subscription]))
+      return withBody(
+        ConsumerConnection.encode({
+          connectionSet: members.map(connectionBody),
+          consumeFromWhere,
+          consumeType,
+          messageModel,
+          subscriptionTable,
+        }),
+      )
+    },
+  }),
+  bind('describeProducers', {
+    code: RequestCode.GET_PRODUCER_CONNECTION_LIST,
+    header: GetProducerConnectionListRequestHeader,
+    decode: (header) => header,
+    encode: (members) => withBody(ProducerConnection.encode({ connectionSet: members.map(connectionBody) })),
+  }),
+  bind('listProducers', {
+    code: RequestCode.GET_ALL_PRODUCER_INFO,
+    header: EmptyHeader,
+    decode: () => ({}),
+    encode(groups) {
+      const producerBody = ({ clientId, language, lastHeartbeatAtMs, address, version }: ClientInfo) => ({
+        clientId,
+        language: languageName(language),
+        lastUpdateTimestamp: lastHeartbeatAtMs,
+        remoteIP: address,
+        version,
+      })
+      return withBody(
+        ProducerTableInfo.encode({
+          data: new Map(groups.map(([group, members]) => [group, members.map(producerBody)])),
+        }),
+      )
+    },
+  }),
+  // The administrator's signature is removed from relayed fields, because the consumer could replay it.
+  bind('getConsumerRunningInfo', {
+    code: RequestCode.GET_CONSUMER_RUNNING_INFO,
+    header: GetConsumerRunningInfoRequestHeader,
+    decode: ({ consumerGroup, clientId }, { fields, body }) => ({
+      group: consumerGroup,
+      clientId,
+      fields: unsigned(fields.toRecord()),
+      body,
+    }),
+    encode: relayReply,
+  }),
+  bind('consumeMessageDirectly', {
+    code: RequestCode.CONSUME_MESSAGE_DIRECTLY,
+    header: ConsumeMessageDirectlyResultRequestHeader,
+    decode: ({ consumerGroup, clientId, topic, msgId = '' }, { fields }) => ({
+      group: consumerGroup,
+      clientId,
+      topic,
+      messageId: msgId,
+      fields: unsigned(fields.toRecord()),
+    }),
+    encode: relayReply,
+  }),
+  bind('getClientOffsets', {
+    code: RequestCode.INVOKE_BROKER_TO_GET_CONSUMER_STATUS,
+    header: GetConsumerStatusRequestHeader,
+    decode: ({ topic, group, clientAddr }) => ({ topic, group, clientId: clientAddr }),
+    encode: (byClient) =>
+      withBody(GetConsumerStatusBody.encode({ consumerTable: new Map(byClient), messageQueueTable: [] })),
+  }),
+]
+
+export const adminBindings: readonly Binding[] = [
+  ...topicBindings,
+  ...groupBindings,
+  ...offsetBindings,
+  ...messageBindings,
+  ...clientBindings,
+]

@@ -1,0 +1,141 @@
+/** A binding maps a request code to an operation of the broker: it decodes the request and encodes the result. */
+import type { BrokerApi } from '../../../broker/api/broker-api.ts'
+import type {
+  Requester,
+  ProtocolRequest,
+  RequestContext,
+  ClientSession,
+  Principal,
+} from '../../../broker/api/context.ts'
+import type { OperationName, RequestOf, ResultOf } from '../../../broker/api/operations.ts'
+import type { Authorizer } from '../../../broker/auth/authorizer.ts'
+import type { BrokerIdentity } from '../../../broker/common/identity.ts'
+import { errorCode, faultText, toError } from '../../../lib/errors.ts'
+import type { Log } from '../../../lib/log.ts'
+import { ResponseCode, requestCodeName } from '../../../remoting/codes.ts'
+import type { HeaderRecord } from '../../../remoting/fields.ts'
+import type { Body } from '../../../remoting/frame-writer.ts'
+import type { HeaderSchema } from '../../../remoting/header.ts'
+import { type Call, type Origin, type Reply, type Route, route } from '../../../remoting/route.ts'
+import { AccessField } from '../../../remoting/signature.ts'
+import { errorReply } from './response-codes.ts'
+import { sessionOf } from './session.ts'
+
+/** The parts of a call that decoding and authentication read. */
+export type RequestFrame = Pick<Call, 'code' | 'fields' | 'body' | 'version'> &
+  Partial<Pick<Call, 'language' | 'oneway'>> & {
+    readonly connection: Pick<Origin, 'remoteHost'> & Partial<Pick<Origin, 'remoteAddress' | 'authenticated'>>
+  }
+
+export interface BindingSpec<Name extends OperationName, Header> {
+  readonly code: number
+  readonly header: HeaderSchema<Header>
+  /** The response code for an invalid header. Default SYSTEM_ERROR. */
+  readonly invalidHeaderCode?: number
+  readonly decode: (header: Header, frame: RequestFrame) => RequestOf<Name>
+  /** Default: SUCCESS without content. */
+  readonly encode?: (result: ResultOf<Name>, header: Header, identity: BrokerIdentity) => Reply
+  /** Overrides the response of `response-codes.ts` unless it returns undefined. */
+  readonly encodeError?: (error: Error) => Reply | undefined
+  /**
+   * Set for sends, whose frames are many and large. They count towards flow control even when one-way, and their buffers are
+   * reused if this returns true for the result.
+   */
+  readonly releasesFrame?: (result: ResultOf<Name>) => boolean
+}
+
+export interface RouteDeps {
+  /** Executes on this node: `RequestDispatcher` forwards what belongs to the leader. */
+  readonly broker: BrokerApi
+  readonly identity: BrokerIdentity
+  /** Takes over a call that failed, and returns true, if it can be forwarded to a new leader. */
+  readonly recover: (error: unknown, call: Call) => boolean
+  readonly log: Log
+  readonly options: { readonly authorizationWhitelist: readonly string[] }
+}
+
+export interface Binding {
+  readonly code: number
+  readonly operation: OperationName
+  /** Asks the authorizer without executing the request. Throws if the request must be decoded and is malformed. */
+  denial(authorizer: Authorizer, requester: Requester, frame: RequestFrame): string | undefined
+  route(deps: RouteDeps): Route<unknown>
+}
+
+export const SUCCESS: Reply = { code: ResponseCode.SUCCESS }
+export const withHeader = (header: HeaderRecord): Reply => ({ code: ResponseCode.SUCCESS, header })
+export const withBody = (body: Body): Reply => ({ code: ResponseCode.SUCCESS, body })
+
+export function bind<Name extends OperationName, Header>(operation: Name, spec: BindingSpec<Name, Header>): Binding {
+  const { code, decode, encode, encodeError, releasesFrame } = spec
+  return {
+    code,
+    operation,
+    denial: (authorizer, requester, frame) =>
+      authorizer.denial(operation, requester, () => decode(spec.header.decode(frame.fields), frame)),
+    route({ broker, identity, recover, log, options }) {
+      const protocolRequest = protocolRequestOf(code)
+      const isWhitelisted = options.authorizationWhitelist.map(Number).includes(code)
+
+      function respondWithError(call: Call, error: unknown): void {
+        const failure = errorCode(error)
+        if (failure === 'RMQ_ASSERTION') throw error
+        if (recover(error, call)) return
+        if (failure === undefined)
+          log.error(
+            { error: faultText(error), request: protocolRequest.name },
+            'a request failed with an unexpected error',
+          )
+        call.respond(encodeError?.(toError(error)) ?? errorReply(error))
+        // Under overload most sends end here. They never reached the log, so their buffers are free.
+        if (releasesFrame !== undefined && (failure === 'BROKER_BUSY' || failure === 'BROKER_DISK_FULL')) call.letGo?.()
+      }
+
+      return route({
+        code,
+        request: spec.header,
+        illegal: spec.invalidHeaderCode ?? ResponseCode.SYSTEM_ERROR,
+        handle(header, call) {
+          const request = decode(header, call)
+          if (releasesFrame !== undefined) call.hold()
+          broker.call(operation, new CallContext(call, protocolRequest, isWhitelisted), request, (...outcome) => {
+            if (outcome[0] !== undefined) return respondWithError(call, outcome[0])
+            let reply: Reply
+            try {
+              reply = encode?.(outcome[1], header, identity) ?? SUCCESS
+            } catch (error) {
+              return respondWithError(call, error)
+            }
+            call.respond(reply)
+            if (releasesFrame?.(outcome[1]) === true) call.letGo?.()
+          })
+          return undefined
+        },
+      })
+    },
+  }
+}
+
+export const protocolRequestOf = (code: number): ProtocolRequest => ({ code, name: requestCodeName(code) })
+
+/** The claimed user name. `AccessCheck` has verified it by the time the broker sees it, if authentication is enabled. */
+export const usernameOf = ({ fields }: Pick<Call, 'fields'>): string => fields.get(AccessField.accessKey) ?? ''
+
+class CallContext implements RequestContext {
+  readonly session: ClientSession
+  readonly protocolRequest: ProtocolRequest
+  readonly #call: Call
+  readonly #isWhitelisted: boolean
+
+  constructor(call: Call, protocolRequest: ProtocolRequest, isWhitelisted: boolean) {
+    this.session = sessionOf(call.connection)
+    this.protocolRequest = protocolRequest
+    this.#call = call
+    this.#isWhitelisted = isWhitelisted
+  }
+
+  /** Computed on demand, because sends and pulls need it only under access control. */
+  get principal(): Principal {
+    return { username: usernameOf(this.#call), isWhitelisted: this.#isWhitelisted }
+  }
+}

@@ -1,0 +1,267 @@
+/** Pulls, offsets, locks, assignment and heartbeats. */
+import type { RequestOf } from '../../../broker/api/operations.ts'
+import type { PullResult, Heartbeat } from '../../../broker/api/shapes.ts'
+import { isTagExpression } from '../../../broker/sessions/subscription.ts'
+import { LanguageCode } from '../../../lib/client-versions.ts'
+import {
+  HeartbeatData,
+  GetConsumerListByGroupResponseBody,
+  CheckClientRequestBody,
+} from '../../../remoting/bodies/client.ts'
+import {
+  LockBatchRequestBody,
+  LockBatchResponseBody,
+  QueryAssignmentRequestBody,
+  QueryAssignmentResponseBody,
+  SetMessageRequestModeRequestBody,
+  MessageRequestModeSerializeWrapper,
+} from '../../../remoting/bodies/queue.ts'
+import { ResponseCode, PullFlag, RequestCode } from '../../../remoting/codes.ts'
+import { EmptyHeader } from '../../../remoting/header.ts'
+import { UnregisterClientRequestHeader, GetConsumerListByGroupRequestHeader } from '../../../remoting/headers/client.ts'
+import {
+  QueryConsumerOffsetRequestHeader,
+  UpdateConsumerOffsetRequestHeader,
+  SearchOffsetRequestHeader,
+  GetMaxOffsetRequestHeader,
+  GetMinOffsetRequestHeader,
+  GetEarliestMsgStoretimeRequestHeader,
+} from '../../../remoting/headers/offset.ts'
+import { PullMessageRequestHeader } from '../../../remoting/headers/pull.ts'
+import { ConsumerSendMsgBackRequestHeader } from '../../../remoting/headers/send.ts'
+import type { Reply } from '../../../remoting/route.ts'
+import { type Binding, bind, type RequestFrame, withBody, withHeader, SUCCESS } from './binding.ts'
+
+const PULL_CODES: Readonly<Record<PullResult['outcome'], number>> = {
+  found: ResponseCode.SUCCESS,
+  empty: ResponseCode.PULL_NOT_FOUND,
+  retry: ResponseCode.PULL_RETRY_IMMEDIATELY,
+  offsetMoved: ResponseCode.PULL_OFFSET_MOVED,
+}
+
+const pull = (code: number): Binding =>
+  bind('pull', {
+    code,
+    header: PullMessageRequestHeader,
+    decode: (header, { language }) => ({
+      group: header.consumerGroup,
+      topic: header.topic,
+      queueId: header.queueId,
+      queueOffset: header.queueOffset,
+      maxCount: header.maxMsgNums,
+      maxBytes: header.maxMsgBytes,
+      waitMs: (header.sysFlag & PullFlag.suspend) === 0 ? undefined : header.suspendTimeoutMillis,
+      commitOffset: (header.sysFlag & PullFlag.commitOffset) === 0 ? undefined : header.commitOffset,
+      filter:
+        (header.sysFlag & PullFlag.subscription) === 0
+          ? undefined
+          : { type: header.expressionType, expression: header.subscription },
+      subscriptionVersion: header.subVersion,
+      // Java clients raise the version on every rebalance, and may not report it until the next heartbeat 30 s later.
+      clientFiltersTags: language === LanguageCode.JAVA && isTagExpression(header.expressionType),
+    }),
+    encode: (result) => ({
+      code: PULL_CODES[result.outcome],
+      remark: result.reason,
+      header: {
+        suggestWhichBrokerId: result.suggestedBrokerId,
+        nextBeginOffset: result.nextQueueOffset,
+        minOffset: result.minQueueOffset,
+        maxOffset: result.maxQueueOffset,
+        topicSysFlag: result.topicSysFlag,
+        groupSysFlag: result.groupSysFlag,
+      },
+      body: result.outcome === 'found' ? result.slices : undefined,
+      loan: result.lease,
+    }),
+  })
+
+function decodeLocks(_header: unknown, { body }: RequestFrame): RequestOf<'lockQueues'> {
+  const { consumerGroup, clientId, mqSet } = LockBatchRequestBody.decode(body)
+  return { group: consumerGroup, clientId, queues: mqSet }
+}
+
+/** Enough for a client with about 30 topics. Larger heartbeats are rare, and cheaper to parse than to keep. */
+const CACHED_HEARTBEAT_BYTES_MAX = 8_192
+const lastHeartbeats = new WeakMap<object, { readonly body: Buffer; readonly heartbeat: Heartbeat }>()
+
+/** Clients repeat their heartbeat every 30 s. Returns the same object for as long as a connection sends the same bytes. */
+function decodeHeartbeat({
+  body,
+  connection,
+  version,
+  language = LanguageCode.OTHER,
+}: Omit<RequestFrame, 'code' | 'fields'>): Heartbeat {
+  const last = lastHeartbeats.get(connection)
+  if (last?.heartbeat.language === language && last.heartbeat.version === version && last.body.equals(body))
+    return last.heartbeat
+  const data = HeartbeatData.decode(body)
+  const heartbeat: Heartbeat = {
+    clientId: data.clientID,
+    language,
+    version,
+    address: connection.remoteAddress ?? connection.remoteHost,
+    producerGroups: data.producerDataSet.map(({ groupName }) => groupName),
+    consumers: data.consumerDataSet,
+    withoutSubscriptions: data.heartbeatFingerprint !== 0 && data.withoutSub,
+  }
+  // Copied, because the received bytes are part of a larger block.
+  if (body.length <= CACHED_HEARTBEAT_BYTES_MAX) lastHeartbeats.set(connection, { body: Buffer.from(body), heartbeat })
+  return heartbeat
+}
+
+const spaceSeparated = (names: readonly string[] = []): string | undefined =>
+  names.length === 0 ? undefined : names.join(' ')
+
+/** All members of a group ask for the same list, so it is encoded once. */
+const encodedIdLists = new WeakMap<readonly string[], Buffer>()
+
+function encodeConsumerIds(consumerIdList: readonly string[]): Reply {
+  const body = encodedIdLists.get(consumerIdList) ?? GetConsumerListByGroupResponseBody.encode({ consumerIdList })
+  encodedIdLists.set(consumerIdList, body)
+  return withBody(body)
+}
+
+export const consumeBindings: readonly Binding[] = [
+  pull(RequestCode.PULL_MESSAGE),
+  pull(RequestCode.LITE_PULL_MESSAGE),
+  bind('sendBack', {
+    code: RequestCode.CONSUMER_SEND_MSG_BACK,
+    header: ConsumerSendMsgBackRequestHeader,
+    decode: ({ group, offset, delayLevel, maxReconsumeTimes, unitMode }) => ({
+      group,
+      offset,
+      delayLevel,
+      maxReconsumeTimes,
+      unitMode,
+    }),
+  }),
+  bind('getConsumerOffset', {
+    code: RequestCode.QUERY_CONSUMER_OFFSET,
+    header: QueryConsumerOffsetRequestHeader,
+    decode: ({ consumerGroup: group, topic, queueId, setZeroIfNotFound }) => ({
+      group,
+      topic,
+      queueId,
+      committedOnly: setZeroIfNotFound === false,
+    }),
+    encode: (offset) => withHeader({ offset }),
+  }),
+  bind('commitOffset', {
+    code: RequestCode.UPDATE_CONSUMER_OFFSET,
+    header: UpdateConsumerOffsetRequestHeader,
+    invalidHeaderCode: ResponseCode.INVALID_PARAMETER,
+    decode: ({ consumerGroup: group, topic, queueId, commitOffset }, { oneway }) => ({
+      group,
+      topic,
+      queueId,
+      queueOffset: commitOffset,
+      isBestEffort: oneway,
+    }),
+    encode: ({ wasReset }) => (wasReset ? { ...SUCCESS, remark: 'Offset has been previously reset' } : SUCCESS),
+  }),
+  bind('searchOffset', {
+    code: RequestCode.SEARCH_OFFSET_BY_TIMESTAMP,
+    header: SearchOffsetRequestHeader,
+    decode: ({ topic, queueId, timestamp, boundaryType }) => ({
+      topic,
+      queueId,
+      timestampMs: timestamp,
+      boundary: boundaryType?.toUpperCase() === 'UPPER' ? 'upper' : 'lower',
+    }),
+    encode: (offset) => withHeader({ offset }),
+  }),
+  bind('getQueueBounds', {
+    code: RequestCode.GET_MAX_OFFSET,
+    header: GetMaxOffsetRequestHeader,
+    decode: (header) => header,
+    encode: ({ max }) => withHeader({ offset: max }),
+  }),
+  bind('getQueueBounds', {
+    code: RequestCode.GET_MIN_OFFSET,
+    header: GetMinOffsetRequestHeader,
+    decode: (header) => header,
+    encode: ({ min }) => withHeader({ offset: min }),
+  }),
+  bind('getEarliestStoreTime', {
+    code: RequestCode.GET_EARLIEST_MSG_STORETIME,
+    header: GetEarliestMsgStoretimeRequestHeader,
+    decode: (header) => header,
+    encode: (timestamp) => withHeader({ timestamp }),
+  }),
+  bind('lockQueues', {
+    code: RequestCode.LOCK_BATCH_MQ,
+    header: EmptyHeader,
+    decode: decodeLocks,
+    encode: (lockOKMQSet) => withBody(LockBatchResponseBody.encode({ lockOKMQSet })),
+  }),
+  bind('unlockQueues', { code: RequestCode.UNLOCK_BATCH_MQ, header: EmptyHeader, decode: decodeLocks }),
+  bind('getAssignment', {
+    code: RequestCode.QUERY_ASSIGNMENT,
+    header: EmptyHeader,
+    decode(_header, { body }) {
+      const { topic, consumerGroup, clientId, messageModel, strategyName } = QueryAssignmentRequestBody.decode(body)
+      return { topic, group: consumerGroup, clientId, messageModel, strategy: strategyName }
+    },
+    encode({ mode, queues }) {
+      // Without a list the client keeps its current assignment.
+      if (queues === undefined) return withBody(Buffer.from('{}'))
+      const messageQueueAssignments = queues.map((messageQueue) => ({ messageQueue, mode, attachments: undefined }))
+      return withBody(QueryAssignmentResponseBody.encode({ messageQueueAssignments }))
+    },
+  }),
+  bind('setRequestMode', {
+    code: RequestCode.SET_MESSAGE_REQUEST_MODE,
+    header: EmptyHeader,
+    decode(_header, { body }) {
+      const { consumerGroup, ...rest } = SetMessageRequestModeRequestBody.decode(body)
+      return { group: consumerGroup, ...rest }
+    },
+  }),
+  bind('listRequestModes', {
+    code: RequestCode.GET_ALL_MESSAGE_REQUEST_MODE,
+    header: EmptyHeader,
+    decode: () => ({}),
+    encode(modes) {
+      const messageRequestModeMap = new Map<string, Map<string, SetMessageRequestModeRequestBody>>()
+      for (const { group, ...mode } of modes) {
+        const byGroup = messageRequestModeMap.get(mode.topic) ?? new Map<string, SetMessageRequestModeRequestBody>()
+        messageRequestModeMap.set(mode.topic, byGroup.set(group, { consumerGroup: group, ...mode }))
+      }
+      return withBody(MessageRequestModeSerializeWrapper.encode({ messageRequestModeMap }))
+    },
+  }),
+  bind('heartbeat', {
+    code: RequestCode.HEART_BEAT,
+    header: EmptyHeader,
+    decode: (_header, frame) => decodeHeartbeat(frame),
+    encode: (result) =>
+      withHeader({
+        // Short heartbeats omit subscriptions, which a new leader would not know. This makes clients send full ones.
+        IS_SUPPORT_HEART_BEAT_V2: 'false',
+        IS_SUB_CHANGE: 'true',
+        // RaftMQ extensions: a known digest saves a GET_CONSUMER_LIST_BY_GROUP, and mismatched topics cause a warning.
+        groupMembers: spaceSeparated(result?.memberDigests),
+        subscribedApart: spaceSeparated(result?.mismatchedTopics),
+      }),
+  }),
+  bind('unregisterClient', {
+    code: RequestCode.UNREGISTER_CLIENT,
+    header: UnregisterClientRequestHeader,
+    decode: ({ clientID, producerGroup, consumerGroup }) => ({ clientId: clientID, producerGroup, consumerGroup }),
+  }),
+  bind('checkFilter', {
+    code: RequestCode.CHECK_CLIENT_CONFIG,
+    header: EmptyHeader,
+    decode(_header, { body }) {
+      const { expressionType, subString } = CheckClientRequestBody.decode(body).subscriptionData
+      return { type: expressionType, expression: subString }
+    },
+  }),
+  bind('listConsumerIds', {
+    code: RequestCode.GET_CONSUMER_LIST_BY_GROUP,
+    header: GetConsumerListByGroupRequestHeader,
+    decode: ({ consumerGroup }) => ({ group: consumerGroup }),
+    encode: encodeConsumerIds,
+  }),
+]

@@ -1,0 +1,174 @@
+/** Administration of users, ACLs, the node and its Raft group. */
+import type { UserDetails, AclDetails } from '../../../broker/api/shapes.ts'
+import { errorCode } from '../../../lib/errors.ts'
+import { raftErrors } from '../../../raft/protocol/errors.ts'
+import { UserInfo, AclInfo, UserInfoList, AclInfoList } from '../../../remoting/bodies/auth.ts'
+import { KvTable, BrokerStatsData } from '../../../remoting/bodies/broker.ts'
+import { ResponseCode, RequestCode, RaftmqCode } from '../../../remoting/codes.ts'
+import { defineHeader, string, EmptyHeader } from '../../../remoting/header.ts'
+import {
+  UserRequestHeader,
+  AclRequestHeader,
+  ListUsersRequestHeader,
+  DeleteAclRequestHeader,
+  ListAclsRequestHeader,
+} from '../../../remoting/headers/auth.ts'
+import { ViewBrokerStatsDataRequestHeader } from '../../../remoting/headers/broker.ts'
+import { ChangeMembersRequestHeader, JoinMasterRequestHeader } from '../../../remoting/headers/members.ts'
+import type { Reply } from '../../../remoting/route.ts'
+import { type RequestFrame, type Binding, bind, SUCCESS, withBody, withHeader } from './binding.ts'
+
+const TransferLeadershipRequestHeader = defineHeader({ to: string.required() })
+/** `voters` are comma-separated node ids. */
+const AcceptDoubtRequestHeader = defineHeader({ voters: string.required() })
+
+function decodeUser({ username = '' }: UserRequestHeader, { body }: RequestFrame): UserDetails {
+  return { ...UserInfo.decode(body), username }
+}
+
+const userBody = ({ username, password, userType, userStatus }: UserDetails): UserInfo => ({
+  username,
+  password,
+  userType,
+  userStatus,
+})
+
+function decodeAcl(header: AclRequestHeader, { body }: RequestFrame): AclDetails {
+  const { subject = header.subject, policies } = AclInfo.decode(body)
+  return { subject, policies }
+}
+
+function aclBody({ subject, policies }: AclDetails): AclInfo {
+  return {
+    subject,
+    policies: policies.map(({ policyType, entries }) => ({
+      policyType,
+      entries: entries.map((entry) => ({ ...entry, resource: entry.resource, decision: entry.decision })),
+    })),
+  }
+}
+
+/** Passes Raft's error codes to the client in a header field. */
+function encodeRaftError(error: Error): Reply | undefined {
+  const code = errorCode(error) ?? ''
+  return Object.hasOwn(raftErrors.specs, code)
+    ? { code: ResponseCode.SYSTEM_ERROR, remark: error.message, header: { errorCode: code } }
+    : undefined
+}
+
+/** Concurrent requests share one result, which is encoded once. */
+const encodedRuntimeInfo = new WeakMap<object, Buffer>()
+
+export const nodeBindings: readonly Binding[] = [
+  bind('createUser', { code: RequestCode.AUTH_CREATE_USER, header: UserRequestHeader, decode: decodeUser }),
+  bind('updateUser', { code: RequestCode.AUTH_UPDATE_USER, header: UserRequestHeader, decode: decodeUser }),
+  bind('deleteUser', {
+    code: RequestCode.AUTH_DELETE_USER,
+    header: UserRequestHeader,
+    decode: ({ username = '' }) => ({ username }),
+  }),
+  bind('getUser', {
+    code: RequestCode.AUTH_GET_USER,
+    header: UserRequestHeader,
+    decode: ({ username = '' }) => ({ username }),
+    encode: (user) => (user === undefined ? SUCCESS : withBody(UserInfo.encode(userBody(user)))),
+  }),
+  bind('listUsers', {
+    code: RequestCode.AUTH_LIST_USER,
+    header: ListUsersRequestHeader,
+    decode: (header) => header,
+    encode: (users) => (users.length === 0 ? SUCCESS : withBody(UserInfoList.encode(users.map(userBody)))),
+  }),
+  bind('updateAcl', { code: RequestCode.AUTH_CREATE_ACL, header: AclRequestHeader, decode: decodeAcl }),
+  bind('updateAcl', { code: RequestCode.AUTH_UPDATE_ACL, header: AclRequestHeader, decode: decodeAcl }),
+  bind('deleteAcl', { code: RequestCode.AUTH_DELETE_ACL, header: DeleteAclRequestHeader, decode: (header) => header }),
+  bind('getAcl', {
+    code: RequestCode.AUTH_GET_ACL,
+    header: AclRequestHeader,
+    decode: (header) => header,
+    encode: (acl) => (acl === undefined ? SUCCESS : withBody(AclInfo.encode(aclBody(acl)))),
+  }),
+  bind('listAcls', {
+    code: RequestCode.AUTH_LIST_ACL,
+    header: ListAclsRequestHeader,
+    decode: (header) => header,
+    encode: (acls) => (acls.length === 0 ? SUCCESS : withBody(AclInfoList.encode(acls.map(aclBody)))),
+  }),
+
+  bind('getConfig', {
+    code: RequestCode.GET_BROKER_CONFIG,
+    header: EmptyHeader,
+    decode: () => ({}),
+    encode: ({ text, version }) => ({ ...withHeader({ version: JSON.stringify(version) }), body: Buffer.from(text) }),
+  }),
+  bind('updateConfig', {
+    code: RequestCode.UPDATE_BROKER_CONFIG,
+    header: EmptyHeader,
+    decode: (_header, { body }) => ({ text: body.toString() }),
+    encode: ({ saveError }) =>
+      saveError === undefined
+        ? SUCCESS
+        : { code: ResponseCode.SYSTEM_ERROR, remark: saveError, header: { applied: 'true' } },
+  }),
+  bind('getRuntimeInfo', {
+    code: RequestCode.GET_BROKER_RUNTIME_INFO,
+    header: EmptyHeader,
+    decode: () => ({}),
+    encode(rows) {
+      const body = encodedRuntimeInfo.get(rows) ?? KvTable.encode({ table: new Map(rows) })
+      encodedRuntimeInfo.set(rows, body)
+      return withBody(body)
+    },
+  }),
+  bind('getStatistic', {
+    code: RequestCode.VIEW_BROKER_STATS_DATA,
+    header: ViewBrokerStatsDataRequestHeader,
+    decode: ({ statsName, statsKey }) => ({ name: statsName, key: statsKey }),
+    encode: ({ minute, hour, day }) =>
+      withBody(BrokerStatsData.encode({ statsMinute: minute, statsHour: hour, statsDay: day })),
+  }),
+  bind('deleteExpiredSegments', {
+    code: RequestCode.DELETE_EXPIRED_COMMITLOG,
+    header: EmptyHeader,
+    decode: () => ({}),
+  }),
+  ...[RequestCode.CLEAN_EXPIRED_CONSUMEQUEUE, RequestCode.CLEAN_UNUSED_TOPIC, RequestCode.POP_ROLLBACK].map((code) =>
+    bind('cleanUp', { code, header: EmptyHeader, decode: () => ({}) }),
+  ),
+
+  bind('getMetadataDigest', {
+    code: RaftmqCode.GET_TABLES_STATE,
+    header: EmptyHeader,
+    decode: () => ({}),
+    encode: (state) => withHeader({ ...state }),
+  }),
+  bind('transferLeadership', {
+    code: RaftmqCode.TRANSFER_LEADERSHIP,
+    header: TransferLeadershipRequestHeader,
+    decode: (header) => header,
+  }),
+  bind('acceptDoubt', {
+    code: RaftmqCode.ACCEPT_DOUBT,
+    header: AcceptDoubtRequestHeader,
+    decode: ({ voters }) => ({ voters: voters.split(',') }),
+  }),
+  bind('listMembers', {
+    code: RaftmqCode.GET_MEMBERS,
+    header: EmptyHeader,
+    decode: () => ({}),
+    encode: (members) => withBody(Buffer.from(JSON.stringify(members))),
+  }),
+  bind('changeMembers', {
+    code: RaftmqCode.CHANGE_MEMBERS,
+    header: ChangeMembersRequestHeader,
+    decode: (header) => header,
+    encodeError: encodeRaftError,
+  }),
+  bind('joinMaster', {
+    code: RaftmqCode.JOIN_MASTER,
+    header: JoinMasterRequestHeader,
+    decode: (header) => header,
+    encode: (id) => withHeader({ id }),
+    encodeError: encodeRaftError,
+  }),
+]

@@ -1,0 +1,180 @@
+/**
+ * POP, and the text formats of its receipts (RocketMQ ExtraInfoUtil, KeyBuilder). Clients build receipts from the last three,
+ * which are in the response to a pop.
+ *
+ *     receipt           ckOffset popTime invisibleTime reviveQid retryFlag brokerName queueId [queueOffset]
+ *     startOffsetInfo   retryFlag queueId startOffset;…
+ *     msgOffsetInfo     retryFlag queueId offset,offset,…;…
+ *     orderCountInfo    retryFlag qo<queueId>%<offset> count;…
+ */
+import type { RequestOf } from '../../../broker/api/operations.ts'
+import type { Receipt, PopResult, PoppedQueue } from '../../../broker/api/shapes.ts'
+import { refusal } from '../../../broker/common/errors.ts'
+import { ACKS_MAX } from '../../../broker/pop/ack.ts'
+import { popRetryTopic, retryFlag } from '../../../message/pop-retries.ts'
+import { BatchAckMessageRequestBody } from '../../../remoting/bodies/queue.ts'
+import { ResponseCode, RequestCode } from '../../../remoting/codes.ts'
+import { EmptyHeader } from '../../../remoting/header.ts'
+import {
+  AckMessageRequestHeader,
+  PopMessageRequestHeader,
+  PeekMessageRequestHeader,
+  NotificationRequestHeader,
+  PollingInfoRequestHeader,
+  ChangeInvisibleTimeRequestHeader,
+} from '../../../remoting/headers/pop.ts'
+import type { Reply } from '../../../remoting/route.ts'
+import { type RequestFrame, type Binding, bind, withHeader } from './binding.ts'
+
+/** The reviveQid that marks an ordered pop (RocketMQ KeyBuilder.POP_ORDER_REVIVE_QUEUE). */
+const ORDER_REVIVE_QID = 999
+
+function parseReceipt(text: string): Receipt & { readonly reviveQid: number } {
+  const [start, popTimeMs, invisibleMs, reviveQid] = text
+    .split(' ', 4)
+    .map((part) => (/^\d{1,16}$/.test(part) && Number.isSafeInteger(Number(part)) ? Number(part) : undefined))
+  if (start === undefined || popTimeMs === undefined || invisibleMs === undefined || reviveQid === undefined) {
+    throw refusal('BROKER_REFUSED', `invalid receipt handle ${JSON.stringify(text.slice(0, 100))}`)
+  }
+  return { start, popTimeMs, reviveQid, ordered: reviveQid === ORDER_REVIVE_QID }
+}
+
+function decodeAck({
+  consumerGroup: group,
+  topic,
+  queueId,
+  offset,
+  extraInfo,
+}: AckMessageRequestHeader): RequestOf<'ack'> {
+  return { group, topic, queueId, queueOffset: offset, receipt: parseReceipt(extraInfo) }
+}
+
+function decodeAckBatch(_header: unknown, { body }: RequestFrame): RequestOf<'ackBatch'> {
+  // One entry over the limit is enough for the broker to reject the batch.
+  const entries = body.length === 0 ? [] : BatchAckMessageRequestBody.decode(body).acks.slice(0, ACKS_MAX + 1)
+  const acks = entries.map(
+    ({ c: group, t: topic, r: flag, so: start, q: queueId, rq, pt: popTimeMs, b: bitSet = '' }) => {
+      if (bitSet === '') throw refusal('BROKER_REFUSED', 'an acknowledgement has an empty bit set')
+      // The bytes of a Java BitSet.
+      const bits = Buffer.from(bitSet, 'base64')
+      const queueOffsets: number[] = []
+      for (let bit = 0; bit < Math.min(bits.length * 8, ACKS_MAX); bit++) {
+        if (((bits[bit >> 3] ?? 0) & (1 << (bit & 7))) !== 0) queueOffsets.push(start + bit)
+      }
+      return {
+        topic: topicOfFlag(flag, topic, group),
+        group,
+        queueId,
+        queueOffsets,
+        receipt: { start, popTimeMs, ordered: rq === ORDER_REVIVE_QID },
+      }
+    },
+  )
+  return { acks }
+}
+
+function topicOfFlag(flag: string, topic: string, group: string): string {
+  if (flag === '0') return topic
+  if (flag === '1' || flag === '2') return popRetryTopic(topic, group, flag === '2')
+  throw refusal('BROKER_REFUSED', `invalid retry flag ${JSON.stringify(flag.slice(0, 20))}`)
+}
+
+function encodePop(
+  { outcome, popTimeMs, queues, slices, remaining }: PopResult,
+  { invisibleTime, order }: PopMessageRequestHeader,
+): Reply {
+  const header = { popTime: popTimeMs, invisibleTime, reviveQid: 0, restNum: remaining }
+  if (outcome !== 'found') {
+    return {
+      code: outcome === 'empty' ? ResponseCode.POLLING_TIMEOUT : ResponseCode.POLLING_FULL,
+      remark: 'NO_MESSAGE_IN_QUEUE',
+      header,
+    }
+  }
+  return {
+    code: ResponseCode.SUCCESS,
+    remark: 'FOUND',
+    header: {
+      ...header,
+      reviveQid: order === true ? ORDER_REVIVE_QID : 0,
+      startOffsetInfo: queues.map(({ topic, queueId, start }) => `${retryFlag(topic)} ${queueId} ${start}`).join(';'),
+      msgOffsetInfo: queues
+        .map(({ topic, queueId, offsets }) => `${retryFlag(topic)} ${queueId} ${offsets.join(',')}`)
+        .join(';'),
+      orderCountInfo: order === true ? orderCountInfo(queues) : undefined,
+    },
+    body: slices,
+  }
+}
+
+function orderCountInfo(queues: readonly PoppedQueue[]): string | undefined {
+  const entries = queues.flatMap(({ topic, queueId, offsets, counts = [] }) =>
+    offsets.flatMap((offset, at) =>
+      (counts[at] ?? 0) > 0 ? [`${retryFlag(topic)} qo${queueId}%${offset} ${counts[at]}`] : [],
+    ),
+  )
+  return entries.length === 0 ? undefined : entries.join(';')
+}
+
+export const popBindings: readonly Binding[] = [
+  bind('pop', {
+    code: RequestCode.POP_MESSAGE,
+    header: PopMessageRequestHeader,
+    decode: (header) => ({
+      group: header.consumerGroup,
+      topic: header.topic,
+      queueId: header.queueId,
+      maxCount: header.maxMsgNums,
+      invisibleMs: header.invisibleTime,
+      waitMs: header.pollTime,
+      initMode: header.initMode === 1 ? 'max' : 'min',
+      ordered: header.order,
+      attemptId: header.attemptId,
+      filter: { type: header.expType, expression: header.exp },
+    }),
+    encode: encodePop,
+  }),
+  bind('peek', {
+    code: RequestCode.PEEK_MESSAGE,
+    header: PeekMessageRequestHeader,
+    decode: ({ consumerGroup: group, topic, queueId, maxMsgNums }) => ({ group, topic, queueId, maxCount: maxMsgNums }),
+    encode({ slices, remaining, timestampMs }) {
+      const header = { popTime: timestampMs, invisibleTime: 0, reviveQid: 0, restNum: remaining }
+      if (slices.length === 0) return { code: ResponseCode.PULL_NOT_FOUND, remark: 'NO_MESSAGE_IN_QUEUE', header }
+      return { code: ResponseCode.SUCCESS, remark: 'FOUND', header, body: slices }
+    },
+  }),
+  bind('waitForMessages', {
+    code: RequestCode.NOTIFICATION,
+    header: NotificationRequestHeader,
+    decode: ({ consumerGroup: group, topic, queueId, pollTime, order, attemptId, expType, exp }) => ({
+      group,
+      topic,
+      queueId,
+      waitMs: pollTime,
+      ordered: order,
+      attemptId,
+      filter: { type: expType, expression: exp },
+    }),
+    encode: ({ hasMessages, tooManyWaiters }) => withHeader({ hasMsg: hasMessages, pollingFull: tooManyWaiters }),
+  }),
+  bind('countPopWaiters', {
+    code: RequestCode.POLLING_INFO,
+    header: PollingInfoRequestHeader,
+    decode: ({ consumerGroup: group, topic, queueId }) => ({ group, topic, queueId }),
+    encode: (pollingNum) => withHeader({ pollingNum }),
+  }),
+  bind('ack', { code: RequestCode.ACK_MESSAGE, header: AckMessageRequestHeader, decode: decodeAck }),
+  bind('ackBatch', { code: RequestCode.BATCH_ACK_MESSAGE, header: EmptyHeader, decode: decodeAckBatch }),
+  bind('changeInvisibility', {
+    code: RequestCode.CHANGE_MESSAGE_INVISIBLETIME,
+    header: ChangeInvisibleTimeRequestHeader,
+    decode: (header) => ({ ...decodeAck(header), invisibleMs: header.invisibleTime }),
+    encode: ({ receipt, invisibleMs }, { extraInfo }) =>
+      withHeader({
+        popTime: receipt.popTimeMs,
+        invisibleTime: invisibleMs,
+        reviveQid: parseReceipt(extraInfo).reviveQid,
+      }),
+  }),
+]

@@ -1,0 +1,135 @@
+/** A remoting connection as a `ClientSession`: events and queries become broker-to-client requests (RocketMQ Broker2Client). */
+import type { Request } from '../../../remoting/connection.ts'
+import {
+  type ClientSession,
+  type ClientEvent,
+  type ClientQuery,
+  type ClientReply,
+  ForwardedSession,
+} from '../../../broker/api/context.ts'
+import { refusal } from '../../../broker/common/errors.ts'
+import { LanguageCode } from '../../../lib/client-versions.ts'
+import { SystemTopic } from '../../../message/topic-name.ts'
+import { GetConsumerStatusBody, ResetOffsetBodyForC, ResetOffsetBody } from '../../../remoting/bodies/queue.ts'
+import { RequestCode } from '../../../remoting/codes.ts'
+import type { OnResponse } from '../../../remoting/invocations.ts'
+import type { Origin } from '../../../remoting/route.ts'
+
+const sessions = new WeakMap<Origin, ClientSession>()
+
+export function sessionOf(connection: Origin): ClientSession {
+  if (connection instanceof ForwardedOrigin) return connection
+  let session = sessions.get(connection)
+  if (session === undefined) sessions.set(connection, (session = new RemotingSession(connection)))
+  return session
+}
+
+class RemotingSession implements ClientSession {
+  readonly remoteAddress: string
+  readonly remoteHost: string
+  readonly remotePort: number
+  readonly isForwarded = false
+  readonly #connection: Origin
+
+  constructor(connection: Origin) {
+    this.#connection = connection
+    this.remoteAddress = connection.remoteAddress
+    this.remoteHost = connection.remoteHost
+    this.remotePort = connection.remotePort
+  }
+
+  get closed(): boolean {
+    return this.#connection.closed
+  }
+
+  onClose(listener: () => void): void {
+    this.#connection.onClose(listener)
+  }
+
+  notify(event: ClientEvent): void {
+    this.#connection.invokeOneway(encodeEvent(event))
+  }
+
+  async query(query: ClientQuery, timeoutMs: number): Promise<ClientReply> {
+    const { code, remark, fields, body } = await this.#connection.invoke(encodeQuery(query), timeoutMs)
+    const offsets =
+      query.kind === 'offsets' && body.length > 0 ? GetConsumerStatusBody.decode(body).messageQueueTable : undefined
+    return { status: code, message: remark, fields: fields.toRecord(), body, offsets }
+  }
+}
+
+/** The origin of a request that another node forwarded. It is its own session. */
+export class ForwardedOrigin extends ForwardedSession implements Origin {
+  readonly localAddress = ''
+  readonly heardMs = 0
+  /** The forwarding node has authenticated the request. */
+  readonly isChecked: boolean
+
+  constructor(remoteHost: string, remotePort: number, isChecked = false) {
+    super(remoteHost, remotePort)
+    this.isChecked = isChecked
+  }
+
+  invoke(): Promise<never> {
+    return this.query()
+  }
+
+  invokeCallback(_request: Request, _timeoutMs: number, done: OnResponse): void {
+    done(refusal('BROKER_CONSUMER_OFFLINE', 'the client is connected to another node'), undefined)
+  }
+
+  invokeOneway(): boolean {
+    return false
+  }
+}
+
+function encodeEvent(event: ClientEvent): Request {
+  if (event.kind === 'rebalance')
+    return { code: RequestCode.NOTIFY_CONSUMER_IDS_CHANGED, header: { consumerGroup: event.group } }
+  if (event.kind === 'transactionCheck') {
+    const header = {
+      topic: SystemTopic.transactionHalf,
+      tranStateTableOffset: event.queueOffset,
+      commitLogOffset: event.offset,
+      msgId: event.uniqueKey,
+      transactionId: event.uniqueKey,
+      offsetMsgId: event.messageId,
+      bname: event.brokerName,
+    }
+    return { code: RequestCode.CHECK_TRANSACTION_STATE, header, body: event.record }
+  }
+  const { topic, group, timestampMs: timestamp, force: isForce, offsets } = event
+  const body =
+    event.language === LanguageCode.CPP
+      ? ResetOffsetBodyForC.encode({ offsetTable: offsets.map(([queue, offset]) => ({ ...queue, offset })) })
+      : ResetOffsetBody.encode({ offsetTable: offsets })
+  return { code: RequestCode.RESET_CONSUMER_CLIENT_OFFSET, header: { topic, group, timestamp, isForce }, body }
+}
+
+function encodeQuery(query: ClientQuery): Request {
+  if (query.kind === 'offsets')
+    return { code: RequestCode.GET_CONSUMER_STATUS_FROM_CLIENT, header: { topic: query.topic, group: query.group } }
+  if (query.kind !== 'deliverReply') {
+    const code =
+      query.kind === 'runningInfo' ? RequestCode.GET_CONSUMER_RUNNING_INFO : RequestCode.CONSUME_MESSAGE_DIRECTLY
+    return { code, header: query.fields, body: query.body }
+  }
+  const { message } = query
+  const header = {
+    producerGroup: message.producerGroup ?? '',
+    topic: message.topic,
+    defaultTopic: message.defaultTopic ?? '',
+    defaultTopicQueueNums: message.defaultTopicQueueNums ?? 0,
+    queueId: message.queueId,
+    sysFlag: message.sysFlag ?? 0,
+    bornTimestamp: message.bornMs,
+    flag: message.flag ?? 0,
+    properties: message.properties,
+    reconsumeTimes: message.reconsumeTimes,
+    unitMode: message.unitMode,
+    bornHost: query.bornAddress,
+    storeHost: query.storeAddress,
+    storeTimestamp: query.storeMs,
+  }
+  return { code: RequestCode.PUSH_REPLY_MESSAGE_TO_CLIENT, header, body: message.body }
+}

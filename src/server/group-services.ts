@@ -1,0 +1,145 @@
+/** What a node does for its group, put together: who should lead, what a commit stands for, what elections lost. */
+import { membersOf } from '../raft/membership/memberships.ts'
+import type { OffsetCommits } from '../broker/consume/offset-commits.ts'
+import type { Command } from '../broker/common/ports.ts'
+import type { NodeCore } from './node-core.ts'
+import type { NodeNetwork } from './node-network.ts'
+import type { NodeState } from './node-state.ts'
+import type { LiveConfiguration } from '../broker/config/live-configuration.ts'
+import type { BrokerOptions } from '../broker/config/options.ts'
+import type { BrokerParts } from './running-broker.ts'
+import { changesFlush } from '../broker/replication/flush-changes.ts'
+import { handOver, OFFSETS_WITHIN_MS, type Transferring, withOffsets } from '../broker/cluster/leadership-transfer.ts'
+import { ApplyLagStepDown } from '../broker/cluster/apply-lag-step-down.ts'
+import { LeaderlessMonitor } from '../broker/cluster/leaderless-monitor.ts'
+import type { Leadership } from '../broker/replication/leadership.ts'
+import { exposureOf, LossReport } from '../broker/cluster/loss-report.ts'
+import { ModeSwitch } from '../broker/cluster/mode-switch.ts'
+import { PreferredLeader } from '../broker/cluster/preferred-leader.ts'
+import { Readiness } from '../broker/cluster/readiness.ts'
+import { ConfigDrift } from '../broker/cluster/config-drift.ts'
+import { SlaveJoins } from '../broker/cluster/slave-joins.ts'
+import { SlowDiskStepDown } from '../broker/cluster/slow-disk-step-down.ts'
+import type { NodeTables } from './node-tables.ts'
+import { flushDiskTypeOf, type Mode, modeOf } from '../broker/config/mode.ts'
+
+export interface GroupServicesDeps {
+  readonly options: BrokerOptions
+  readonly parts: Pick<BrokerParts, 'clock' | 'log'>
+  readonly state: Pick<NodeState, 'log' | 'slowDisk' | 'reserve' | 'early' | 'lost' | 'stableStore'>
+  readonly tables: Pick<NodeTables, 'mode' | 'losses'>
+  readonly core: NodeCore
+  readonly network: Pick<NodeNetwork, 'peers'>
+  readonly leadership: Leadership
+  readonly configuration: LiveConfiguration
+  /** What consumers said last goes before leadership does. */
+  readonly commits: OffsetCommits
+  readonly fatal: (error: Error) => void
+}
+
+/** A stop waits no longer for what is undecided, nor for the group to hear what became of early acknowledgements. */
+const DECIDED_WITHIN_MS = 1_000
+const TOLD_WITHIN_MS = 1_000
+
+export class GroupServices {
+  readonly slaves: SlaveJoins
+  readonly readiness: Readiness
+  readonly #deps: GroupServicesDeps
+  readonly #replica: Transferring
+  /** Who leads, and whether anybody does: each looks at a reason of its own. */
+  readonly #watches: readonly { close(): void }[]
+  readonly #losses: LossReport
+  readonly #mode: ModeSwitch
+
+  constructor(deps: GroupServicesDeps) {
+    this.#deps = deps
+    const { options, parts, state, tables, core, network } = deps
+    const { replica, machine, members, proposals } = core
+    const common = { ...deps, ...parts, ownId: options.nodeId, replica, proposals }
+    this.#replica = withOffsets(replica, deps.commits)
+    this.readiness = new Readiness({ ...common, peers: network.peers })
+    const preferred = (options.preferredLeaderId ?? '').split(';').filter((id) => id !== '')
+    this.#watches = [
+      new PreferredLeader({ ...common, preferred, replica: this.#replica }),
+      new SlowDiskStepDown({ ...common, state }),
+      new ApplyLagStepDown({ ...common, machine }),
+      new ConfigDrift({ ...common, peers: network.peers }),
+      // A slave says by itself that it looks for its master.
+      ...(options.role === undefined ? [new LeaderlessMonitor({ ...common, peers: network.peers })] : []),
+    ]
+    this.#losses = new LossReport({
+      ...common,
+      early: state.early,
+      lost: state.lost,
+      logSettled: () => state.log.flush(),
+      exposure: () => {
+        const { electedInDoubt, members: inForce } = replica.status()
+        if (!electedInDoubt) return exposureOf(tables.losses.early, 0)
+        const unflushed = network.peers.maxUnflushedBytesOf(membersOf(inForce), options.maxUnflushedBytes)
+        return exposureOf(tables.losses.early, state.stableStore.load().survivor === true ? Infinity : unflushed)
+      },
+      declared: () => replica.lossTold(),
+    })
+    this.#mode = new ModeSwitch({
+      ...common,
+      table: tables.mode,
+      first: modeOf(options),
+      file: deps.configuration.fileMode,
+      flushWhenPeerDown: options.raftFlushWhenPeerDown,
+    })
+    this.slaves = new SlaveJoins({
+      members,
+      clusterId: () => replica.clusterId,
+      isMaster: options.role === 'master',
+      clock: parts.clock,
+    })
+  }
+
+  /** An entry of `term` was applied, with its command if it has one. */
+  applied(term: number, command: Command | undefined): void {
+    this.#losses.applied(term)
+    if (changesFlush(command)) this.settleMode()
+  }
+
+  roleChanged(): void {
+    this.settleMode()
+    this.#losses.settle()
+  }
+
+  /** What the log says of the mode counts here, and is shown. */
+  settleMode(): void {
+    const mode = this.#deps.tables.mode.current
+    if (mode !== undefined) {
+      const { flush, replication: raftReplication } = mode
+      this.#deps.configuration.showMode({ flushDiskType: flushDiskTypeOf(flush), raftReplication })
+    }
+    this.#mode.settle()
+  }
+
+  changeMode(to: Partial<Mode>): Promise<void> {
+    return this.#mode.change(to)
+  }
+
+  transferLeadership(to: string): Promise<void> {
+    const { options, parts } = this.#deps
+    return handOver({ ownId: options.nodeId, replica: this.#replica, clock: parts.clock }, to)
+  }
+
+  /**
+   * Before a clean stop: what consumers said last is committed while this node can, leadership is handed over, sends in
+   * flight are answered, and the group hears that nothing was lost that was acknowledged before its commit.
+   */
+  async leave(): Promise<void> {
+    const { core, commits } = this.#deps
+    this.close()
+    await commits.handOver(OFFSETS_WITHIN_MS)
+    await core.replica.leave()
+    await core.decided(DECIDED_WITHIN_MS)
+    await this.#losses.told(TOLD_WITHIN_MS)
+    this.#losses.close()
+  }
+
+  close(): void {
+    for (const watch of this.#watches) watch.close()
+  }
+}

@@ -1,0 +1,44 @@
+/** Maps the tables and services of a node to the dependency names of the broker's handlers. */
+import type { NodeTables } from './node-tables.ts'
+import type { ClientServices } from '../broker/consume/client-services.ts'
+import type { ScheduleServices } from '../broker/schedule/schedule-services.ts'
+import type { PopServices } from '../broker/pop/pop-services.ts'
+import type { LocalBrokerDeps } from '../broker/local-broker.ts'
+
+export interface HandlerServices {
+  readonly tables: NodeTables
+  readonly clients: ClientServices
+  readonly timed: Pick<ScheduleServices, 'levels' | 'waiting' | 'transactions' | 'timers'>
+  readonly pop: PopServices
+}
+
+export function handlerDeps({ tables, clients, timed, pop }: HandlerServices) {
+  return {
+    topics: tables.topics,
+    groups: tables.groups,
+    offsets: tables.offsets,
+    delayOffsets: tables.delayOffsets,
+    locks: tables.locks,
+    access: tables.access,
+    forbidden: tables.forbidden,
+    modes: tables.requestModes,
+    checkpoints: tables.checkpoints,
+    metadataDigest: () => ({ appliedIndex: tables.standsAt, digest: tables.digest() }),
+    hold: clients.hold,
+    subscriptionWaits: clients.subscriptionWaits,
+    resets: clients.resets,
+    missingTopics: clients.goneTopics,
+    commits: clients.commits,
+    pullOffsets: clients.pullOffsets,
+    truncatedQueues: clients.cutQueues,
+    sessions: clients.sessions,
+    delayLevels: timed.levels,
+    scheduledMessages: timed.waiting,
+    transactions: timed.transactions,
+    timers: timed.timers,
+    pops: pop.pops,
+    popHold: pop.popHold,
+    proposer: pop.proposer,
+    acks: pop.acks,
+  } satisfies Partial<LocalBrokerDeps>
+}

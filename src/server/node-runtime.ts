@@ -1,0 +1,125 @@
+/** What only the node itself knows of itself, for its runtime information (28); `raftmq status` reads the `raftmq.*` keys. */
+import { frameTimestampMs } from '../message/entry-frame.ts'
+import type { Role } from '../raft/protocol/types.ts'
+import type { TruncatedQueues } from '../broker/consume/truncated-queues.ts'
+import type { Leadership } from '../broker/replication/leadership.ts'
+import type { NamesrvRejections, PeerRefusals } from '../remoting/bodies/namesrv.ts'
+import type { NodeCore } from './node-core.ts'
+import type { BrokerOptions } from '../broker/config/options.ts'
+import type { BrokerParts } from './running-broker.ts'
+import type { FollowerRuntime, NodeRuntime } from '../broker/metrics/runtime-table.ts'
+import type { NodeTables } from './node-tables.ts'
+import type { BrokerStats } from '../broker/stats/broker-stats.ts'
+import type { NodeState } from './node-state.ts'
+
+export interface NodeRuntimeDeps {
+  readonly options: BrokerOptions
+  readonly parts: BrokerParts
+  readonly state: NodeState
+  readonly tables: NodeTables
+  readonly core: NodeCore
+  readonly leadership: Leadership
+  readonly bootTimestampMs: number
+  readonly namesrvRejections: () => NamesrvRejections
+  readonly peerRefusals: PeerRefusals
+  readonly cutQueues: Pick<TruncatedQueues, 'all'>
+  readonly stats: Pick<BrokerStats, 'sums'>
+}
+
+export async function nodeRuntime(deps: NodeRuntimeDeps): Promise<NodeRuntime> {
+  const { state, parts, bootTimestampMs } = deps
+  const { log, store, folder } = state
+  const bytesOnDisk = await state.bytesOnDisk()
+  const disks = await folder.space()
+  const followers = followersOf(deps)
+  return {
+    bootTimestampMs,
+    nowMs: parts.clock.nowMs(),
+    commitLogMinOffset: Math.max(log.start.offset, store.logStart),
+    commitLogMaxOffset: log.end.offset,
+    flushedOffset: log.flushed.offset,
+    dispatchedOffset: store.endOffset,
+    earliestMessageTimestampMs: await earliestTime(log),
+    disks,
+    followers,
+    lossTerm: deps.tables.losses.lastTerm,
+    more: raftRows(deps, { bytesOnDisk, followers }),
+  }
+}
+
+/** Empty on any node that does not lead. */
+function followersOf({ state, core }: NodeRuntimeDeps) {
+  const { progress, lastIndex } = core.replica.status()
+  return Object.entries(progress).map(([id, follower]) => ({
+    id,
+    matchIndex: follower.match,
+    lagEntries: follower.lagEntries,
+    lagBytes: follower.lagEntries === 0 ? 0 : state.log.byteLength(follower.match + 1, lastIndex),
+    lastContactMs: Math.round(follower.lastContactMs),
+    state: follower.filled ? follower.state : 'filling',
+  }))
+}
+
+function raftRows(
+  deps: NodeRuntimeDeps,
+  { bytesOnDisk, followers }: { readonly bytesOnDisk: number; readonly followers: readonly FollowerRuntime[] },
+): Record<string, string> {
+  const { options, parts, state, tables, core } = deps
+  const mode = tables.mode.current
+  const { log } = state
+  const replica = core.replica.status()
+  const rows: Record<string, string | number> = {
+    nodeId: options.nodeId,
+    pid: parts.pid,
+    version: parts.version ?? '',
+    role: roleText(deps, replica.role),
+    term: replica.term,
+    leader: replica.leader ?? '',
+    clusterId: replica.clusterId ?? '',
+    'mode.flush': mode?.flush ?? '',
+    'mode.replication': mode?.replication ?? '',
+    // On a leader in async flush: it acknowledges as in sync flush, because no further member can be spared.
+    'mode.flushing': String(replica.isFlushing),
+    unreplicatedBytes: core.undecided.unreplicatedBytes,
+    inFlightBytes: core.undecided.inFlightBytes,
+    tailCacheBytes: log.cachedBytes,
+    filled: String(replica.filled),
+    trusted: String(replica.trusted),
+    electedInDoubt: String(replica.electedInDoubt),
+    startIndex: replica.startIndex,
+    lastIndex: replica.lastIndex,
+    commitIndex: replica.commitIndex,
+    stableIndex: replica.stableIndex,
+    durableIndex: replica.durableIndex,
+    appliedIndex: replica.appliedIndex,
+    voters: replica.members.voters.join(','),
+    learners: replica.members.learners.join(','),
+    endOffset: log.end.offset,
+    flushedOffset: log.flushed.offset,
+    bytesOnDisk,
+    badRanges: log.badRanges().length,
+    namesrvsRejecting: deps.namesrvRejections().length,
+    namesrvRejections: JSON.stringify(deps.namesrvRejections()),
+    peerRefusals: JSON.stringify(deps.peerRefusals),
+    diskFull: String(log.isDiskFull || state.reserve.isGiven),
+    followers: JSON.stringify(followers),
+    // What elections may have lost (losses.ts), oldest first.
+    losses: JSON.stringify(tables.losses.all),
+    cutQueues: JSON.stringify(deps.cutQueues.all),
+    rottenMessages: JSON.stringify(deps.stats.sums('ROTTEN_NUMS').map(([topic, messages]) => ({ topic, messages }))),
+  }
+  return Object.fromEntries(Object.entries(rows).map(([key, value]) => [`raftmq.${key}`, String(value)]))
+}
+
+/** Of a slave that, whatever Raft calls it: it never stands for election. */
+function roleText({ options, leadership }: NodeRuntimeDeps, role: Role): string {
+  if (options.role === 'slave') return 'slave'
+  return role === 'leader' && !leadership.isReady ? 'leader (not ready)' : role
+}
+
+/** Store time of the first entry kept; -1 for an empty log. */
+async function earliestTime(log: NodeState['log']): Promise<number> {
+  const { offset } = log.start
+  const frame = log.frameInMemory(offset) ?? (await log.frameAt(offset).catch(() => undefined))
+  return frame === undefined ? -1 : frameTimestampMs(frame, 0)
+}

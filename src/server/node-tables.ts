@@ -1,0 +1,129 @@
+/**
+ * The replicated tables of a node, and what one means for the others: deleting a topic ends its queues and offsets in
+ * the entry that deletes it, on every replica.
+ */
+import { createTopics, type TopicConfig, type Topics } from '../broker/metadata/topics.ts'
+import { createSubscriptionGroups, type SubscriptionGroups } from '../broker/metadata/subscription-groups.ts'
+import { ConsumerOffsets } from '../broker/metadata/consumer-offsets.ts'
+import { DelayOffsets } from '../broker/schedule/delay-offsets.ts'
+import { GroupMode } from '../broker/metadata/group-mode.ts'
+import { Acls } from '../broker/metadata/acls.ts'
+import { Users } from '../broker/metadata/users.ts'
+import { Losses } from '../broker/metadata/losses.ts'
+import { GroupForbidden } from '../broker/metadata/group-forbidden.ts'
+import { PopCheckpoints } from '../broker/pop/checkpoints.ts'
+import { RequestModes } from '../broker/metadata/request-modes.ts'
+import { LogStartTable } from '../broker/metadata/log-start-table.ts'
+import type { ReplicatedTable } from '../broker/common/ports.ts'
+import type { EntryId } from '../raft/protocol/types.ts'
+import { PendingHalfMessages } from '../broker/transaction/pending-half-messages.ts'
+import type { QueueLocks } from '../broker/metadata/queue-locks.ts'
+import type { TimerRemovals } from '../broker/schedule/timer-removals.ts'
+import { digestRows } from '../broker/metadata/table-rows.ts'
+
+export interface NodeTablesDeps {
+  readonly locks: QueueLocks
+  readonly timers: TimerRemovals
+  /** The entry deletes a topic that is there: the last look at what is known of it. */
+  readonly topicGoes: (topic: TopicConfig) => void
+  /** Entry `index` deleted the topic: its queues end. */
+  readonly topicDeleted: (topic: string, index: number) => void
+}
+
+export class NodeTables {
+  readonly topics: Topics
+  readonly groups: SubscriptionGroups
+  readonly offsets = new ConsumerOffsets({
+    onReset: (queue) => this.checkpoints.ordered.moved(queue),
+    isKnown: (topic, group) => this.topics.has(topic) && this.groups.has(group),
+  })
+  readonly delayOffsets = new DelayOffsets()
+  readonly halves = new PendingHalfMessages()
+  readonly logStart = new LogStartTable()
+  readonly mode = new GroupMode(() => this.losses.account(this.#applying.term))
+  readonly losses = new Losses()
+  readonly forbidden = new GroupForbidden()
+  readonly requestModes = new RequestModes()
+  readonly access: { readonly users: Users; readonly acls: Acls } = {
+    users: new Users((username) => this.access.acls.forget(username)),
+    acls: new Acls((username) => this.access.users.has(username)),
+  }
+  readonly checkpoints = new PopCheckpoints({
+    offsetOf: ({ topic, group, queueId }) => this.offsets.get(topic, group, queueId),
+    commit: (queue, queueOffset) => this.offsets.move(queue, queueOffset),
+  })
+  readonly locks: QueueLocks
+  readonly timers: TimerRemovals
+  readonly byName: ReadonlyMap<string, ReplicatedTable>
+  #applying: EntryId = { index: 0, term: 0 }
+  #standsAt = 0
+
+  constructor(deps: NodeTablesDeps) {
+    this.locks = deps.locks
+    this.timers = deps.timers
+    this.topics = createTopics({
+      deleted: (topic, row, readers) => {
+        if (row !== undefined) deps.topicGoes(row)
+        this.offsets.forgetTopic(topic, { readers, queues: row?.readQueueNums ?? 0 })
+        deps.locks.forgetTopic(topic)
+        this.checkpoints.forget((queue) => queue.topic === topic)
+        this.requestModes.forget((name) => name === topic)
+        deps.topicDeleted(topic, this.#applying.index)
+      },
+    })
+    this.groups = createSubscriptionGroups({
+      deleted: (group, withOffsets) => {
+        if (withOffsets) {
+          this.offsets.forgetGroup(group)
+          // It lies before the offsets: where those stay, what is not acknowledged has yet to come again.
+          this.checkpoints.forget((queue) => queue.group === group)
+        }
+        deps.locks.forgetGroup(group)
+        this.forbidden.forgetGroup(group)
+        this.requestModes.forget((_topic, name) => name === group)
+      },
+    })
+    const all: readonly ReplicatedTable[] = [
+      this.topics,
+      this.groups,
+      this.offsets,
+      this.delayOffsets,
+      this.halves,
+      this.logStart,
+      this.mode,
+      this.losses,
+      this.forbidden,
+      this.requestModes,
+      this.checkpoints,
+      this.access.users,
+      this.access.acls,
+      deps.locks,
+      deps.timers,
+    ]
+    this.byName = new Map(all.map((table) => [table.name, table]))
+  }
+
+  /** The last entry that the tables hold. */
+  get standsAt(): number {
+    return this.#standsAt
+  }
+
+  /** The rows were loaded from a snapshot as of entry `index`. */
+  loaded(index: number): void {
+    this.#standsAt = index
+  }
+
+  /** The entry is about to be applied. An entry that a snapshot holds already changes no table. */
+  begin(id: EntryId): void {
+    this.#applying = id
+    if (id.index > this.#standsAt) this.#standsAt = id.index
+  }
+
+  /** Equal on replicas that applied the same entries. */
+  digest(): string {
+    const digests = [...this.byName]
+      .sort(([a], [b]) => (a < b ? -1 : 1))
+      .map(([name, table]) => `${name}=${digestRows(table.rows())}`)
+    return digestRows(digests.map((digest, at) => [String(at), digest] as const))
+  }
+}
