@@ -6,7 +6,8 @@ import { type HistoryWriter, historyWriter } from '../src/tools/load/history.ts'
 import { soMany } from '../src/tools/load/load-record.ts'
 import { untilAnswered } from '../src/tools/load/retry-until.ts'
 import { readTopic } from '../src/tools/load/read-topic.ts'
-import { storedFault } from '../src/tools/load/stored-once.ts'
+import { checkStoredOnce } from '../testkit/checkers/stored-once.ts'
+import { Violation } from '../testkit/checkers/violation.ts'
 import type { Feature } from './features/feature.ts'
 import { type FeatureName, features } from './features/index.ts'
 
@@ -22,7 +23,7 @@ export interface FeatureLoadRequest {
 interface Running {
   readonly name: FeatureName
   readonly feature: Feature
-  readonly broken: (text: string) => void
+  readonly guard: (check: () => void) => void
   /** The first that were broken. */
   readonly faults: readonly string[]
 }
@@ -45,12 +46,17 @@ export class FeatureLoad {
     const tell = (text: string): void => this.#history.append({ type: 'note', atMs: systemClock.monotonicMs(), text })
     this.#running = names.map((name, at) => {
       const faults: string[] = []
-      const broken = (text: string): void => {
-        tell(`broken: ${text}`)
-        if (faults.length < MOST_FAULTS) faults.push(`${name}: ${text}`)
+      const guard = (check: () => void): void => {
+        try {
+          check()
+        } catch (error) {
+          if (!(error instanceof Violation)) throw error
+          tell(`violation: ${error.message}`)
+          if (faults.length < MOST_FAULTS) faults.push(`${name}: ${error.message}`)
+        }
       }
       const random = seededRandom(seed + at)
-      return { name, broken, faults, feature: features[name].make({ namesrv, brokerName, random, tell, broken }) }
+      return { name, guard, faults, feature: features[name].make({ namesrv, brokerName, random, tell, guard }) }
     })
   }
 
@@ -103,22 +109,26 @@ export class FeatureLoad {
     this.#history.close()
   }
 
-  async #judge({ feature, broken }: Running): Promise<void> {
+  async #judge({ feature, guard }: Running): Promise<void> {
     const { topic, sends } = feature
     const { waiting } = sends
-    if (waiting.length > 0) broken(`${waiting.length} acknowledged messages have no end, ${waiting[0]} first`)
-    const times = new Map<string, number>()
+    guard(() => {
+      if (waiting.length > 0)
+        throw new Violation(
+          'progress',
+          `${waiting.length} acknowledged messages were never consumed, starting with ${waiting[0]}`,
+        )
+    })
+    const stored: string[] = []
     await readTopic({
       clock: systemClock,
       namesrv: this.#request.namesrv,
       topic,
       group: `${topic}_readers`,
-      onMessage: ({ body }) => void times.set(body.toString(), (times.get(body.toString()) ?? 0) + 1),
+      onMessage: ({ body }) => void stored.push(body.toString()),
     })
     const isWanted = (id: string): boolean => feature.isWanted?.(id) ?? true
-    const stored = storedFault({ times, sent: sends.all, isWanted, isOptional: () => false })
-    if (stored !== undefined) broken(`${topic} has ${stored.text}`)
-    const fault = feature.fault?.()
-    if (fault !== undefined) broken(fault)
+    guard(() => checkStoredOnce({ where: topic, stored, sent: sends.all, isWanted }))
+    guard(() => feature.check?.())
   }
 }

@@ -6,14 +6,13 @@ import { type OutgoingMessage, Producer, PushConsumer } from '../../src/client/i
 import { present } from '../../src/lib/assert.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
+import { DueTimeChecker } from '../../testkit/checkers/due-times.ts'
 import type { Feature, FeatureDeps } from './feature.ts'
 import { Sends } from './sends.ts'
 
 const LANES = 2
 const LEVEL = { delayLevel: 1, delayMs: 1_000 } as const
 const DELAY_MS = { shortest: 200, longest: 2_500 } as const
-/** Brokers know whole milliseconds. */
-const ROUNDING_MS = 1
 
 type Delay = Pick<OutgoingMessage, 'delayLevel' | 'delayMs' | 'deliverAt'>
 
@@ -30,7 +29,7 @@ export class Delayed implements Feature {
   readonly #deps: FeatureDeps
   readonly #producer: Producer
   readonly #consumer: PushConsumer
-  readonly #duesMs = new Map<string, number>()
+  readonly #dueTimes = new DueTimeChecker()
 
   constructor(deps: FeatureDeps) {
     const { namesrv } = deps
@@ -54,15 +53,14 @@ export class Delayed implements Feature {
     const delayMs = random.integer(DELAY_MS.shortest, DELAY_MS.longest)
     const say = present(delays[random.integer(0, delays.length - 1)], 'a way to say it')
     const { delay, dueMs } = say(delayMs, systemClock.nowMs())
-    this.#duesMs.set(id, dueMs)
+    this.#dueTimes.schedule(id, dueMs)
     return this.#producer.send({ topic: this.topic, body: id, ...delay })
   }
 
   #arrived(id: string): void {
-    const { tell, broken } = this.#deps
-    const earlyMs = (this.#duesMs.get(id) ?? 0) - systemClock.nowMs()
-    tell(`${id} is delivered, ${-earlyMs} ms after its time`)
-    if (earlyMs > ROUNDING_MS) broken(`${id} is delivered ${earlyMs} ms before its time`)
+    const { tell, guard } = this.#deps
+    tell(`${id} was delivered`)
+    guard(() => this.#dueTimes.checkDelivery(id, systemClock.nowMs()))
     this.sends.ended(id)
   }
 }

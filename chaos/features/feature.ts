@@ -9,8 +9,8 @@ export interface FeatureDeps {
   readonly random: Random
   /** A line in the history: what was sent, told, delivered. */
   readonly tell: (text: string) => void
-  /** A promise was broken. */
-  readonly broken: (text: string) => void
+  /** Runs a check and records its `Violation`, if any, without interrupting the workload. */
+  readonly guard: (check: () => void) => void
 }
 
 export interface Feature {
@@ -22,7 +22,7 @@ export interface Feature {
   start(): Promise<void>
   /** Whether consumers are to get the message; all are, where nothing is said. */
   isWanted?(id: string): boolean
-  /** In the end: what was broken, as far as only the whole of it shows. */
-  fault?(): string | undefined
+  /** Checks the complete history at the end of the run. Throws a `Violation`. */
+  check?(): void
   close(): Promise<void>
 }

@@ -9,8 +9,8 @@ import { present } from '../../src/lib/assert.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { untilAnswered } from '../../src/tools/load/retry-until.ts'
-import { PopClient } from '../../src/tools/load/pop-client.ts'
-import { type Hold, PopLedger } from '../../src/tools/load/pop-ledger.ts'
+import { PopClient, processPopped } from '../../testkit/pop-client.ts'
+import { PopChecker } from '../../testkit/checkers/pop.ts'
 import type { Feature, FeatureDeps } from './feature.ts'
 import { Sends } from './sends.ts'
 
@@ -20,8 +20,6 @@ const WORKERS = 2
 const INVISIBLE_MS = 1_500
 const AGAIN_MS = 50
 
-const holdFrom = (fromMs: number): Hold => ({ fromMs, untilMs: fromMs + INVISIBLE_MS })
-
 export class Pops implements Feature {
   readonly topic = 'tasks'
   readonly sends: Sends
@@ -29,7 +27,7 @@ export class Pops implements Feature {
   readonly #producer: Producer
   readonly #connection: AdminConnection
   readonly #client: PopClient
-  readonly #ledger = new PopLedger()
+  readonly #checker = new PopChecker()
   readonly #working: Promise<void>[] = []
   /** As the name server told it last. */
   #addresses: readonly string[] = []
@@ -65,8 +63,8 @@ export class Pops implements Feature {
     for (let worker = 0; worker < WORKERS; worker++) this.#working.push(this.#work())
   }
 
-  fault(): string | undefined {
-    return this.#ledger.broken((id) => this.sends.all.get(id)?.mayBeDuplicate === false)
+  check(): void {
+    this.#checker.check((id) => this.sends.all.get(id)?.mayBeDuplicate === false)
   }
 
   async close(): Promise<void> {
@@ -91,31 +89,22 @@ export class Pops implements Feature {
     await Promise.all(handling)
   }
 
-  /** Acknowledges soon, late, or never; or keeps it for longer first. */
   async #handle(popped: Popped, askedMs: number): Promise<void> {
     const { random, tell } = this.#deps
     const id = popped.message.body.toString()
-    let current = popped
-    let hold = holdFrom(popped.popTimeMs)
-    this.#ledger.popped(id, askedMs, hold)
-    tell(`${id} is popped from ${popped.message.storedTopic}, held until ${hold.untilMs}`)
-    const { isOver } = this.sends
-    if (!isOver && random.next() < 0.2) return
-    if (random.next() < 0.2) {
-      await sleep(systemClock, random.next() * 500)
-      const longer = holdFrom(systemClock.nowMs())
-      const moved = await this.#client.extend(popped)
-      if (moved === undefined) return
-      current = moved
-      hold = this.#ledger.extended(id, hold, longer, systemClock.nowMs())
+    const hold = { fromMs: popped.popTimeMs, untilMs: popped.popTimeMs + INVISIBLE_MS }
+    this.#checker.popped(id, askedMs, hold)
+    tell(`${id} was popped from ${popped.message.storedTopic}, invisible until ${hold.untilMs}`)
+    const worker = {
+      client: this.#client,
+      checker: this.#checker,
+      random,
+      nowMs: () => systemClock.nowMs(),
+      sleep: (ms: number) => sleep(systemClock, ms),
+      isDraining: () => this.sends.isOver,
     }
-    const isLate = !isOver && random.next() < 0.1
-    await sleep(systemClock, random.next() * (isLate ? 2 * INVISIBLE_MS : 300))
-    this.#ledger.acknowledging(id)
-    this.sends.ended(id)
-    if (!(await this.#client.acknowledge(current))) return tell(`whether ${id} is done is not answered`)
-    this.#ledger.acknowledged(id, hold, systemClock.nowMs())
-    tell(`${id} is done, which is answered`)
+    if (await processPopped(worker, id, popped, hold)) tell(`the pop of ${id} was acknowledged`)
+    if (this.#checker.mayBeDone(id)) this.sends.ended(id)
   }
 
   async #look(): Promise<void> {

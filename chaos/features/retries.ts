@@ -7,6 +7,8 @@ import { present } from '../../src/lib/assert.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { dlqTopic } from '../../src/message/topic-name.ts'
+import { DueTimeChecker } from '../../testkit/checkers/due-times.ts'
+import { Violation } from '../../testkit/checkers/violation.ts'
 import type { Feature, FeatureDeps } from './feature.ts'
 import { Sends } from './sends.ts'
 
@@ -18,8 +20,6 @@ const AGAIN = { delayLevel: 1, delayMs: 1_000 } as const
 const failures = [0, 0, 0, 1, MAX_RECONSUME_TIMES, Infinity] as const
 /** How soon a consumer looks for a topic that its first message makes. */
 const LOOK_EVERY_MS = 500
-/** Brokers know whole milliseconds. */
-const ROUNDING_MS = 1
 
 export class Retries implements Feature {
   readonly topic = 'trials'
@@ -29,8 +29,8 @@ export class Retries implements Feature {
   readonly #consumer: PushConsumer
   readonly #undertaker: PushConsumer
   readonly #failures = new Map<string, number>()
-  /** When the handler of a delivery failed first, by message and times it was sent back before. */
-  readonly #failedMs = new Map<string, number>()
+  /** Keyed by message ID and retry number. */
+  readonly #dueTimes = new DueTimeChecker()
 
   constructor(deps: FeatureDeps) {
     const { namesrv } = deps
@@ -59,24 +59,27 @@ export class Retries implements Feature {
   }
 
   #handle({ body, reconsumeTimes }: ReceivedMessage, context: MessageContext): void {
-    const { tell, broken } = this.#deps
+    const { tell, guard } = this.#deps
     const id = body.toString()
     const nowMs = systemClock.nowMs()
-    const dueMs = (this.#failedMs.get(`${id}/${reconsumeTimes - 1}`) ?? Infinity) + AGAIN.delayMs
-    tell(`${id} is delivered, sent back ${reconsumeTimes} times before`)
-    if (reconsumeTimes > MAX_RECONSUME_TIMES) broken(`${id} comes again for the ${reconsumeTimes}th time`)
-    if (reconsumeTimes > 0 && nowMs + ROUNDING_MS < dueMs) broken(`${id} comes again ${dueMs - nowMs} ms too early`)
+    tell(`${id} was delivered after ${reconsumeTimes} retries`)
+    guard(() => {
+      if (reconsumeTimes > MAX_RECONSUME_TIMES)
+        throw new Violation('retry', `${id} was retried ${reconsumeTimes} times`)
+      if (reconsumeTimes > 0) this.#dueTimes.checkDelivery(`${id} retry ${reconsumeTimes}`, nowMs)
+    })
     if (reconsumeTimes >= (this.#failures.get(id) ?? 0)) return this.sends.ended(id)
-    const failure = `${id}/${reconsumeTimes}`
-    if (!this.#failedMs.has(failure)) this.#failedMs.set(failure, nowMs)
+    this.#dueTimes.schedule(`${id} retry ${reconsumeTimes + 1}`, nowMs + AGAIN.delayMs)
     context.delayLevel = AGAIN.delayLevel
     throw new Error('a handler fails')
   }
 
   #buried(id: string): void {
-    const { tell, broken } = this.#deps
-    tell(`${id} lies with the dead letters`)
-    if (this.#failures.get(id) !== Infinity) broken(`${id} lies with the dead letters, and had not failed too often`)
+    const { tell, guard } = this.#deps
+    tell(`${id} reached the dead-letter queue`)
+    guard(() => {
+      if (this.#failures.get(id) !== Infinity) throw new Violation('retry', `${id} was dead-lettered with retries left`)
+    })
     this.sends.ended(id)
   }
 }

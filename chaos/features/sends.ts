@@ -1,7 +1,7 @@
 /** What a feature sends, and what became of each: what it was told, and whether the message had the end that it was sent for. */
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { errorCode } from '../../src/lib/errors.ts'
-import type { SentMessage } from '../../src/tools/load/stored-once.ts'
+import type { SentMessage } from '../../testkit/checkers/stored-once.ts'
 import type { FeatureDeps } from './feature.ts'
 
 export interface SendsDeps extends Pick<FeatureDeps, 'random' | 'tell'> {

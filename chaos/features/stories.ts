@@ -6,8 +6,7 @@
 import { type MessageContext, Producer, PushConsumer, type ReceivedMessage } from '../../src/client/index.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
-import { KeyOrder } from '../../src/tools/load/key-order.ts'
-import { PropertyName } from '../../src/message/properties.ts'
+import { KeyOrderChecker } from '../../testkit/checkers/key-order.ts'
 import type { Feature, FeatureDeps } from './feature.ts'
 import { Sends } from './sends.ts'
 
@@ -21,9 +20,7 @@ export class Stories implements Feature {
   readonly #deps: FeatureDeps
   readonly #producer: Producer
   readonly #consumers: readonly PushConsumer[]
-  readonly #order = new KeyOrder()
-  /** Of each key: the step that is being handled. */
-  readonly #underWay = new Map<string, string>()
+  readonly #order = new KeyOrderChecker()
 
   constructor(deps: FeatureDeps) {
     const { namesrv } = deps
@@ -50,25 +47,20 @@ export class Stories implements Feature {
     return this.#producer.send({ topic: this.topic, body: id, shardingKey })
   }
 
-  async #handle({ body, properties }: ReceivedMessage, context: MessageContext): Promise<void> {
+  async #handle({ body }: ReceivedMessage, context: MessageContext): Promise<void> {
     const id = body.toString()
-    const key = properties.get(PropertyName.SHARDING_KEY) ?? ''
-    const { random, tell, broken } = this.#deps
+    const { random, tell, guard } = this.#deps
     const isFailing = random.next() < 0.1
     tell(`${id} is delivered${isFailing ? ', and its handler fails' : ''}`)
-    const before = this.#order.passedOver(id, (one) => this.sends.all.get(one)?.isLasting === true)
-    if (before !== undefined)
-      broken(`${id} is delivered before ${before} was handled, which was acknowledged before it`)
-    const other = this.#underWay.get(key)
-    if (other !== undefined) broken(`${id} is delivered while ${other} is handled`)
-    this.#underWay.set(key, id)
+    guard(() => this.#order.checkDelivery(id, (earlier) => this.sends.all.get(earlier)?.isLasting === true))
+    guard(() => this.#order.handlerStarted(id))
     await sleep(systemClock, random.next() * LONGEST_STEP_MS)
-    this.#underWay.delete(key)
+    this.#order.handlerEnded(id)
     if (isFailing) {
       context.retryPauseMs = RETRY_PAUSE_MS
       throw new Error('a handler fails')
     }
-    this.#order.had(id)
+    this.#order.consumed(id)
     this.sends.ended(id)
   }
 }

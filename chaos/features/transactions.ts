@@ -10,6 +10,7 @@ import {
   type TransactionState,
 } from '../../src/client/index.ts'
 import { silentLog } from '../../src/lib/log.ts'
+import { TransactionChecker } from '../../testkit/checkers/transactions.ts'
 import type { Feature, FeatureDeps } from './feature.ts'
 import { Sends } from './sends.ts'
 
@@ -21,10 +22,7 @@ export class Transactions implements Feature {
   readonly #deps: FeatureDeps
   readonly #producer: TransactionProducer
   readonly #consumer: PushConsumer
-  /** What becomes of each, drawn before it is sent. */
-  readonly #ends = new Map<string, 'commit' | 'rollback'>()
-  /** Those of which somebody said, or is saying, that they are committed. */
-  readonly #committed = new Set<string>()
+  readonly #checker = new TransactionChecker()
 
   constructor(deps: FeatureDeps) {
     const { namesrv } = deps
@@ -49,31 +47,33 @@ export class Transactions implements Feature {
   }
 
   isWanted(id: string): boolean {
-    return this.#ends.get(id) === 'commit'
+    return this.#checker.willCommit(id)
   }
 
   #send(id: string): Promise<TransactionResult> {
-    this.#ends.set(id, this.#deps.random.next() < 0.6 ? 'commit' : 'rollback')
+    this.#checker.begin(id, this.#deps.random)
     return this.#producer.send({ topic: this.topic, body: id }, () => this.#answer(id, 'its producer'))
   }
 
-  /** What is said of it now; often that nobody knows yet. */
+  /** Often answers `unknown`, so that the broker has to check again. */
   #answer(id: string, who: string): TransactionState {
-    const { random, tell, broken } = this.#deps
-    const end = this.#ends.get(id)
-    if (end === undefined) broken(`a broker asks about ${id}, which nobody sent`)
-    const state = end === undefined || random.next() < 0.4 ? 'unknown' : end
-    tell(`${who} says of ${id}: ${state}`)
-    if (state === 'commit') this.#committed.add(id)
-    // What is rolled back is seen by nobody: that it was said is its end.
-    if (state === 'rollback') this.sends.ended(id)
+    const { random, tell, guard } = this.#deps
+    let state: TransactionState = 'unknown'
+    guard(() => {
+      const outcome = this.#checker.outcomeOf(id)
+      if (random.next() < 0.4) return
+      state = this.#checker.resolve(id)
+      // No consumer will see a rolled-back message, so it is finished now.
+      if (outcome === 'rollback') this.sends.ended(id)
+    })
+    tell(`${who} reported ${state} for ${id}`)
     return state
   }
 
   #arrived(id: string): void {
-    const { tell, broken } = this.#deps
-    tell(`${id} is delivered`)
-    if (!this.#committed.has(id)) broken(`${id} is delivered, and nobody committed it`)
+    const { tell, guard } = this.#deps
+    tell(`${id} was delivered`)
+    guard(() => this.#checker.checkDelivery(id))
     this.sends.ended(id)
   }
 }

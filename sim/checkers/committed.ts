@@ -8,7 +8,7 @@
  */
 import type { Index, NodeId, Term } from '../../src/raft/protocol/types.ts'
 import type { Entry } from '../core/disk.ts'
-import { Violation } from '../world/violation.ts'
+import { Violation } from '../../testkit/checkers/violation.ts'
 
 export interface ReplicaView {
   readonly id: NodeId

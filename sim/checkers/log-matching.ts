@@ -4,7 +4,7 @@
  */
 import type { Index } from '../../src/raft/protocol/types.ts'
 import type { Entry } from '../core/disk.ts'
-import { Violation } from '../world/violation.ts'
+import { Violation } from '../../testkit/checkers/violation.ts'
 
 export class LogMatchingChecker {
   /** By index, then by term. */

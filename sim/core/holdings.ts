@@ -1,6 +1,6 @@
 /** Who holds what on its disk: whether an entry may be committed, and whether a committed one may be gone. */
 import type { Index, NodeId } from '../../src/raft/protocol/types.ts'
-import { Violation } from '../world/violation.ts'
+import { Violation } from '../../testkit/checkers/violation.ts'
 import type { CommittedChecker } from '../checkers/committed.ts'
 import type { Entry } from './disk.ts'
 import { isIn, viewOf, type Machine, type Process } from './machine.ts'

@@ -3,7 +3,7 @@
  * is in no doubt has nothing to tell: nobody may be elected so while a word is owed.
  */
 import type { NodeId, Term } from '../../src/raft/protocol/types.ts'
-import { Violation } from '../world/violation.ts'
+import { Violation } from '../../testkit/checkers/violation.ts'
 import type { Process } from './machine.ts'
 
 /** From the first commit of a term until what it owes is committed, too. */

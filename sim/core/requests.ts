@@ -1,6 +1,6 @@
 /** What is asked of replicas: to take an entry, and how far one may read. */
 import type { Index, NodeId } from '../../src/raft/protocol/types.ts'
-import { Violation } from '../world/violation.ts'
+import { Violation } from '../../testkit/checkers/violation.ts'
 import type { Process } from './machine.ts'
 
 export interface RequestsDeps {

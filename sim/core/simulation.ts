@@ -15,7 +15,7 @@ import type { Index, Membership, NodeId } from '../../src/raft/protocol/types.ts
 import { CommittedChecker } from '../checkers/committed.ts'
 import { ElectionChecker } from '../checkers/elections.ts'
 import { LogMatchingChecker } from '../checkers/log-matching.ts'
-import { Violation } from '../world/violation.ts'
+import { Violation } from '../../testkit/checkers/violation.ts'
 import { Disk } from './disk.ts'
 import { describe } from './describe.ts'
 import { Holdings } from './holdings.ts'

@@ -3,7 +3,7 @@
  * and with what clients were told.
  */
 import { RaftmqCode } from '../../src/remoting/codes.ts'
-import { Violation } from '../world/violation.ts'
+import { Violation } from '../../testkit/checkers/violation.ts'
 import type { ClientHost } from './client-host.ts'
 import { Holding } from './holding.ts'
 import { LongestLog } from './longest-log.ts'

@@ -1,5 +1,5 @@
 /** Bodies that tell what they should be: an id with the body's length in it, and what only this message has behind it. */
-import { Violation } from '../world/violation.ts'
+import { Violation } from '../../testkit/checkers/violation.ts'
 
 /** `m12x200`: the twelfth message of its workload, of 200 bytes. */
 export function idFor(workload: string, number: number, bytes: number): string {

@@ -1,5 +1,5 @@
 /** The second part of a run: everything works again, and what was promised must be so. */
-import { Violation } from '../world/violation.ts'
+import { Violation } from '../../testkit/checkers/violation.ts'
 import { compareLogs, convergedAt, readAll } from './audit.ts'
 import type { Cluster } from './cluster.ts'
 import type { DeclaredLoss } from './declared-loss.ts'

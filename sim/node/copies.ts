@@ -7,7 +7,7 @@
  * While the mode is about to change the weakest of all counts. Machines that never had a vote count, too.
  */
 import { decodeOffsetMessageId } from '../../src/message/message-id.ts'
-import { Violation } from '../world/violation.ts'
+import { Violation } from '../../testkit/checkers/violation.ts'
 import type { Scheduler } from '../world/scheduler.ts'
 import type { Machine } from './machine.ts'
 import type { KnownModes, ModeWatch } from './mode-watch.ts'

@@ -1,5 +1,5 @@
 /** What the group says that its elections may have lost (`raftmq.losses` of code 28), as its operator reads it. */
-import { Violation } from '../world/violation.ts'
+import { Violation } from '../../testkit/checkers/violation.ts'
 
 export interface DeclaredLoss {
   /** An election stood on logs in doubt: what was committed may be gone, too. */

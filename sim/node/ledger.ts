@@ -8,7 +8,7 @@
  * so and within the bound it says (I9); only what was read is held to, and in async flush not even that, when elections
  * stood on logs in doubt. Not verified: when a message must have been acknowledged to be among the lost ones.
  */
-import { Violation } from '../world/violation.ts'
+import { Violation } from '../../testkit/checkers/violation.ts'
 import type { DeclaredLoss } from './declared-loss.ts'
 import type { Holding } from './holding.ts'
 import type { ModeWatch } from './mode-watch.ts'

@@ -1,5 +1,5 @@
 /** The longest log of a group, on a disk that does not rot, and what it says of the queues. */
-import { Violation } from '../world/violation.ts'
+import { Violation } from '../../testkit/checkers/violation.ts'
 import type { Disk } from './disk.ts'
 import type { Machine } from './machine.ts'
 import { type NaiveQueue, naiveQueues, SEGMENT } from './naive-queues.ts'

@@ -5,7 +5,7 @@
  *
  * Not verified: that nodes hold nothing else.
  */
-import { Violation } from '../world/violation.ts'
+import { Violation } from '../../testkit/checkers/violation.ts'
 import type { ClientHost } from './client-host.ts'
 import type { Cluster } from './cluster.ts'
 import { addressOf, PEER_PORT, type Machine } from './machine.ts'

@@ -1,5 +1,5 @@
 /** Where queues begin, as each node says it: that is decided by the group, and is the same on all of them. */
-import { Violation } from '../world/violation.ts'
+import { Violation } from '../../testkit/checkers/violation.ts'
 
 export class Minimums {
   readonly #known = new Map<string, number>()

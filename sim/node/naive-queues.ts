@@ -5,7 +5,7 @@
  */
 import { crc32 } from 'node:zlib'
 import { unpack } from 'msgpackr'
-import { Violation } from '../world/violation.ts'
+import { Violation } from '../../testkit/checkers/violation.ts'
 import type { Disk } from './disk.ts'
 
 export interface NaiveUnit {

@@ -3,7 +3,7 @@ import { pull, type PullResponse } from '../../src/client/core/broker-client.ts'
 import { receivedMessages, type ReceivedMessage } from '../../src/client/core/received-message.ts'
 import { subscriptionOf } from '../../src/client/core/subscription.ts'
 import { errorCode } from '../../src/lib/errors.ts'
-import { Violation } from '../world/violation.ts'
+import { Violation } from '../../testkit/checkers/violation.ts'
 import type { ClientHost } from './client-host.ts'
 import { addressOf, BROKER, type Machine } from './machine.ts'
 

@@ -1,4 +1,4 @@
-import { Violation } from '../world/violation.ts'
+import { Violation } from '../../testkit/checkers/violation.ts'
 import type { Cluster } from './cluster.ts'
 import type { DeclaredLoss } from './declared-loss.ts'
 import type { Sent } from './ledger.ts'

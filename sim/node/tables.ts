@@ -1,6 +1,6 @@
 /** The workload of what is no message: topics are made, and the offsets of a group committed, at whichever node. */
 import { queryOffset, updateOffset } from '../../src/client/core/broker-client.ts'
-import { Violation } from '../world/violation.ts'
+import { Violation } from '../../testkit/checkers/violation.ts'
 import type { ClientHost } from './client-host.ts'
 import type { Cluster } from './cluster.ts'
 import { CommittedOffsets } from './committed-offsets.ts'

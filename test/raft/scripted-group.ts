@@ -11,7 +11,7 @@ import type { Index, Membership, NodeId } from '../../src/raft/protocol/types.ts
 import { CommittedChecker, type ReplicaView } from '../../sim/checkers/committed.ts'
 import { ElectionChecker } from '../../sim/checkers/elections.ts'
 import { LogMatchingChecker } from '../../sim/checkers/log-matching.ts'
-import { Violation } from '../../sim/world/violation.ts'
+import { Violation } from '../../testkit/checkers/violation.ts'
 import { describe } from '../../sim/core/describe.ts'
 import { calmDisk, Disk, type DiskFaults, type Entry } from '../../sim/core/disk.ts'
 import { OpenDisk, type DiskWork } from '../../sim/core/open-disk.ts'

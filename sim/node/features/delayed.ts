@@ -8,9 +8,10 @@ import { Producer } from '../../../src/client/producer/producer.ts'
 import type { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
 import type { ReceivedMessage } from '../../../src/client/core/received-message.ts'
 import { PropertyName } from '../../../src/message/properties.ts'
-import { Violation } from '../../world/violation.ts'
+import { Violation } from '../../../testkit/checkers/violation.ts'
 import { bodyOf, idFor, idOf } from '../bodies.ts'
 import type { Machine } from '../machine.ts'
+import { DueTimeChecker } from '../../../testkit/checkers/due-times.ts'
 import type { Feature, FeatureDeps, Verdict } from './feature.ts'
 import { expectOnce } from './once.ts'
 import { Sends } from './sends.ts'
@@ -27,7 +28,7 @@ export class Delayed implements Feature {
   readonly #producer: Producer
   readonly #consumer: PushConsumer
   readonly #sends: Sends
-  readonly #delays = new Map<string, number>()
+  readonly #dueTimes = new DueTimeChecker()
   readonly #seen = new Set<string>()
   #count = 0
   #isOver = false
@@ -72,7 +73,7 @@ export class Delayed implements Feature {
       const id = idFor('d', ++this.#count, BODY_BYTES)
       const delayMs = host.random.integer(200, 2500)
       const delay = host.random.next() < 0.5 ? { delayLevel: 1 } : { delayMs }
-      this.#delays.set(id, delay.delayMs ?? LEVEL_MS)
+      this.#dueTimes.schedule(id, this.#deps.cluster.scheduler.nowMs + (delay.delayMs ?? LEVEL_MS))
       await this.#sends.send(id, () => this.#producer.send({ topic: TOPIC, body: bodyOf(id), ...delay }))
       await host.pause(host.random.next() * 300)
     }
@@ -84,11 +85,7 @@ export class Delayed implements Feature {
     const timeOf = (name: string): number => Number(message.property(name) ?? 0)
     const earlyMs = timeOf(PropertyName.TIMER_OUT_MS) - timeOf(PropertyName.TIMER_DEQUEUE_MS)
     if (earlyMs > 0) throw new Violation('early', `${id} is delivered ${earlyMs} ms early by the leader's own clock`)
-    const sent = this.#sends.all.get(id)
-    if (sent === undefined) throw new Violation('content', `${id} is delivered, which nobody sent`)
     this.#seen.add(id)
-    const dueMs = sent.beganMs + (this.#delays.get(id) ?? 0)
-    if (cluster.scheduler.nowMs + 1 >= dueMs || cluster.isTimeShifted) return
-    throw new Violation('early', `${id} is delivered ${Math.round(dueMs - cluster.scheduler.nowMs)} ms before its time`)
+    this.#dueTimes.checkDelivery(id, cluster.isTimeShifted ? undefined : cluster.scheduler.nowMs)
   }
 }

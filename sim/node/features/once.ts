@@ -1,6 +1,5 @@
 /** What the broker stores once, in its topic's queues: everything that lasts, and nothing twice. */
-import { storedFault } from '../../../src/tools/load/stored-once.ts'
-import { Violation } from '../../world/violation.ts'
+import { checkStoredOnce } from '../../../testkit/checkers/stored-once.ts'
 import { idOf } from '../bodies.ts'
 import type { ClientHost } from '../client-host.ts'
 import type { Machine } from '../machine.ts'
@@ -28,23 +27,20 @@ export async function expectOnce(
   machine: Machine,
   deps: OnceDeps,
 ): Promise<ReadonlyMap<string, number>> {
-  const { topic, queues, sends, isSettled, isWanted = () => true, isOptional = () => false } = deps
-  const times = new Map<string, number>()
+  const { topic, queues, sends, isSettled, isWanted, isOptional = () => false } = deps
+  const stored: string[] = []
   const minimums = new Map<string, number>()
   for (let queueId = 0; queueId < queues; queueId++) {
     const { minimum, messages } = await readQueue(host, machine, { topic, queueId })
     minimums.set(`${topic}/${queueId}`, minimum)
-    for (const { body } of messages) {
-      const id = idOf(body)
-      times.set(id, (times.get(id) ?? 0) + 1)
-    }
+    for (const { body } of messages) stored.push(idOf(body))
   }
-  const fault = storedFault({
-    times,
+  checkStoredOnce({
+    where: `${topic} on ${machine.id}`,
+    stored,
     sent: sends.all,
     isWanted,
     isOptional: (id) => !isSettled || isOptional(id) || sends.isDropped(id),
   })
-  if (fault !== undefined) throw new Violation(fault.rule, `${machine.id} has ${fault.text} in ${topic}`)
   return minimums
 }

@@ -8,9 +8,9 @@
  */
 import type { Popped } from '../../../src/client/pop/pop-requests.ts'
 import { Producer } from '../../../src/client/producer/producer.ts'
-import type { PopClient } from '../../../src/tools/load/pop-client.ts'
+import type { PopClient } from '../../../testkit/pop-client.ts'
 import { WALL_START_MS } from '../../world/process-clock.ts'
-import { Violation } from '../../world/violation.ts'
+import { Violation } from '../../../testkit/checkers/violation.ts'
 import { bodyOf, idFor, idOf } from '../bodies.ts'
 import type { Machine } from '../machine.ts'
 import type { Feature, FeatureDeps, Verdict } from './feature.ts'

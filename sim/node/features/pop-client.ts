@@ -1,5 +1,5 @@
 /** Whoever takes messages by POP in a run: mostly of the leader, and of whichever node. */
-import { PopClient, type PopClientDeps } from '../../../src/tools/load/pop-client.ts'
+import { PopClient, type PopClientDeps } from '../../../testkit/pop-client.ts'
 import { addressOf, BROKER } from '../machine.ts'
 import type { FeatureDeps } from './feature.ts'
 

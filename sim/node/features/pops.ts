@@ -9,11 +9,11 @@
 import type { ReceivedMessage } from '../../../src/client/core/received-message.ts'
 import type { Popped } from '../../../src/client/pop/pop-requests.ts'
 import { Producer } from '../../../src/client/producer/producer.ts'
-import type { PopClient } from '../../../src/tools/load/pop-client.ts'
-import { type Hold, PopLedger } from '../../../src/tools/load/pop-ledger.ts'
+import { type PopClient, processPopped } from '../../../testkit/pop-client.ts'
+import { PopChecker } from '../../../testkit/checkers/pop.ts'
 import { PropertyName } from '../../../src/message/properties.ts'
 import { WALL_START_MS } from '../../world/process-clock.ts'
-import { Violation } from '../../world/violation.ts'
+import { Violation } from '../../../testkit/checkers/violation.ts'
 import { bodyOf, idFor, idOf } from '../bodies.ts'
 import type { Machine } from '../machine.ts'
 import type { Feature, FeatureDeps, Verdict } from './feature.ts'
@@ -29,23 +29,17 @@ const BODY_BYTES = 100
 const INVISIBLE_MS = 1500
 const AGAIN_MS = 100
 
-function holdFrom(fromMs: number): Hold {
-  return { fromMs, untilMs: fromMs + INVISIBLE_MS }
-}
-
 export class Pops implements Feature {
   readonly stage: Stage
   readonly #deps: FeatureDeps
   readonly #client: PopClient
   readonly #producer: Producer
   readonly #sends: Sends
-  readonly #ledger = new PopLedger()
+  readonly #checker = new PopChecker()
   /** When each pop was requested, in real time, by message id and pop time. */
   readonly #askedMs = new Map<string, number>()
   #count = 0
   #isOver = false
-  /** Everything that is popped is acknowledged. */
-  #isCalm = false
 
   constructor(deps: FeatureDeps) {
     this.#deps = deps
@@ -63,18 +57,15 @@ export class Pops implements Feature {
 
   end(): void {
     this.#isOver = true
-    this.#isCalm = true
   }
 
   waiting(): readonly string[] {
-    return this.#sends.awaited.map(({ id }) => id).filter((id) => !this.#ledger.mayBeDone(id))
+    return this.#sends.awaited.map(({ id }) => id).filter((id) => !this.#checker.mayBeDone(id))
   }
 
-  check(_machine: Machine, { isSettled }: Verdict): Promise<void> {
-    if (!isSettled || this.#deps.cluster.isTimeShifted) return Promise.resolve()
-    const isOnce = (id: string): boolean => this.#sends.all.get(id)?.mayBeDuplicate === false
-    const broken = this.#ledger.broken(isOnce)
-    return broken === undefined ? Promise.resolve() : Promise.reject(new Violation('pop', broken))
+  async check(_machine: Machine, { isSettled }: Verdict): Promise<void> {
+    if (!isSettled || this.#deps.cluster.isTimeShifted) return
+    this.#checker.check((id) => this.#sends.all.get(id)?.mayBeDuplicate === false)
   }
 
   async #produce(): Promise<void> {
@@ -109,35 +100,26 @@ export class Pops implements Feature {
     throw new Violation('early', `${id} comes again ${earlyMs} ms early by the leader's own clock`)
   }
 
-  /** Acknowledges soon, late, or never; or keeps it for longer first. */
   async #handle(popped: Popped, askedMs: number): Promise<void> {
     const { cluster, host } = this.#deps
-    const { random } = host
-    const { scheduler } = cluster
-    let current = popped
-    let hold = holdFrom(popped.popTimeMs - WALL_START_MS)
+    const fromMs = popped.popTimeMs - WALL_START_MS
+    const hold = { fromMs, untilMs: fromMs + INVISIBLE_MS }
     let id = ''
     cluster.guard(() => {
       id = idOf(popped.message.body)
-      this.#ledger.popped(id, askedMs, hold)
+      this.#checker.popped(id, askedMs, hold)
       this.#askedMs.set(`${id} ${popped.popTimeMs}`, askedMs)
       this.#expectDue(id, popped.message)
       cluster.note(`${id} is popped from ${popped.message.storedTopic}, held until ${Math.round(hold.untilMs)}`)
     })
-    if (!this.#isCalm && random.next() < 0.2) return
-    if (random.next() < 0.2) {
-      await host.pause(random.next() * 500)
-      const longer = holdFrom(scheduler.nowMs)
-      const moved = await this.#client.extend(popped)
-      if (moved === undefined) return
-      current = moved
-      hold = this.#ledger.extended(id, hold, longer, scheduler.nowMs)
+    const worker = {
+      client: this.#client,
+      checker: this.#checker,
+      random: host.random,
+      nowMs: () => cluster.scheduler.nowMs,
+      sleep: (ms: number) => host.pause(ms),
+      isDraining: () => this.#isOver,
     }
-    const isLate = !this.#isCalm && random.next() < 0.1
-    await host.pause(random.next() * (isLate ? 3000 : 300))
-    this.#ledger.acknowledging(id)
-    if (!(await this.#client.acknowledge(current))) return
-    cluster.note(`the pop of ${id} is acknowledged`)
-    this.#ledger.acknowledged(id, hold, scheduler.nowMs)
+    if (await processPopped(worker, id, popped, hold)) cluster.note(`the pop of ${id} is acknowledged`)
   }
 }

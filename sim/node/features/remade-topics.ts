@@ -12,7 +12,7 @@ import type { MessageContext } from '../../../src/client/consumer/message-contex
 import type { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
 import type { ReceivedMessage } from '../../../src/client/core/received-message.ts'
 import { errorCode } from '../../../src/lib/errors.ts'
-import { Violation } from '../../world/violation.ts'
+import { Violation } from '../../../testkit/checkers/violation.ts'
 import { bodyOf, idFor, idOf } from '../bodies.ts'
 import type { Machine } from '../machine.ts'
 import { Minimums } from '../minimums.ts'

@@ -7,11 +7,11 @@ import { Producer } from '../../../src/client/producer/producer.ts'
 import type { PushConsumer } from '../../../src/client/consumer/push-consumer.ts'
 import type { MessageContext } from '../../../src/client/consumer/message-context.ts'
 import type { ReceivedMessage } from '../../../src/client/core/received-message.ts'
-import { KeyOrder } from '../../../src/tools/load/key-order.ts'
-import { Violation } from '../../world/violation.ts'
+import { KeyOrderChecker } from '../../../testkit/checkers/key-order.ts'
 import { bodyOf, idFor, idOf } from '../bodies.ts'
 import { mayHaveForgotten } from '../doubt.ts'
 import type { Machine } from '../machine.ts'
+import { DueTimeChecker } from '../../../testkit/checkers/due-times.ts'
 import type { Feature, FeatureDeps, Verdict } from './feature.ts'
 import { expectOnce } from './once.ts'
 import { Sends } from './sends.ts'
@@ -31,10 +31,9 @@ export class Stories implements Feature {
   readonly #consumers: readonly PushConsumer[]
   readonly #sends: Sends
   /** What was delivered to a handler counts, though that may have failed. */
-  readonly #order = new KeyOrder()
+  readonly #order = new KeyOrderChecker()
   readonly #handled = new Set<string>()
-  /** When a handler failed for it, first. */
-  readonly #failedMs = new Map<string, number>()
+  readonly #retries = new DueTimeChecker()
   #count = 0
   #isOver = false
 
@@ -84,7 +83,7 @@ export class Stories implements Feature {
       this.#arrived(id, reconsumeTimes, nowMs)
     })
     if (!this.#isOver && reconsumeTimes === 0 && host.random.next() < 0.1) {
-      if (!this.#failedMs.has(id)) this.#failedMs.set(id, nowMs)
+      this.#retries.schedule(id, nowMs + AGAIN_MS)
       context.delayLevel = AGAIN_LEVEL
       throw new Error('a handler fails')
     }
@@ -93,18 +92,12 @@ export class Stories implements Feature {
 
   #arrived(id: string, reconsumeTimes: number, nowMs: number): void {
     const { cluster } = this.#deps
-    this.#order.had(id)
-    const failedMs = this.#failedMs.get(id)
-    if (reconsumeTimes > 0 && failedMs !== undefined && nowMs + 1 < failedMs + AGAIN_MS && !cluster.isTimeShifted) {
-      throw new Violation('early', `${id} comes again ${Math.round(nowMs - failedMs)} ms after its handler failed`)
-    }
+    this.#order.consumed(id)
+    if (reconsumeTimes > 0 && this.#retries.isScheduled(id) && !cluster.isTimeShifted)
+      this.#retries.checkDelivery(id, nowMs)
     // What consumers have read may be gone and given again: then they are ahead of their queues.
     if (mayHaveForgotten(cluster)) return
     const { all } = this.#sends
-    const hadToBeThere = (before: string): boolean =>
-      all.get(before)?.isLasting === true && !this.#sends.isDropped(before)
-    const before = this.#order.passedOver(id, hadToBeThere)
-    if (before === undefined) return
-    throw new Violation('order', `${id} is delivered before ${before}, acknowledged before it was sent`)
+    this.#order.checkDelivery(id, (earlier) => all.get(earlier)?.isLasting === true && !this.#sends.isDropped(earlier))
   }
 }

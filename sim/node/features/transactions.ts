@@ -9,9 +9,9 @@ import type { SendResult } from '../../../src/client/producer/send-request.ts'
 import { TransactionProducer } from '../../../src/client/producer/transaction-producer.ts'
 import { decodeOffsetMessageId } from '../../../src/message/message-id.ts'
 import { RequestCode } from '../../../src/remoting/codes.ts'
-import { Violation } from '../../world/violation.ts'
 import { bodyOf, idFor, idOf } from '../bodies.ts'
 import { addressOf, type Machine } from '../machine.ts'
+import { TransactionChecker } from '../../../testkit/checkers/transactions.ts'
 import type { Feature, FeatureDeps, Verdict } from './feature.ts'
 import { expectOnce } from './once.ts'
 import { Sends } from './sends.ts'
@@ -30,10 +30,7 @@ export class Transactions implements Feature {
   readonly #producer: TransactionProducer
   readonly #consumer: PushConsumer
   readonly #sends: Sends
-  /** What becomes of each, drawn before it is sent. */
-  readonly #ends = new Map<string, 'commit' | 'rollback'>()
-  /** Those of which somebody said, or is saying, that they are committed. */
-  readonly #committed = new Set<string>()
+  readonly #checker = new TransactionChecker()
   readonly #seen = new Set<string>()
   #count = 0
   #isOver = false
@@ -44,7 +41,7 @@ export class Transactions implements Feature {
     this.#sends = new Sends(cluster)
     this.#producer = new TransactionProducer({
       ...host.producing(GROUP),
-      check: ({ body }) => this.#endOf(idOf(body)),
+      check: ({ body }) => this.#checker.resolve(idOf(body)),
     })
     this.#consumer = host.consumer('bookkeepers', TOPIC)
     this.stage = new Stage({
@@ -68,12 +65,12 @@ export class Transactions implements Feature {
   }
 
   waiting(): readonly string[] {
-    const isOpen = (id: string): boolean => this.#ends.get(id) === 'commit' && !this.#seen.has(id)
+    const isOpen = (id: string): boolean => this.#checker.willCommit(id) && !this.#seen.has(id)
     return this.#sends.awaited.map(({ id }) => id).filter(isOpen)
   }
 
   async check(machine: Machine, { isSettled }: Verdict): Promise<void> {
-    const isWanted = (id: string): boolean => this.#ends.get(id) === 'commit'
+    const isWanted = (id: string): boolean => this.#checker.willCommit(id)
     await expectOnce(this.#deps.host, machine, {
       topic: TOPIC,
       queues: QUEUES,
@@ -87,11 +84,11 @@ export class Transactions implements Feature {
     const { random } = this.#deps.host
     while (!this.#isOver) {
       const id = idFor('t', ++this.#count, BODY_BYTES)
-      this.#ends.set(id, random.next() < 0.6 ? 'commit' : 'rollback')
+      this.#checker.begin(id, random)
       const isTold = random.next() < 0.7
       const message: OutgoingMessage = { topic: TOPIC, body: bodyOf(id) }
       await this.#sends.send(id, async () => {
-        const stored = await this.#producer.send(message, () => (isTold ? this.#endOf(id) : 'unknown'))
+        const stored = await this.#producer.send(message, () => (isTold ? this.#checker.resolve(id) : 'unknown'))
         if (random.next() < 0.4) await this.#sayAgain(id, stored)
         return stored
       })
@@ -109,7 +106,7 @@ export class Transactions implements Feature {
       producerGroup: GROUP,
       tranStateTableOffset: queueOffset,
       commitLogOffset: decodeOffsetMessageId(offsetMessageId).offset,
-      commitOrRollback: flags[this.#endOf(id)],
+      commitOrRollback: flags[this.#checker.resolve(id)],
       fromTransactionCheck: false,
       msgId: messageId,
       transactionId: messageId,
@@ -117,15 +114,8 @@ export class Transactions implements Feature {
     await host.invoke(addressOf(machine), { code: RequestCode.END_TRANSACTION, header }).catch(() => undefined)
   }
 
-  #endOf(id: string): 'commit' | 'rollback' {
-    const end = this.#ends.get(id)
-    if (end === undefined) throw new Violation('content', `a producer is asked about ${id}, which nobody sent`)
-    if (end === 'commit') this.#committed.add(id)
-    return end
-  }
-
   #arrived(id: string): void {
     this.#seen.add(id)
-    if (!this.#committed.has(id)) throw new Violation('half', `${id} is delivered, and nobody committed it`)
+    this.#checker.checkDelivery(id)
   }
 }

@@ -1,4 +1,5 @@
 /** Checks POP visibility guarantees. All times come from one clock shared by brokers and clients. */
+import { Violation } from './violation.ts'
 
 /** An invisibility period, during which the broker must not redeliver the message. */
 export interface Hold {
@@ -7,7 +8,7 @@ export interface Hold {
 }
 
 interface Pop extends Hold {
-  readonly askedMs: number
+  readonly requestedMs: number
 }
 
 interface History {
@@ -16,19 +17,19 @@ interface History {
   readonly holds: Hold[]
   /** When an acknowledgement succeeded within the invisibility period. */
   doneMs: number | undefined
-  isAsked: boolean
+  isAckAttempted: boolean
 }
 
 /** Broker timestamps have millisecond resolution. */
 const ROUNDING_MS = 1
 
-export class PopLedger {
+export class PopChecker {
   readonly #histories = new Map<string, History>()
 
   /** Records a delivery by a POP request that was sent at `requestedMs`. */
-  popped(id: string, askedMs: number, hold: Hold): void {
+  popped(id: string, requestedMs: number, hold: Hold): void {
     const { pops, holds } = this.#of(id)
-    pops.push({ askedMs, ...hold })
+    pops.push({ requestedMs, ...hold })
     holds.push(hold)
   }
 
@@ -49,32 +50,35 @@ export class PopLedger {
 
   /** Records an acknowledgement attempt, which may take effect even if its response is lost. */
   acknowledging(id: string): void {
-    this.#of(id).isAsked = true
+    this.#of(id).isAckAttempted = true
   }
 
   /** Whether the message may have been acknowledged. */
   mayBeDone(id: string): boolean {
-    return this.#histories.get(id)?.isAsked === true
+    return this.#histories.get(id)?.isAckAttempted === true
   }
 
-  /** The first violation among the messages known to be stored exactly once, if any. */
-  broken(isOnce: (id: string) => boolean): string | undefined {
+  /** Checks the messages that are known to be stored exactly once. */
+  check(isOnce: (id: string) => boolean): void {
     for (const [id, { pops, holds, doneMs }] of this.#histories) {
       if (!isOnce(id)) continue
-      for (const { askedMs, fromMs } of pops) {
-        if (doneMs !== undefined && askedMs > doneMs) {
-          return `${id} was popped at ${fromMs} after it was acknowledged at ${doneMs}`
+      for (const { requestedMs, fromMs } of pops) {
+        if (doneMs !== undefined && requestedMs > doneMs) {
+          throw new Violation('pop', `${id} was popped at ${fromMs} after it was acknowledged at ${doneMs}`)
         }
         const held = holds.find((hold) => hold.fromMs < fromMs && fromMs + ROUNDING_MS < hold.untilMs)
-        if (held !== undefined)
-          return `${id} was popped at ${fromMs} while invisible from ${held.fromMs} to ${held.untilMs}`
+        if (held !== undefined) {
+          throw new Violation(
+            'pop',
+            `${id} was popped at ${fromMs} while invisible from ${held.fromMs} to ${held.untilMs}`,
+          )
+        }
       }
     }
-    return undefined
   }
 
   #of(id: string): History {
-    const history = this.#histories.get(id) ?? { pops: [], holds: [], doneMs: undefined, isAsked: false }
+    const history = this.#histories.get(id) ?? { pops: [], holds: [], doneMs: undefined, isAckAttempted: false }
     this.#histories.set(id, history)
     return history
   }

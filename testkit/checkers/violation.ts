@@ -1,4 +1,4 @@
-/** What a checker throws: a promise of Raft that was broken. */
+/** Thrown by a checker when a guarantee is violated. `rule` identifies the guarantee. */
 export class Violation extends Error {
   override readonly name = 'Violation'
   readonly rule: string

@@ -1,7 +1,9 @@
 /** A low-level POP client for tests. It exposes the outcome of each request and can target any node. */
-import type { Invoke } from '../../client/core/broker-client.ts'
-import { subscriptionOf } from '../../client/core/subscription.ts'
-import { acknowledge, changeInvisible, pop, type Popped } from '../../client/pop/pop-requests.ts'
+import type { Invoke } from '../src/client/core/broker-client.ts'
+import { subscriptionOf } from '../src/client/core/subscription.ts'
+import { acknowledge, changeInvisible, pop, type Popped } from '../src/client/pop/pop-requests.ts'
+import type { Random } from '../src/lib/prng.ts'
+import type { Hold, PopChecker } from './checkers/pop.ts'
 
 const POLL_MS = 300
 
@@ -59,4 +61,41 @@ export class PopClient {
 
 function known<T>(answer: Promise<T>): Promise<T | undefined> {
   return answer.catch(() => undefined)
+}
+
+export interface PopWorker {
+  readonly client: PopClient
+  readonly checker: PopChecker
+  readonly random: Random
+  /** The checker's clock. */
+  readonly nowMs: () => number
+  readonly sleep: (ms: number) => Promise<void>
+  /** True at the end of a run, when every message must be acknowledged in time. */
+  readonly isDraining: () => boolean
+}
+
+/**
+ * Acts as an unreliable consumer: drops the message, extends its invisibility, or acknowledges it early or late.
+ * Resolves to true if the broker confirmed an acknowledgement.
+ */
+export async function processPopped(worker: PopWorker, id: string, popped: Popped, firstHold: Hold): Promise<boolean> {
+  const { client, checker, random, nowMs, sleep, isDraining } = worker
+  const invisibleMs = firstHold.untilMs - firstHold.fromMs
+  let receipt = popped
+  let hold = firstHold
+  if (!isDraining() && random.next() < 0.2) return false
+  if (random.next() < 0.2) {
+    await sleep(random.next() * 500)
+    const fromMs = nowMs()
+    const extended = await client.extend(popped)
+    if (extended === undefined) return false
+    receipt = extended
+    hold = checker.extended(id, hold, { fromMs, untilMs: fromMs + invisibleMs }, nowMs())
+  }
+  const isLate = !isDraining() && random.next() < 0.1
+  await sleep(random.next() * (isLate ? 2 * invisibleMs : 300))
+  checker.acknowledging(id)
+  if (!(await client.acknowledge(receipt))) return false
+  checker.acknowledged(id, hold, nowMs())
+  return true
 }

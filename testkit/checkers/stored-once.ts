@@ -1,0 +1,37 @@
+import { Violation } from './violation.ts'
+
+export interface SentMessage {
+  /** The message was acknowledged and must not be lost. */
+  readonly isLasting: boolean
+  /** A response was lost, so the message may be stored more than once. */
+  readonly mayBeDuplicate: boolean
+}
+
+export interface TopicContents {
+  /** Names the topic in error messages. */
+  readonly where: string
+  /** The ID of every record in the topic. */
+  readonly stored: readonly string[]
+  readonly sent: ReadonlyMap<string, SentMessage>
+  /** False for a message that must not be in the topic, such as a rolled-back one. Default: true. */
+  readonly isWanted?: ((id: string) => boolean) | undefined
+  /** True for an acknowledged message that may be missing, for example after retention. Default: false. */
+  readonly isOptional?: (id: string) => boolean
+}
+
+/** Checks that acknowledged messages are stored, and that only sends with a lost response cause duplicates. */
+export function checkStoredOnce(contents: TopicContents): void {
+  const { where, stored, sent, isWanted = () => true, isOptional = () => false } = contents
+  const copies = new Map<string, number>()
+  for (const id of stored) copies.set(id, (copies.get(id) ?? 0) + 1)
+  for (const [id, { isLasting }] of sent) {
+    if (isLasting && isWanted(id) && !copies.has(id) && !isOptional(id)) {
+      throw new Violation('loss', `acknowledged message ${id} is missing from ${where}`)
+    }
+  }
+  for (const [id, count] of copies) {
+    if (!isWanted(id)) throw new Violation('unwanted', `${id} must not be in ${where}`)
+    if (count > 1 && sent.get(id)?.mayBeDuplicate === false)
+      throw new Violation('twice', `${id} is in ${where} ${count} times`)
+  }
+}
