@@ -72,8 +72,8 @@ describe('group clients', () => {
 
   test('reports a group or client that is not connected', async () => {
     expect((await run('group', 'clients', 'idle')).notes).toBe('group idle has no connected clients\n')
-    expect((await run('group', 'clients', 'nobody', '--client', 'c')).error).toBe(
-      'client c is not connected to group nobody',
+    expect((await run('group', 'clients', 'unknown', '--client', 'c')).error).toBe(
+      'client c is not connected to group unknown',
     )
   })
 })
@@ -108,10 +108,10 @@ describe('group config and mode', () => {
     )
     expect((await run('group', 'set', 'kept', 'consumeEnable=1')).error).toBe('consumeEnable: 1 is no true or false')
     expect((await run('group', 'set', 'kept', 'what')).error).toContain('It must have the form key=value.')
-    expect((await run('group', 'set', 'nobody', 'retryMaxTimes=1')).error).toMatch(
+    expect((await run('group', 'set', 'unknown', 'retryMaxTimes=1')).error).toMatch(
       /^request rejected with SUBSCRIPTION_GROUP_NOT_EXIST: /,
     )
-    expect((await run('group', 'config', 'nobody')).error).toMatch(
+    expect((await run('group', 'config', 'unknown')).error).toMatch(
       /^request rejected with SUBSCRIPTION_GROUP_NOT_EXIST: /,
     )
     const words = ['group', 'mode', 'popping', '-t', 'Nowhere', '--mode', 'pop']

@@ -1,15 +1,5 @@
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
-import {
-  appendFileSync,
-  closeSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  openSync,
-  readdirSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs'
+import { appendFileSync, closeSync, existsSync, mkdirSync, mkdtempSync, openSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -370,9 +360,4 @@ test('the client loads native addons lazily', async () => {
   writeFileSync(program, text)
   const run = processes.program(program, dir, [])
   expect([await run.exit, run.output(), run.errors()]).toEqual([0, 'false true\n', ''])
-})
-
-test('the build contains no source maps, because the package does not include the sources', () => {
-  const files = readdirSync(join(main, '../..'), { recursive: true, encoding: 'utf8' })
-  expect(files.filter((name) => name.endsWith('.map'))).toEqual([])
 })

@@ -31,10 +31,10 @@ async function start(properties: Record<string, string> = {}) {
   onTestFinished(() => cluster.close())
   const run = (line: string, accessKey?: string, secretKey = 'secret') => {
     const at = terminal('')
-    const connecting = accessKey === undefined ? {} : { accessKey, secretKey }
+    const connectionOptions = accessKey === undefined ? {} : { accessKey, secretKey }
     return commands([...line.split(' '), '-n', cluster.namesrv], {
       ...at,
-      io: { ...at.io, connectionOptions: connecting },
+      io: { ...at.io, connectionOptions },
     })
   }
   return { cluster, run }
