@@ -96,7 +96,7 @@ describe('message', () => {
       'message nonsense not found; specify --topic to look up a producer-generated ID',
     )
     expect((await run('message', 'show', 'nonsense', '-t', 'M')).error).toBe('message nonsense not found in topic M')
-    expect((await run('message', 'print', '-t', 'Nowhere')).error).toBe('the topic Nowhere does not exist')
+    expect((await run('message', 'print', '-t', 'Nowhere')).error).toBe('topic Nowhere does not exist')
     expect((await run('message', 'print', '-t', 'M', '--from', 'soon')).error).toContain('It must be an ISO 8601 time')
     const place = ['--broker', 'broker-a', '--queue', '0', '--offset', '4711']
     expect((await run('message', 'get', '-t', 'M', ...place)).error).toBe(
@@ -143,7 +143,7 @@ describe('group', () => {
     )
     expect((await run('group', 'reset', 'mover', '-t', 'G', '--to', 'soon')).error).toContain('It must be first, last')
     expect((await run('group', 'reset', 'mover', '-t', 'Nowhere', '--to', 'last')).error).toBe(
-      'the topic Nowhere does not exist',
+      'topic Nowhere does not exist',
     )
     const queue = ['--broker', 'broker-a', '--queue', '0']
     expect((await run('group', 'reset', 'mover', '-t', 'G', '--to', '99', ...queue)).error).toMatch(
@@ -282,7 +282,7 @@ describe('import', () => {
     expect((await run('import', join(folder, 'a.json'), ...words)).error).toMatch(
       /a\.json is not a RocketMQ metadata file: expected one of topicConfigTable, subscriptionGroupTable, offsetTable$/,
     )
-    expect((await run('import', join(folder, 'b.json'), ...words)).error).toMatch(/b\.json is no JSON$/)
+    expect((await run('import', join(folder, 'b.json'), ...words)).error).toMatch(/b\.json is not valid JSON$/)
     expect((await run('import', join(folder, 'none.json'), ...words)).error).toContain('no such file')
     expect((await run('import', join(folder, 'topics.json'), '--broker', 'nope')).error).toBe(
       'no broker group nope is registered',
@@ -410,7 +410,7 @@ describe('producers and stats', () => {
     })
     expect(await json('stats', '-t', 'S')).toMatchObject([{ topic: 'S', group: 'readers', lag: 0 }])
     expect((await run('stats')).out).toMatch(/ in 24 h +out 24 h\n(.*\n)*S +readers +0 /)
-    expect((await run('stats', '-t', 'Nowhere')).error).toBe('the topic Nowhere does not exist')
+    expect((await run('stats', '-t', 'Nowhere')).error).toBe('topic Nowhere does not exist')
     await producer.register('S')
     const rows = await until('the producer', async () => {
       const found = await json('producers', '-g', 'p')

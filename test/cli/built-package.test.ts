@@ -11,8 +11,10 @@ import { temporaryFolder } from '../support/temporary-folder.ts'
 beforeAll(buildPackage, 120_000)
 
 test('every bundle chunk loads independently, without a circular top-level await on the entry point', () => {
-  const folder = join(dirname(main), '../joined')
-  const urls = readdirSync(folder).map((name) => pathToFileURL(join(folder, name)).href)
+  const folder = join(dirname(main), '../chunks')
+  const urls = readdirSync(folder)
+    .filter((name) => name.endsWith('.js'))
+    .map((name) => pathToFileURL(join(folder, name)).href)
   const program = `for (const url of ${JSON.stringify(urls)}) await import(url); console.log('loaded')`
   const ran = spawnSync(process.execPath, ['--input-type=module'], { input: program, encoding: 'utf8' })
   expect([ran.status, ran.stdout, ran.stderr]).toEqual([0, 'loaded\n', ''])

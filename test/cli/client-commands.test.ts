@@ -63,7 +63,7 @@ describe('produce', () => {
     fake.fault = (call) => (sends.includes(call.code) ? { code: 13, remark: 'no' } : undefined)
     const { notes, error } = await run(['produce', '-n', fake.namesrv, '-t', 'T'], terminal('one\ntwo\n'))
     expect(notes).toContain('0 messages acknowledged')
-    expect(error).toMatch(/^failed to send 2 messages; first error: .*13.*: no$/)
+    expect(error).toMatch(/^failed to send 2 messages; first error: .*MESSAGE_ILLEGAL: no$/)
   })
 })
 
@@ -319,7 +319,7 @@ describe('topic', () => {
       queues: [{ queueId: 0 }, { queueId: 1, maxOffset: 1 }],
     })
     expect((await run(['topic', 'delete', 'New', ...at])).notes).toBe('New: deleted\n')
-    expect((await run(['topic', 'show', 'New', ...at])).error).toBe('the topic New does not exist')
+    expect((await run(['topic', 'show', 'New', ...at])).error).toBe('topic New does not exist')
   })
 
   test('rejects an invalid name or an unknown broker group', async () => {

@@ -102,7 +102,9 @@ describe('group config and mode', () => {
   })
 
   test('reject invalid requests with a one-line error', async () => {
-    expect((await run('group', 'set', 'kept', 'groupName=x')).error).toMatch(/^groupName is none of consumeEnable, /)
+    expect((await run('group', 'set', 'kept', 'groupName=x')).error).toMatch(
+      /^unknown group setting groupName; expected one of consumeEnable, /,
+    )
     expect((await run('group', 'set', 'kept', 'retryMaxTimes=often')).error).toBe(
       'retryMaxTimes: often is no whole number',
     )
@@ -144,7 +146,7 @@ describe('topic', () => {
     const written = await json('probe', '-t', 'Typed', '--count', '3')
     expect(written).toMatchObject([{ queueId: 0 }, { queueId: 1 }, { queueId: 0 }])
     const sending = producer.send({ topic: 'Typed', body: 'x', delayLevel: 1 })
-    await expect(sending).rejects.toThrow(/code 13/)
+    await expect(sending).rejects.toThrow(/MESSAGE_ILLEGAL/)
   })
 
   test('allocate previews the queue allocation', async () => {
@@ -162,7 +164,7 @@ describe('topic', () => {
     expect((await run('topic', 'allocate', 'Shared', '--clients', 'a,,b')).error).toContain(
       'It must be a comma-separated list such as a,b,c.',
     )
-    expect((await run('topic', 'allocate', 'Nowhere', '--clients', 'a')).error).toBe('the topic Nowhere does not exist')
+    expect((await run('topic', 'allocate', 'Nowhere', '--clients', 'a')).error).toBe('topic Nowhere does not exist')
   })
 
   test('order stores a queue layout on the name servers', async () => {
@@ -300,8 +302,8 @@ describe('probe', () => {
   test('fails if a send fails or no queue is writable', async () => {
     await run('topic', 'create', 'RO', '--queues', '1', '--permission', 'r')
     expect((await run('probe', '-t', 'RO')).error).toBe('topic RO has no writable queue on the selected broker groups')
-    expect((await run('probe', '-t', 'Nowhere')).error).toBe('the topic Nowhere does not exist')
-    expect((await run('probe', '--cluster', 'nope')).error).toBe('there is no cluster nope')
+    expect((await run('probe', '-t', 'Nowhere')).error).toBe('topic Nowhere does not exist')
+    expect((await run('probe', '--cluster', 'nope')).error).toBe('no cluster nope is registered')
     await run('topic', 'create', 'Later', '--queues', '1', '--type', 'DELAY')
     const { out, error } = await run('probe', '-t', 'Later', '--count', '1')
     expect(out).toContain('request rejected with MESSAGE_ILLEGAL')
@@ -316,7 +318,7 @@ describe('clean', () => {
     expect(await json('clean', 'queues', '--broker', 'broker-a')).toEqual({ ...told, target: 'queues' })
     expect(await json('clean', 'topics')).toEqual({ ...told, target: 'topics' })
     expect((await run('clean', 'all')).error).toContain("'all' is invalid")
-    expect((await run('clean', 'log', '--cluster', 'nope')).error).toBe('there is no cluster nope')
+    expect((await run('clean', 'log', '--cluster', 'nope')).error).toBe('no cluster nope is registered')
   })
 })
 

@@ -99,6 +99,8 @@ test('up restarts a node whose directory was deleted without affecting the other
   const follower = pids.at(-1) ?? 0
   const { nodes }: { nodes: { id: string; pid: number; address: string }[] } = JSON.parse(up.output())
   const { id = '' } = nodes.find(({ pid }) => pid === follower) ?? {}
+  // Pause the node, so that it creates no files while its directory is being deleted.
+  process.kill(follower, 'SIGSTOP')
   rmSync(join(dir, 'data', 'broker-a', id), { recursive: true, force: true, maxRetries: 20, retryDelay: 50 })
   process.kill(follower, 'SIGKILL')
   await up.said(`broker-a ${id} exited`)
@@ -106,9 +108,10 @@ test('up restarts a node whose directory was deleted without affecting the other
   // A file in place of the directory prevents the restart. The supervisor reports that and retries with backoff.
   const [leader = 0] = pids
   const { id: second = '' } = nodes.find(({ pid }) => pid === leader) ?? {}
+  process.kill(leader, 'SIGSTOP')
   rmSync(join(dir, 'data', 'broker-a', second), { recursive: true, force: true, maxRetries: 20, retryDelay: 50 })
   writeFileSync(join(dir, 'data', 'broker-a', second), '')
-  if (isAlive(leader)) process.kill(leader, 'SIGKILL')
+  process.kill(leader, 'SIGKILL')
   await up.said(new RegExp(`broker-a ${second} exited \\(spawn failed: .*\\); restarting in 200 ms`))
   expect(pids.filter((pid) => pid !== leader && pid !== follower).every(isAlive)).toBe(true)
   up.child.kill('SIGTERM')

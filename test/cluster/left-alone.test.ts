@@ -96,7 +96,9 @@ test('one surviving node recovers all acknowledged messages, and the group grows
   of.kill(left)
   await untilLeft(join(left.dir, 'store'))
   const beside = await recoverAlone(left.dir, fileOf(left), '--confirm')
-  expect(beside.notes).toMatch(/^other nodes are reachable: n1 at 127\.0\.0\.1:\d+, n2 at 127\.0\.0\.1:\d+\. /m)
+  expect(beside.notes).toMatch(
+    /^WARNING: other nodes are reachable: n1 at 127\.0\.0\.1:\d+, n2 at 127\.0\.0\.1:\d+\. /m,
+  )
   expect(beside.error).toContain('Nothing was changed. To recover from this replica, add --unsafe')
   for (const node of [back, gone]) of.kill(node)
   for (const node of of.nodes) await untilLeft(join(node.dir, 'store'))
