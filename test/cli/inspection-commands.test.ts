@@ -106,9 +106,11 @@ describe('group config and mode', () => {
       /^unknown group setting groupName; expected one of consumeEnable, /,
     )
     expect((await run('group', 'set', 'kept', 'retryMaxTimes=often')).error).toBe(
-      'retryMaxTimes: often is no whole number',
+      'retryMaxTimes must be an integer, got often',
     )
-    expect((await run('group', 'set', 'kept', 'consumeEnable=1')).error).toBe('consumeEnable: 1 is no true or false')
+    expect((await run('group', 'set', 'kept', 'consumeEnable=1')).error).toBe(
+      'consumeEnable must be true or false, got 1',
+    )
     expect((await run('group', 'set', 'kept', 'what')).error).toContain('It must have the form key=value.')
     expect((await run('group', 'set', 'unknown', 'retryMaxTimes=1')).error).toMatch(
       /^request rejected with SUBSCRIPTION_GROUP_NOT_EXIST: /,
