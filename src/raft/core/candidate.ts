@@ -37,11 +37,18 @@ export class Candidate {
     const base = { from: node.id, lastIndex, lastTerm }
     if (this.role === 'preCandidate') {
       this.#votes.set(node.id, true)
-      if (node.doubt.doubt !== undefined) this.#doubts.set(node.id, node.start)
+      if (node.untrustedFields.doubt !== undefined) this.#doubts.set(node.id, node.start)
     } else {
       node.enterTerm(node.term + 1)
       node.voteFor(node.id)
-      node.send({ type: 'voteReply', from: node.id, to: node.id, term: node.term, granted: true, ...node.doubt })
+      node.send({
+        type: 'voteReply',
+        from: node.id,
+        to: node.id,
+        term: node.term,
+        granted: true,
+        ...node.untrustedFields,
+      })
     }
     for (const to of membersOf(node.membership)) {
       if (to === node.id || !isVoter(node.membership, to)) continue

@@ -303,7 +303,15 @@ export class RaftCore {
     // The rejection must not carry a term below the sender's, or the sender would discard it as stale.
     const term = granted ? message.term : Math.max(node.term, message.term - 1)
     const more: Pick<PreVoteReply, 'hasMore'> = isUpToDate || !node.canGive ? {} : { hasMore: true }
-    node.send({ type: 'preVoteReply', from: node.id, to: message.from, term, granted, ...node.doubt, ...more })
+    node.send({
+      type: 'preVoteReply',
+      from: node.id,
+      to: message.from,
+      term,
+      granted,
+      ...node.untrustedFields,
+      ...more,
+    })
     if (!isUpToDate && this.#role instanceof Follower && this.#role.standsInFor(message.from))
       this.#campaign('preCandidate')
   }
@@ -318,7 +326,7 @@ export class RaftCore {
       node.voteFor(message.from)
       if (this.#role instanceof Follower) this.#role.postpone()
     }
-    node.send({ type: 'voteReply', from: node.id, to: message.from, term: node.term, granted, ...node.doubt })
+    node.send({ type: 'voteReply', from: node.id, to: message.from, term: node.term, granted, ...node.untrustedFields })
   }
 
   #roleStep(message: Message): void {

@@ -67,10 +67,10 @@ export class ProgressTracker {
 
   /** Whether the recently active, fully synced and trusted voters could elect another leader. */
   get canElect(): boolean {
-    const { id, membership, filled, doubt } = this.#node
+    const { id, membership, filled, untrustedFields } = this.#node
     const sinceMs = this.#recentlyMs
     return hasQuorum(membership, (voter) => {
-      if (voter === id) return filled && doubt.doubt === undefined
+      if (voter === id) return filled && untrustedFields.doubt === undefined
       const progress = this.#progress.get(voter)
       return progress?.filling === 0 && progress.match > 0 && progress.lastContactMs > sinceMs
     })

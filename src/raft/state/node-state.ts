@@ -126,7 +126,7 @@ export class NodeState {
   }
 
   /** The vote reply field that marks an untrusted log. */
-  get doubt(): { readonly doubt?: number } {
+  get untrustedFields(): { readonly doubt?: number } {
     return this.trusted && this.fitness.damagedFrom === undefined ? noDoubt : { doubt: this.start }
   }
 

@@ -16,7 +16,7 @@ it.prop([fc.array(step, { maxLength: 300 })])('finds exactly the added topics by
   const table = new TopicTable<TopicRow>()
   const rows = new Map<string, TopicRow>()
   const find = (topic: string): TopicRow | undefined => {
-    const bytes = Buffer.from(`before${topic}behind`)
+    const bytes = Buffer.from(`before${topic}after`)
     const length = Buffer.byteLength(topic)
     return table.find(bytes, 6, length, topicHash(bytes, 6, length))
   }

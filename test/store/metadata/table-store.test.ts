@@ -192,7 +192,7 @@ async function damaged(): Promise<{
   return { folder, open: renewedDatabase({ open: openLevelDatabase, fileSystem: nodeFileSystem, log }), warnings }
 }
 
-test('a corrupt snapshot is set aside and starts empty', async () => {
+test('a corrupt snapshot is moved aside and starts empty', async () => {
   const { folder, open, warnings } = await damaged()
   const store = await TableStore.open(folder, open)
   const table = new PlainTable('t')
