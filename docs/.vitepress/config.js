@@ -97,6 +97,7 @@ export default defineConfig({
       {
         // Pages outside docs/ cannot resolve Vue. The server bundle, which is written inside docs/, can.
         name: 'external-vue',
+        enforce: 'pre',
         resolveId: (id, _importer, { ssr }) => (ssr && /^vue(\/|$)/.test(id) ? { id, external: true } : undefined),
       },
     ],
