@@ -63,6 +63,7 @@ function collectLinkedFiles({ tokens, env }) {
 export default defineConfig({
   title: 'RaftMQ',
   description: 'A RocketMQ-compatible message broker, replicated with Raft',
+  head: [['link', { rel: 'icon', href: 'data:,' }]],
   srcDir: root,
   srcExclude: ['coverage/**', 'dist*/**', '**/target/**'],
   rewrites: { 'docs/index.md': 'index.md' },
