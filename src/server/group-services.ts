@@ -1,4 +1,4 @@
-/** What a node does for its group, put together: who should lead, what a commit stands for, what elections lost. */
+/** Wires up a node's group-level services: leader placement, the durability mode and loss reporting. */
 import { membersOf } from '../raft/membership/memberships.ts'
 import type { OffsetCommits } from '../broker/consume/offset-commits.ts'
 import type { Command } from '../broker/common/ports.ts'
@@ -32,12 +32,12 @@ export interface GroupServicesDeps {
   readonly network: Pick<NodeNetwork, 'peers'>
   readonly leadership: Leadership
   readonly configuration: LiveConfiguration
-  /** What consumers said last goes before leadership does. */
+  /** Pending consumer offsets, which are committed before leadership is transferred. */
   readonly commits: OffsetCommits
   readonly fatal: (error: Error) => void
 }
 
-/** A stop waits no longer for what is undecided, nor for the group to hear what became of early acknowledgements. */
+/** How long a shutdown waits for in-flight proposals, and then for the loss report on early acknowledgements. */
 const DECIDED_WITHIN_MS = 1_000
 const TOLD_WITHIN_MS = 1_000
 
@@ -46,7 +46,7 @@ export class GroupServices {
   readonly readiness: Readiness
   readonly #deps: GroupServicesDeps
   readonly #replica: Transferring
-  /** Who leads, and whether anybody does: each looks at a reason of its own. */
+  /** Periodic leadership monitors, one per condition. */
   readonly #watches: readonly { close(): void }[]
   readonly #losses: LossReport
   readonly #mode: ModeSwitch
@@ -64,7 +64,7 @@ export class GroupServices {
       new SlowDiskStepDown({ ...common, state }),
       new ApplyLagStepDown({ ...common, machine }),
       new ConfigDrift({ ...common, peers: network.peers }),
-      // A slave says by itself that it looks for its master.
+      // A slave logs its own warning when it cannot find its master.
       ...(options.role === undefined ? [new LeaderlessMonitor({ ...common, peers: network.peers })] : []),
     ]
     this.#losses = new LossReport({
@@ -95,7 +95,7 @@ export class GroupServices {
     })
   }
 
-  /** An entry of `term` was applied, with its command if it has one. */
+  /** Called after an entry of `term` is applied, with its command if it has one. */
   applied(term: number, command: Command | undefined): void {
     this.#losses.applied(term)
     if (changesFlush(command)) this.settleMode()
@@ -106,7 +106,7 @@ export class GroupServices {
     this.#losses.settle()
   }
 
-  /** What the log says of the mode counts here, and is shown. */
+  /** Applies the replicated durability mode to this node and to its reported configuration. */
   settleMode(): void {
     const mode = this.#deps.tables.mode.current
     if (mode !== undefined) {
@@ -126,8 +126,8 @@ export class GroupServices {
   }
 
   /**
-   * Before a clean stop: what consumers said last is committed while this node can, leadership is handed over, sends in
-   * flight are answered, and the group hears that nothing was lost that was acknowledged before its commit.
+   * Prepares a graceful shutdown: commits pending consumer offsets, transfers leadership, completes in-flight sends,
+   * and reports to the group that no early-acknowledged message was lost.
    */
   async leave(): Promise<void> {
     const { core, commits } = this.#deps

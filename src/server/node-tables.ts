@@ -1,6 +1,6 @@
 /**
- * The replicated tables of a node, and what one means for the others: deleting a topic ends its queues and offsets in
- * the entry that deletes it, on every replica.
+ * A node's replicated tables and the cascades between them. For example, the entry that deletes a topic also removes
+ * its queues and offsets on every replica.
  */
 import { createTopics, type TopicConfig, type Topics } from '../broker/metadata/topics.ts'
 import { createSubscriptionGroups, type SubscriptionGroups } from '../broker/metadata/subscription-groups.ts'
@@ -24,9 +24,9 @@ import { digestRows } from '../broker/metadata/table-rows.ts'
 export interface NodeTablesDeps {
   readonly locks: QueueLocks
   readonly timers: TimerRemovals
-  /** The entry deletes a topic that is there: the last look at what is known of it. */
+  /** Called when an existing topic is deleted, before its rows in other tables are removed. */
   readonly topicGoes: (topic: TopicConfig) => void
-  /** Entry `index` deleted the topic: its queues end. */
+  /** Called after entry `index` has deleted the topic, to remove its queues. */
   readonly topicDeleted: (topic: string, index: number) => void
 }
 
@@ -75,7 +75,8 @@ export class NodeTables {
       deleted: (group, withOffsets) => {
         if (withOffsets) {
           this.offsets.forgetGroup(group)
-          // It lies before the offsets: where those stay, what is not acknowledged has yet to come again.
+          // Unacknowledged messages lie before the offsets, so keep their checkpoints for redelivery if the offsets are
+          // kept.
           this.checkpoints.forget((queue) => queue.group === group)
         }
         deps.locks.forgetGroup(group)
@@ -103,17 +104,17 @@ export class NodeTables {
     this.byName = new Map(all.map((table) => [table.name, table]))
   }
 
-  /** The last entry that the tables hold. */
+  /** The index of the last entry reflected in the tables. */
   get standsAt(): number {
     return this.#standsAt
   }
 
-  /** The rows were loaded from a snapshot as of entry `index`. */
+  /** Called after the rows are loaded from a snapshot taken at entry `index`. */
   loaded(index: number): void {
     this.#standsAt = index
   }
 
-  /** The entry is about to be applied. An entry that a snapshot holds already changes no table. */
+  /** Called before an entry is applied. An entry already covered by the snapshot changes no table. */
   begin(id: EntryId): void {
     this.#applying = id
     if (id.index > this.#standsAt) this.#standsAt = id.index

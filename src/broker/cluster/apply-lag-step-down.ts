@@ -1,10 +1,10 @@
 /**
- * Keeps leadership away from nodes that apply committed entries later than clients wait for: a leader answers by what it
- * has applied. A node may be late that derives a long log anew, or that has no room for what it derives; its log is as good
- * as any, so it is elected all the same. It says so to its leader, and if it leads itself, it hands leadership to a member
- * that is in time.
- * A node that has just started counts as late until it has been in time once: nobody knows yet how long a log it has to
- * derive.
+ * Keeps leadership away from nodes whose apply lag exceeds the client timeout, because a leader serves requests from
+ * applied state. A node can lag while it rebuilds derived files from a long log, or when it has no space for them. Its
+ * log is up to date, so Raft may still elect it. A lagging follower reports this to its leader, and a lagging leader
+ * transfers leadership to a member that is not lagging.
+ *
+ * A node that has just started counts as lagging until it has caught up once, since its backlog is still unknown.
  */
 import type { Timer } from '../../lib/clock.ts'
 import type { Fitness } from '../../raft/protocol/types.ts'
@@ -16,19 +16,19 @@ export interface ApplyLagStepDownDeps extends StepDownDeps {
 }
 
 const PERIOD_MS = 500
-/** As long as a stock client waits for an answer. */
+/** Together these checks span the 3 s request timeout of stock clients. */
 const LATE_LOOKS = 6
-/** By the second one the leader has said what is committed. */
+/** By the second check the node has learned the commit index from the leader. */
 const LOOKS_TO_HEAR = 2
 
 export class ApplyLagStepDown {
   readonly #deps: ApplyLagStepDownDeps
   readonly #resignation: StepDown
   readonly #timer: Timer
-  /** What was committed at each of the last looks, oldest first. */
+  /** The commit index at each recent check, oldest first. */
   #committed: number[] = []
   #isStarting = true
-  /** What it said last. */
+  /** The value last reported to the replica. */
   #saysLate = true
 
   constructor(deps: ApplyLagStepDownDeps) {
@@ -38,20 +38,20 @@ export class ApplyLagStepDown {
     this.#timer = deps.clock.every(PERIOD_MS, () => void this.look())
   }
 
-  /** Never rejects: it is looked at again. */
+  /** Runs one periodic check. Never rejects. */
   async look(): Promise<void> {
     const { machine, replica } = this.#deps
-    // Before there is a leader nobody says what is committed, and for a moment after.
+    // The commit index is unknown until shortly after a leader is elected.
     if (this.#isStarting && replica.status().leader === null) return
     const committed = this.#committed
     const isLate = machine.appliedIndex < (committed[0] ?? 0) && committed.length === LATE_LOOKS
     if (committed.length >= LOOKS_TO_HEAR && machine.appliedIndex >= (committed.at(-1) ?? 0)) this.#isStarting = false
-    // By looks and not by time: a process that stood still has not been late.
+    // Count checks rather than elapsed time, so that a process pause is not mistaken for apply lag.
     this.#committed = [...committed, machine.committedIndex].slice(-LATE_LOOKS)
     const saysLate = isLate || this.#isStarting
     if (saysLate !== this.#saysLate) replica.setFitness({ isLate: saysLate })
     this.#saysLate = saysLate
-    if (isLate) await this.#resignation.offer('this leader is late with what is committed')
+    if (isLate) await this.#resignation.offer('this leader is slow to apply committed entries')
   }
 
   close(): void {

@@ -1,6 +1,6 @@
 /**
- * Some settings must be the same on all nodes of a group, and each node has them from a file of its own: where one differs, or was
- * changed on the leader alone, other ones count after the next failover, and nobody would know why. The leader compares them.
+ * Detects configuration drift. Some settings must match on all nodes of a group, but each node reads them from its own
+ * file, so a mismatch would silently change behaviour at the next failover. The leader compares them periodically.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { isString, recordOf } from '../../lib/guards.ts'
@@ -22,13 +22,13 @@ const isSettings = recordOf(isString)
 
 const METHOD = 'settings'
 const TIMEOUT_MS = 5_000
-/** Who changes them on all nodes, one after the other, is done before the second look. */
+/** Long enough that a rolling change across all nodes finishes before the second check. */
 const PERIOD_MS = 120_000
 
 export class ConfigDrift {
   readonly #deps: ConfigDriftDeps
   readonly #timer: Timer
-  /** What differed at the last look, by member, and whether that was told. */
+  /** By member: the differences found at the last check, and whether they were logged. */
   #before: ReadonlyMap<string, { readonly differs: string; readonly isTold: boolean }> = new Map()
 
   constructor(deps: ConfigDriftDeps) {
@@ -54,7 +54,7 @@ export class ConfigDrift {
         if (isSame && !last.isTold) {
           log.warn(
             { member, differs },
-            'settings that must be the same on all nodes of a group are not: once this member leads, its own count',
+            'group-wide settings differ on a member; its values will take effect if it becomes leader',
           )
         }
         return [[member, { differs, isTold: isSame }]]
@@ -62,14 +62,14 @@ export class ConfigDrift {
     )
   }
 
-  /** Empty where nothing does, and for who does not answer: it is away, or of the version before. */
+  /** Describes the differences. Empty if there are none, or if the member is unreachable or runs an older version. */
   async #differs(member: string): Promise<string> {
     const { peers, configuration } = this.#deps
     const answer = await peers.ask(member, { method: METHOD, timeoutMs: TIMEOUT_MS }).catch(() => undefined)
     const there = new Map(Object.entries(isSettings(answer?.meta) ? answer.meta : {}))
     return Object.entries(configuration.groupSettings)
       .filter(([key, value]) => there.has(key) && there.get(key) !== value)
-      .map(([key, value]) => `${key} is ${value} here and ${String(there.get(key))} there`)
+      .map(([key, value]) => `${key} is ${value} on this node and ${String(there.get(key))} on the member`)
       .join('; ')
   }
 }

@@ -24,7 +24,7 @@ import { subscriptionGroup } from '../metadata/subscription-groups.ts'
 import { digestRows } from '../metadata/table-rows.ts'
 import { TOPIC_QUEUES_MAX, type TopicConfig } from '../metadata/topics.ts'
 
-/** `@` separates and marks the keys of rows. */
+/** `@` is reserved as a separator and marker in row keys. */
 const isName: Guard<string> = (value): value is string => isString(value) && /^[^@]{1,512}$/.test(value)
 const isQueueCount = between(0, TOPIC_QUEUES_MAX)
 

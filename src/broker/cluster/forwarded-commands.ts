@@ -1,4 +1,4 @@
-/** Table commands from a node that does not lead: they are proposed by the leader, once. */
+/** Forwards table commands from a follower to the leader, which proposes them. A command is forwarded at most once. */
 import { isForwardable } from './forwardable-commands.ts'
 import type { LeaderLocator } from './leader-locator.ts'
 import { encodeCommand, readCommand, versionOf } from '../metadata/command-codec.ts'
@@ -35,12 +35,12 @@ export function forwardCommands(deps: ForwardedCommandsDeps): Proposals {
       const isLocal = leadership.isReady || leader === undefined || leader.id === ownId
       if (isLocal || !isForwardable(command)) return local.command(command)
       try {
-        // The leader may be of the former version, in an upgrade.
+        // During a rolling upgrade the leader may run the previous version.
         const payload = [encodeCommand(command, versionOf(command))]
         const answer = await peers.ask(leader.id, { method: METHOD, payload, timeoutMs })
         return answer.meta
       } catch (error) {
-        throw refusal('BROKER_NOT_LEADER', `the leader did not take the command: ${String(error)}`)
+        throw refusal('BROKER_NOT_LEADER', `forwarding the command to the leader failed: ${String(error)}`)
       }
     },
   }

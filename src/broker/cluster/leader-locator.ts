@@ -1,6 +1,6 @@
 /**
- * Where the leader is, from this node's own Raft view and from what its peers last told. A node that recovers has no
- * view of its own yet and forwards by what its peers tell; the highest term wins.
+ * Tracks the current leader from this node's Raft state and from the views its peers report; the highest term wins. A
+ * recovering node has no Raft state yet and relies on its peers' views to forward requests.
  */
 import type { Clock } from '../../lib/clock.ts'
 import type { LeaderView } from '../replication/leadership.ts'
@@ -13,14 +13,14 @@ export interface LeaderPlace {
 interface Waiter {
   readonly deadlineMs: number
   readonly wake: (place: LeaderPlace | undefined) => void
-  /** A place that was tried and did not lead: it is not given again for the same term. */
+  /** A node that was tried and was not the leader. It is not returned again for the same term. */
   readonly not: LeaderPlace | undefined
 }
 
 export interface LeaderLocatorDeps {
   readonly ownId: string
   readonly clock: Clock
-  /** Callers waiting for a leader; more are told at once that there is none. */
+  /** Maximum number of callers waiting for a leader. Further callers immediately get undefined. */
   readonly maxWaiting: number
 }
 
@@ -36,8 +36,9 @@ export class LeaderLocator {
   }
 
   /**
-   * What node `from` (a peer or this node) believes. A view without a leader withdraws what that node said before. That
-   * this node leads is believed from itself alone: peers know it earlier than it is ready, and forget it later.
+   * Records the view of node `from` (a peer or this node). A view without a leader withdraws that node's previous view.
+   * A peer's claim that this node leads is ignored: peers learn of the election before this node is ready, and learn of
+   * a step-down late.
    */
   learn(from: string, view: LeaderView): void {
     const { ownId } = this.#deps
@@ -47,14 +48,14 @@ export class LeaderLocator {
     this.#wake()
   }
 
-  /** The connection to `peer` ended: what it said of itself no longer holds. */
+  /** Drops the view of a disconnected peer, and all views that name it as the leader. */
   forget(peer: string): void {
     this.#views.delete(peer)
     for (const [from, place] of this.#views) if (place.id === peer) this.#views.delete(from)
     for (const listener of this.#listeners) listener()
   }
 
-  /** Calls `listener` after every change of what is believed. */
+  /** Calls `listener` whenever a view changes. */
   onChange(listener: () => void): void {
     this.#listeners.push(listener)
   }
@@ -65,7 +66,7 @@ export class LeaderLocator {
     return best
   }
 
-  /** Calls `wake` with a leader other than `not`, now or when one is known, or with undefined after `timeoutMs`. */
+  /** Calls `wake` as soon as a leader other than `exclude` is known, or with undefined after `timeoutMs`. */
   locate(timeoutMs: number, not: LeaderPlace | undefined, wake: (place: LeaderPlace | undefined) => void): void {
     const place = this.#other(not)
     if (place !== undefined) return wake(place)

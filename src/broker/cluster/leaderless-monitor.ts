@@ -1,7 +1,6 @@
 /**
- * Warns when the group has no leader: it answers no client then, and yet its nodes look as if they were well. What is
- * missing is said once, for each time that it lasts. While somebody leads, the members are watched that are away
- * (`UnreachableMembers`), or hold less than they did (`LogRegressionDetector`).
+ * Warns once per outage when the group has no leader, a state in which nodes look healthy but serve no requests. Also
+ * drives the leader-side monitors `UnreachableMembers` and `LogRegressionDetector`.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
@@ -17,7 +16,7 @@ export interface LeaderlessMonitorDeps {
 }
 
 const PERIOD_MS = 1_000
-/** An election takes less, on a machine that has too much to do as well. */
+/** Longer than an election takes, even on an overloaded machine. */
 const LOOKS = 10
 
 export class LeaderlessMonitor {
@@ -25,7 +24,9 @@ export class LeaderlessMonitor {
   readonly #timer: Timer
   readonly #away: UnreachableMembers
   readonly #forgetful: LogRegressionDetector
-  /** In a row without a leader. By looks and not by time: a process that stood still has missed nobody. */
+  /**
+   * Consecutive checks without a leader. Counting checks rather than time avoids false alarms after a process pause.
+   */
   #looks = 0
 
   constructor(deps: LeaderlessMonitorDeps) {
@@ -51,8 +52,8 @@ export class LeaderlessMonitor {
     const away = voters.filter((voter) => voter !== id && !peers.isConnected(voter))
     log.warn(
       { voters, away },
-      'this node has found no leader for ten seconds: a majority of the voters has to be there, without those whose disk is ' +
-        'empty or whose log is in doubt; a new node has to be added first (raftmq member add)',
+      'no leader for 10 seconds: a majority of voters must be reachable, not counting those with an empty data directory or ' +
+        'a possibly incomplete log; a new node must be added first (raftmq member add)',
     )
   }
 }

@@ -1,4 +1,4 @@
-/** Hands leadership over on an administrator's word, and with it what consumers said last. */
+/** Administrator-requested leadership transfer. Pending consumer offsets are committed first. */
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
 import type { ReplicaStatus } from '../../raft/core/status.ts'
@@ -17,10 +17,10 @@ export interface Transferring {
   status(): ReplicaStatus
 }
 
-/** How long offsets that wait for their command may keep leadership from moving. */
+/** How long pending consumer offsets may delay a leadership transfer. */
 export const OFFSETS_WITHIN_MS = 200
 
-/** `replica` with a transfer that first brings the offsets into the log that came to this node. */
+/** Wraps `replica` so that a leadership transfer first commits the consumer offsets buffered on this node. */
 export function withOffsets(
   replica: Transferring,
   commits: { handOver(withinMs: number): Promise<void>; resume(): void },
@@ -38,11 +38,11 @@ export function withOffsets(
   }
 }
 
-/** A follower that a new leader has not heard yet cannot be given leadership for a moment. */
+/** A new leader rejects a transfer until the target has responded to it, so the transfer is retried for this long. */
 const PATIENCE_MS = 2_000
 const RETRY_MS = 50
 
-/** Resolves when `to` leads. Rejects with the codes of `Replica.transferLeadership`. */
+/** Resolves when `to` is the leader. Rejects with the error codes of `Replica.transferLeadership`. */
 export async function handOver({ ownId, replica, clock }: HandoverDeps, to: string): Promise<void> {
   if (to === ownId) return
   const untilMs = clock.monotonicMs() + PATIENCE_MS

@@ -1,7 +1,7 @@
 /**
- * Warns of members that hold less of the log than they said before: an old copy of a disk was put back, or the disk loses
- * what it has synced. The vote of such a member may elect a leader that lacks acknowledged messages, and nobody would
- * notice. Its leader warns once for each time.
+ * Warns when a member's log becomes shorter than it previously acknowledged, which means that an old backup was
+ * restored or the disk loses fsynced data. Such a member's vote could silently elect a leader that lacks acknowledged
+ * messages. The leader warns once per occurrence.
  */
 import type { Log } from '../../lib/log.ts'
 import type { ReplicaStatus } from '../../raft/core/status.ts'
@@ -9,27 +9,27 @@ import type { ReplicaStatus } from '../../raft/core/status.ts'
 export class LogRegressionDetector {
   readonly #log: Log
   #term = 0
-  /** What each held when it was looked at last. */
+  /** Each member's match index at the last check. */
   #held: ReadonlyMap<string, number> = new Map()
 
   constructor({ log }: { readonly log: Log }) {
     this.#log = log
   }
 
-  /** Once a second. In one term nobody cuts off what its leader was told of. Who does not lead has nobody's `progress`. */
+  /** Called once per second. A match index never decreases within a term. `progress` is empty on a follower. */
   look({ term, progress }: Pick<ReplicaStatus, 'term' | 'progress'>): void {
     const before = term === this.#term ? this.#held : new Map<string, number>()
     this.#term = term
     this.#held = new Map(
       Object.entries(progress).map(([member, { match, filled }]) => {
-        // A disk that is empty, or that is known to be in doubt, has no vote that counts.
+        // The vote of a member that has not completed its initial sync does not count, so it is harmless.
         if (!filled) return [member, 0]
         const held = before.get(member) ?? 0
         if (match === 0 || match >= held) return [member, Math.max(match, held)]
         this.#log.warn(
           { member, held, holds: match },
-          'a member holds less than it did: an old copy of its disk was put back, or the disk loses what it was told to keep. Until it has ' +
-            'all of it again, the loss of another member may cost acknowledged messages',
+          'a member lost log entries that it had acknowledged: an old backup was restored, or its disk loses fsynced data. Until it ' +
+            'catches up, losing another member may lose acknowledged messages',
         )
         return [member, match]
       }),

@@ -1,8 +1,8 @@
 /**
- * Tells the group what an election may have lost. The new leader declares the most that it can be. Who led before, and
- * acknowledged messages before their commit, reports what it had to set aside of them. It does once it has applied an entry
- * of a later term, its own or another's: by then its log is the group's (Raft, Log Matching). Until that is told it
- * acknowledges nothing early (`EarlyGate`).
+ * Records in the log what an election may have lost. The new leader declares an upper bound. A former leader that
+ * acknowledged messages before their commit reports how many of them it had to truncate and quarantine. It does so
+ * after applying an entry of a later term, because its log then matches the group's (Raft, Log Matching). Until the
+ * report is committed, the node makes no early acknowledgements (`EarlyGate`).
  */
 import type { Clock } from '../../lib/clock.ts'
 import { errorMessage, toError } from '../../lib/errors.ts'
@@ -21,23 +21,24 @@ export interface LossReportDeps {
   readonly proposals: Pick<Proposals, 'command'>
   readonly early: { readonly value: EarlyTerm; save(value: EarlyTerm): Promise<void> }
   readonly lost: Pick<LostMessages, 'settle' | 'count'>
-  /** Resolves when every cut of the log that was asked for is done. */
+  /** Resolves when all pending log truncations have completed. */
   readonly logSettled: () => Promise<void>
-  /** What this election may have lost: bytes at most, and whether because of logs in doubt. Undefined: nothing. */
+  /** The maximum bytes this election may have lost, and whether incomplete logs are the cause. Undefined if none. */
   readonly exposure: () => Exposure | undefined
-  /** That is in the log, or is nothing: `Replica.lossTold`. */
+  /** Called once the declaration is committed or found unnecessary (`Replica.lossReported`). */
   readonly declared: () => void
   readonly clock: Pick<Clock, 'after'>
   readonly log: Log
   readonly fatal: (error: Error) => void
 }
 
-/** A word is refused while another node's is on its way: who is being stopped has the time to say it again. */
+/** A report is rejected while another node's is in flight. Short enough that a node can retry during its shutdown. */
 const AGAIN_MS = 250
 
 /**
- * What an election may have lost: what the leader before it said that it acknowledges `early`, and where logs in doubt elected
- * what these may lack (0: none did): what their nodes may have written and not flushed, or anything. Undefined: nothing.
+ * The upper bound on what an election may have lost, or undefined if nothing. It is the previous leader's declared
+ * early-acknowledgement window plus `missingBytes`: what voters with possibly incomplete logs may lack (0 if there were
+ * none, their unflushed window, or Infinity).
  */
 export function exposureOf(early: Early, lackedBytes: number): Exposure | undefined {
   const maxBytes = early.maxBytes + lackedBytes
@@ -55,21 +56,21 @@ export class LossReport {
     this.#deps = deps
   }
 
-  /** Leadership changed. On a ready leader: declares what its election may have lost, once. */
+  /** Called on every leadership change. A ready leader declares, once per term, what its election may have lost. */
   settle(): void {
     const { leadership, early, exposure, declared, proposals, log, clock } = this.#deps
     const { term } = leadership
     if (this.#isClosed || !leadership.isReady || this.#declaredTerm === term) return
     this.#declaredTerm = term
     const exposed = exposure()
-    // Who led in the term before and leads again has lost nothing: its own log is the one.
+    // A leader that is re-elected in the next term has lost nothing, because its own log prevails.
     if (exposed === undefined || (!exposed.inDoubt && early.value.term === term - 1)) return declared()
     const { maxBytes, inDoubt } = exposed
-    const much = maxBytes === Infinity ? 'any number of' : `0 to ${maxBytes}`
+    const much = maxBytes === Infinity ? 'any number of' : `up to ${maxBytes}`
     log.warn({ term, maxBytes, inDoubt }, `the election of term ${term} may have lost ${much} acknowledged bytes`)
     proposals.command(lossCommands.open({ term, maxBytes, inDoubt })).then(
       () => {
-        // Committed in a later term, it is another leader that owes its word.
+        // If it was committed in a later term, that term's leader must make its own declaration.
         if (leadership.term === term) declared()
       },
       () => {
@@ -81,7 +82,7 @@ export class LossReport {
     )
   }
 
-  /** An entry of `term` was applied. */
+  /** Called after an entry of `term` is applied. */
   applied(term: number): void {
     const { early } = this.#deps
     const { value } = early
@@ -95,7 +96,7 @@ export class LossReport {
     )
   }
 
-  /** On who has left leadership: resolves when the group knows what became of its early acknowledgements, or in time. */
+  /** On a former leader: resolves when its loss report is committed, or after the timeout. */
   async told(withinMs: number): Promise<void> {
     const { leadership, early, clock } = this.#deps
     if (leadership.isReady || early.value.term === 0) return
@@ -117,7 +118,7 @@ export class LossReport {
     try {
       await logSettled()
     } catch {
-      // The log is closed, or failed, and stays so: whoever is told of that ends the node.
+      // The log is closed or has failed. That is permanent, and the log's failure handler stops the node.
       this.close()
       return
     }
@@ -126,21 +127,21 @@ export class LossReport {
     const [from, to] = early.value.rotten ?? [0, 0]
     const rottenBytes = to - from
     const isNothing = messages === 0 && rottenBytes === 0
-    if (isNothing) log.info({ term }, `nothing that this node acknowledged in term ${term} was lost`)
+    if (isNothing) log.info({ term }, `no messages acknowledged by this node in term ${term} were lost`)
     if (messages > 0) {
       log.warn(
         { term, messages, bytes },
-        `${messages} messages that this node may have acknowledged in term ${term} were cut off and set aside (raftmq lost)`,
+        `${messages} messages that this node may have acknowledged in term ${term} were truncated and quarantined (see raftmq lost)`,
       )
     }
     if (rottenBytes > 0) {
       log.warn(
         { term, rottenBytes },
-        `up to ${rottenBytes} bytes that this node may have acknowledged in term ${term} are gone: they had rotted, or it lost its power`,
+        `up to ${rottenBytes} bytes that this node may have acknowledged in term ${term} are unrecoverable because of corruption or power loss`,
       )
     }
     const word = lossCommands.seen(term, { node: ownId, messages, bytes, rottenBytes })
-    // Without a leader for as long as it takes: what is told was read once, and stands in the log of this node once.
+    // Retry the same report until a leader commits it, so that it is computed and recorded only once.
     while (!(await this.#isHeard(word))) {
       await new Promise<void>((resolve) => clock.after(AGAIN_MS, resolve))
       if (this.#isClosed) return
@@ -155,7 +156,7 @@ export class LossReport {
       await proposals.command(word)
       return true
     } catch (error) {
-      log.debug({ reason: errorMessage(error) }, 'the loss is told again')
+      log.debug({ reason: errorMessage(error) }, 'retrying the loss report')
       return false
     }
   }

@@ -1,23 +1,23 @@
-/** The messages that a node set aside, read from its data folder: for commands that work where the node ran. */
+/** Opens a node's quarantined messages from its data directory, for CLI commands that run on the node's host. */
 import { storeErrors } from '../../store/common/errors.ts'
 import { DataFolder } from '../../store/directory/data-directory.ts'
 import { LostMessages } from '../../store/recovery/lost-messages.ts'
 import { nodeFileSystem } from '../../store/fs/node-file-system.ts'
 
 /**
- * `dataFolder`: storePathRootDir of the node. Errors: `STORE_NOT_DATA_DIRECTORY` where no node has its data. What was set aside is
- * shown also where the identity is damaged or gone.
+ * `dataDirectory` is the node's storePathRootDir. Works even if the identity file is corrupt or missing. Throws
+ * `STORE_NOT_DATA_DIRECTORY` if the path is not a data directory.
  */
 export async function lostMessagesIn(dataFolder: string): Promise<LostMessages> {
   const found = await Promise.all(['identity', 'lost'].map((name) => nodeFileSystem.stat(`${dataFolder}/${name}`)))
   if (found.every((file) => file === undefined)) {
-    const message = `${dataFolder} is no data folder of a node (its storePathRootDir): there is no file identity in it`
+    const message = `${dataFolder} is not a node's data directory (storePathRootDir): it has no identity file`
     throw storeErrors.create('STORE_NOT_DATA_DIRECTORY', message)
   }
   return new LostMessages(nodeFileSystem, `${dataFolder}/lost`)
 }
 
-/** The group (`dLegerGroup`) whose node has its data there; undefined where the identity is damaged or gone. */
+/** The group (`dLegerGroup`) that owns the data directory, or undefined if the identity file is corrupt or missing. */
 export async function groupOfFolder(dataFolder: string): Promise<string | undefined> {
   const owner = await DataFolder.ownerOf(nodeFileSystem, dataFolder).catch(() => undefined)
   return owner?.group

@@ -1,7 +1,7 @@
 /**
- * The members of the group as the log says, and changes of them. A change is asked of the leader, goes through Raft's
- * joint membership, and is over once that is committed; asked again it finds itself done. A leader that is to leave hands
- * leadership over first, so that what it has in flight is answered.
+ * Lists and changes the group's membership. A change runs on the leader, uses Raft joint consensus and completes when
+ * the final configuration is committed. Changes are idempotent. A leader that is being removed transfers leadership
+ * first, so that its in-flight requests complete.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
@@ -21,9 +21,9 @@ export interface MembersDeps {
     transferLeadership(to: string): Promise<void>
   }
   readonly leadership: { readonly isReady: boolean }
-  /** Where members are reached whose place the log does not say, by this node's file. */
+  /** Peer addresses from this node's configuration file, used for members that have no address in the log. */
   readonly placesOfFile: ReadonlyMap<string, string>
-  /** Whether only the master votes: slaves come and go by themselves, and no file names them. */
+  /** True in a master/slave group: only the master votes, and slaves join dynamically instead of being configured. */
   readonly isOfMaster: boolean
   readonly clock: Clock
   readonly log: Log
@@ -31,11 +31,11 @@ export interface MembersDeps {
 
 export interface MemberRow {
   readonly id: string
-  /** In a change that is under way `leaving` is a voter still. */
+  /** A `leaving` member still votes until the membership change completes. */
   readonly role: 'voter' | 'learner' | 'leaving'
   readonly place: string | null
   readonly isLeader: boolean
-  /** False while its disk is being filled. */
+  /** False during the member's initial sync. */
   readonly isFilled: boolean
   readonly matchIndex: number
   readonly lagEntries: number
@@ -49,7 +49,7 @@ export interface MemberList {
   readonly removed: RemovedIds
 }
 
-/** How long the one who asked waits for the end of a change: less than a request may be forwarded for. */
+/** How long a caller waits for a change to complete. Shorter than the request forwarding timeout. */
 const WAIT_MS = 2_000
 
 interface Waiter {
@@ -68,7 +68,7 @@ export class Members {
     this.#deps = deps
   }
 
-  /** The log says who takes part, now and by what is committed. */
+  /** Called when the latest or the committed membership changes. */
   changed(current: MembershipEntry, committed: MembershipEntry): void {
     this.#current = current
     this.#committed = committed
@@ -77,20 +77,23 @@ export class Members {
     if (this.#isSettled && membersOf(current.membership).includes(this.#deps.ownId)) this.#compare(current.membership)
   }
 
-  /** Once: the group goes on as if nothing had happened, and whoever emptied the disk, or lost it, may not know. */
+  /**
+   * Warns once if a voter starts with an empty data directory. The group recovers silently, so the operator may not
+   * know.
+   */
   #tellLostDisk({ voters, clusterId }: Membership): void {
     const { ownId, replica, log } = this.#deps
-    // Who votes in a group that is there was filled before; a group that is being formed has no id yet.
+    // A voter of an existing group has completed its initial sync before. A bootstrapping group has no cluster id yet.
     if (this.#isLossTold || clusterId === undefined || !voters.includes(ownId) || replica.status().filled) return
     this.#isLossTold = true
     log.warn(
       {},
-      `${ownId} votes in this group, and its data folder was empty: what the disk held is gone, or storePathRootDir is ` +
-        'another folder now. The group fills it, and its vote does not count until then',
+      `${ownId} is a voter, but its data directory was empty: the data was lost or storePathRootDir has ` +
+        'changed. The node is syncing from the leader, and its vote does not count until that completes',
     )
   }
 
-  /** Once: a file that says something else than the log is no longer asked, and its reader should know. */
+  /** Warns once if dLegerPeers in the configuration file differs from the membership in the log, which overrides it. */
   #compare({ voters, learners, places = {} }: Membership): void {
     const { placesOfFile, isOfMaster, log } = this.#deps
     if (this.#isCompared || isOfMaster) return
@@ -98,22 +101,25 @@ export class Members {
     const ofLog = [...voters, ...learners].map((id) => `${id}-${places[id] ?? placesOfFile.get(id) ?? '?'}`).sort()
     const ofFile = [...placesOfFile].map(([id, place]) => `${id}-${place}`).sort()
     if (ofLog.join() === ofFile.join()) return
-    log.warn({}, `dLegerPeers of the file is ${ofFile.join(';')}; by the log, which counts, it is ${ofLog.join(';')}`)
+    log.warn(
+      {},
+      `dLegerPeers is ${ofFile.join(';')} in the configuration file; using the membership from the log: ${ofLog.join(';')}`,
+    )
   }
 
   /**
-   * Whom a consumer finds that is told to pull from brokerId `told`, which is no leader's. A follower is registered under the number in its
-   * id, plus one, and ids are never used again: once the first nodes were replaced, nobody has the numbers that groups begin with.
+   * Maps a suggested follower brokerId to one that exists. A follower registers as the number in its node id plus one,
+   * and ids are never reused, so the default brokerIds disappear once the original nodes have been replaced.
    */
   followerFor(told: number): number {
     const { members, leader } = this.#deps.replica.status()
     const followers = members.voters.filter((id) => id !== leader).map((id) => Number(id.slice(1)) + 1)
-    // Stock clients look for the next number as well, and then go to whomever (MQClientInstance.findBrokerAddressInSubscribe).
+    // Stock clients also try the next brokerId, then an arbitrary one (MQClientInstance.findBrokerAddressInSubscribe).
     const isFound = followers.includes(told) || followers.includes(told + 1)
     return isFound || followers.length === 0 ? told : Math.min(...followers)
   }
 
-  /** As the leader knows them. */
+  /** The members and their replication progress, as seen by the leader. */
   list(): MemberList {
     const { ownId, replica } = this.#deps
     const { members, progress, term, lastIndex } = replica.status()
@@ -125,7 +131,7 @@ export class Members {
         role: roleOf(members, id),
         place: this.#placeOf(members, id) ?? null,
         isLeader,
-        // Of who was never heard nothing is known.
+        // The state of a member that has never responded is unknown.
         isFilled: isLeader || (filled && match > 0),
         matchIndex: isLeader ? lastIndex : match,
         lagEntries: isLeader ? 0 : lagEntries,
@@ -136,24 +142,27 @@ export class Members {
   }
 
   /**
-   * Resolves once the group is as `change` wants it. Rejects with `BROKER_NOT_LEADER`, or a code of `raftErrors` that
-   * says why it was not begun; `RAFT_CHANGE_UNDERWAY` also when it was begun and did not end in time.
+   * Resolves once `change` is committed. Rejects with `BROKER_NOT_LEADER`, or with the `raftErrors` code that explains
+   * why the change could not start. Also rejects with `RAFT_CHANGE_UNDERWAY` if it started but timed out.
    */
   async change(change: MemberChange): Promise<void> {
     const { leadership, replica, clock, isOfMaster } = this.#deps
     if (isOfMaster && (change.kind === 'promote' || change.kind === 'replace')) {
-      throw refusal('BROKER_REFUSED', 'a slave does not vote: a group that does has enableDLegerCommitLog=true')
+      throw refusal(
+        'BROKER_REFUSED',
+        'slaves cannot vote; a group with voting members requires enableDLegerCommitLog=true',
+      )
     }
     const deadlineMs = clock.monotonicMs() + WAIT_MS
     for (;;) {
-      if (!leadership.isReady) throw refusal('BROKER_NOT_LEADER', 'this node does not lead')
+      if (!leadership.isReady) throw refusal('BROKER_NOT_LEADER', 'this node is not the leader')
       const { members } = replica.status()
       const target = targetOf(members, change)
       if (target !== undefined) {
         const successor = this.#successor(target, members)
         if (successor !== undefined) {
           await replica.transferLeadership(successor)
-          throw refusal('BROKER_NOT_LEADER', 'leadership was handed over')
+          throw refusal('BROKER_NOT_LEADER', 'leadership was transferred')
         }
         const begun = replica.changeMembership({ ...target, places: this.#placesFor(target, members) })
         if (typeof begun === 'string') throw raftErrors.create(begun, textOf(begun, change))
@@ -162,34 +171,37 @@ export class Members {
     }
   }
 
-  /** Who takes over before this leader leaves; undefined when it stays. */
+  /** The member to transfer leadership to before this leader is removed, or undefined if it remains a voter. */
   #successor(target: MembershipTarget, members: Membership): string | undefined {
     const { ownId, replica } = this.#deps
     if (target.voters.includes(ownId) || members.outgoing.length > 0) return undefined
     const { progress } = replica.status()
-    // A disk that is full or damaged does not take over, however often it is asked.
+    // Prefer healthy disks: a node with a full or corrupt disk always declines leadership.
     const isGood = (id: string): number => Number(progress[id]?.isDiskGood ?? false)
     const [successor] = target.voters
       .filter((id) => members.voters.includes(id) && progress[id]?.filled === true)
       .sort((a, b) => isGood(b) - isGood(a) || (progress[b]?.match ?? 0) - (progress[a]?.match ?? 0))
-    if (successor === undefined) throw raftErrors.create('RAFT_WOULD_LOSE_QUORUM', 'nobody could lead the group then')
+    if (successor === undefined)
+      throw raftErrors.create('RAFT_WOULD_LOSE_QUORUM', 'no remaining voter could become the leader')
     return successor
   }
 
-  /** The log learns every place with the first change that is made: from then on no file is asked. */
+  /**
+   * The first membership change writes every peer address to the log. From then on the configuration file is ignored.
+   */
   #placesFor(target: MembershipTarget, members: Membership): Readonly<Record<string, string>> {
     const places: Record<string, string> = { ...target.places }
     for (const id of [...target.voters, ...target.learners]) {
       const place = places[id] ?? this.#placeOf(members, id)
       if (place === undefined) {
-        throw refusal('BROKER_REFUSED', `${id} has no address for peers: start it with dLegerPeers and dLegerSelfId`)
+        throw refusal('BROKER_REFUSED', `${id} has no peer address; start it with dLegerPeers and dLegerSelfId`)
       }
       places[id] = place
     }
     const [twice] = Object.entries(places).filter(([id, place]) =>
       Object.entries(places).some(([other, otherPlace]) => other < id && otherPlace === place),
     )
-    // Slaves say where they are one after the other: where addresses were dealt anew, the first has one that was another's.
+    // Slaves report their addresses one at a time, so duplicates occur temporarily after addresses are reassigned.
     if (twice === undefined || this.#deps.isOfMaster) return places
     throw refusal('BROKER_INVALID_PARAMETER', `${twice[1]} is the address of another member`)
   }
@@ -217,7 +229,12 @@ export class Members {
       this.#waiters.add(waiter)
       timer = clock.after(Math.max(1, deadlineMs - clock.monotonicMs()), () => {
         this.#waiters.delete(waiter)
-        reject(raftErrors.create('RAFT_CHANGE_UNDERWAY', 'the change is begun and not over yet; look at the list'))
+        reject(
+          raftErrors.create(
+            'RAFT_CHANGE_UNDERWAY',
+            'the membership change has started but is not complete; check raftmq member list',
+          ),
+        )
       })
     })
   }
@@ -229,16 +246,16 @@ function roleOf({ voters, outgoing }: Membership, id: string): MemberRow['role']
 }
 
 const texts: Readonly<Record<ChangeRefusal, (change: MemberChange) => string>> = {
-  RAFT_NOT_LEADER: () => 'this node does not lead any more',
-  RAFT_TRANSFERRING: () => 'leadership is being handed over, or the disk is full',
-  RAFT_BUSY: () => 'too many entries wait to be committed',
-  RAFT_CHANGE_UNDERWAY: () => 'one change at a time: another one is under way',
-  RAFT_TOO_MANY_MEMBERS: () => 'the group has as many members, or as many that left, as it can',
-  RAFT_ID_USED: () => 'ids are never used again',
+  RAFT_NOT_LEADER: () => 'this node is no longer the leader',
+  RAFT_TRANSFERRING: () => 'a leadership transfer is in progress, or the disk is full',
+  RAFT_BUSY: () => 'too many uncommitted entries',
+  RAFT_CHANGE_UNDERWAY: () => 'another membership change is in progress',
+  RAFT_TOO_MANY_MEMBERS: () => 'the group has reached its limit of current or removed members',
+  RAFT_ID_USED: () => 'member ids cannot be reused',
   RAFT_NOT_CAUGHT_UP: (change) =>
-    `${'by' in change ? change.by : change.id} is no learner that answers and has nearly the whole log yet`,
+    `${'by' in change ? change.by : change.id} is not a reachable learner that has caught up with the leader`,
   RAFT_WOULD_LOSE_QUORUM: (change) =>
-    `${change.kind} ${change.id}: of the members that answer now there is no quorum before or after it`,
+    `cannot ${change.kind} ${change.id}: the reachable members would not form a quorum before or after the change`,
 }
 
 function textOf(code: ChangeRefusal, change: MemberChange): string {

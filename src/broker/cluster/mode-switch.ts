@@ -1,15 +1,16 @@
 /**
- * What the group's mode means for this node: a leader tells Raft what must be true of an entry before it is committed, and
- * a node whose file says something else than the log says so, once.
+ * Applies the group's durability mode to this node. The leader sets Raft's flush requirement for commits, and every
+ * node warns once if its configuration file disagrees with the log.
  *
- * The order of a change, seen from the entry m that brings it:
- *   to sync flush         the leader asks for durability from m on when it *proposes* m (`Proposals`), so m is committed
- *                         once everything up to it is on the media of a quorum: nothing acknowledged behind m stands on less
- *   to async flush        the leader lets go when it has *applied* m: everything up to m is durable on a quorum
- *   to sync replication   nothing behind m is acknowledged before its commit from when m is *proposed* (`EarlyAcks`)
- *   to async replication  counts when m is applied, for what is acknowledged from then on
- * What a node tells of early acknowledgements is committed as if flush changed to sync and back (`flush-changes.ts`).
- * A new leader asks for durability until it has applied an entry of its own, and with it every change before.
+ * When a mode change in entry m takes effect:
+ * - To sync flush: when m is *proposed* (`Proposals`). m commits only once everything up to it is durable on a quorum,
+ *   so no later acknowledgement depends on unflushed data.
+ * - To async flush: when m is *applied*. Everything up to m is durable on a quorum.
+ * - To sync replication: when m is *proposed*. No later entry is acknowledged before its commit (`EarlyAcks`).
+ * - To async replication: when m is *applied*, for all later acknowledgements.
+ *
+ * Entries about early acknowledgements always commit with sync flush (`flush-changes.ts`). A new leader requires sync
+ * flush until it has applied an entry of its own term, and therefore all earlier mode changes.
  */
 import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
@@ -24,11 +25,11 @@ export interface ModeSwitchDeps {
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly replica: { demand(demand: FlushDemand): void }
   readonly proposals: Pick<Proposals, 'command'>
-  /** The mode of a group that has none, when this node leads it. */
+  /** The initial mode, proposed if this node leads a group that has none yet. */
   readonly first: Mode
-  /** What this node's file says; a key that it leaves out has no opinion. */
+  /** The mode in this node's configuration file. Keys that the file omits are not compared. */
   readonly file: Partial<Mode>
-  /** Whether async flush turns to sync while no further member can be spared. */
+  /** Whether to use sync flush while one more member failure would lose the quorum. */
   readonly flushWhenPeerDown: boolean
   readonly clock: Pick<Clock, 'after'>
   readonly log: Log
@@ -38,7 +39,7 @@ const FORM_AGAIN_MS = 1000
 
 export class ModeSwitch {
   readonly #deps: ModeSwitchDeps
-  /** What of the file differs and was said. */
+  /** The mismatches with the configuration file that have already been logged. */
   #told: readonly string[] = []
   #isForming = false
 
@@ -46,7 +47,7 @@ export class ModeSwitch {
     this.#deps = deps
   }
 
-  /** The mode was changed, or leadership was, or a flush rule beside the mode has ended. */
+  /** Called when the mode or leadership changes, or when a temporary sync flush requirement ends. */
   settle(): void {
     const { table, leadership, replica, flushWhenPeerDown } = this.#deps
     const mode = table.current
@@ -57,12 +58,12 @@ export class ModeSwitch {
     this.#warn(mode)
   }
 
-  /** Changes the mode of the group; resolves when it counts. Errors as `Proposals.command`. */
+  /** Changes the group's mode and resolves when it is in effect. Rejects like `Proposals.command`. */
   async change(to: Partial<Mode>): Promise<void> {
     await this.#deps.proposals.command(modeCommands.set(to))
   }
 
-  /** A leader gives a group that has no mode the one in its file. Until then the group is strict in everything. */
+  /** The leader initializes the group's mode from its configuration. Until then the group uses the strictest mode. */
   #form(): void {
     const { leadership, proposals, first, clock } = this.#deps
     if (!leadership.isReady || this.#isForming) return
@@ -71,7 +72,7 @@ export class ModeSwitch {
       this.#isForming = false
       this.settle()
     }
-    // Refused while a node of the group does not know the table: asked again, by whoever leads then.
+    // Rejected while any member runs a version without this table, so retry.
     proposals.command(modeCommands.form(first)).then(again, () => clock.after(FORM_AGAIN_MS, again))
   }
 
@@ -80,9 +81,11 @@ export class ModeSwitch {
     const differs = (['flush', 'replication'] as const).filter(
       (key) => file[key] !== undefined && file[key] !== mode[key],
     )
-    const texts = differs.map((key) => `${key} is ${mode[key]}, and ${String(file[key])} in this node's file`)
+    const texts = differs.map(
+      (key) => `${key} is ${mode[key]}, but ${String(file[key])} in this node's configuration file`,
+    )
     const isNews = texts.some((text) => !this.#told.includes(text))
     this.#told = texts
-    if (isNews) log.warn({ mode, file }, `the group's mode is what its log says: ${texts.join('; ')}`)
+    if (isNews) log.warn({ mode, file }, `using the group's durability mode from the log: ${texts.join('; ')}`)
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Members that should lead while they can (DLedger preferredLeaderIds): a leader that is not the first of them hands
- * leadership to the first that is caught up.
+ * Preferred leaders (DLedger preferredLeaderIds). The leader transfers leadership to the first caught-up member that
+ * ranks above it in the list.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
@@ -10,7 +10,7 @@ import { isFitToLead } from './step-down.ts'
 
 export interface PreferredLeaderDeps {
   readonly ownId: string
-  /** In order of preference; empty: anybody may lead. */
+  /** In order of preference. Empty means no preference. */
   readonly preferred: readonly string[]
   readonly leadership: { readonly isReady: boolean }
   readonly replica: { status(): ReplicaStatus; transferLeadership(to: string): Promise<void> }
@@ -20,21 +20,21 @@ export interface PreferredLeaderDeps {
 
 const PERIOD_MS = 1_000
 /**
- * After a member did not take over, or gave leadership back within as long, as on a machine that is too slow for it: each try holds
- * writes back, and may end in an election.
+ * Maximum backoff after a transfer fails, or after leadership returns within this time (for example from an overloaded
+ * machine). Each attempt blocks writes and may cause an election.
  */
 const PAUSE_MAX_MS = 60_000
-/** Entries that it may lack: the transfer waits for those, with writes held back. */
+/** Maximum lag of the target. Writes are blocked while it catches up during the transfer. */
 const LAG_MAX_ENTRIES = 1_000
 
 export class PreferredLeader {
   readonly #deps: PreferredLeaderDeps
   readonly #timer: Timer | undefined
   #isMoving = false
-  /** Doubled by each try that fails. */
+  /** Doubles after each failed attempt. */
   #pauseMs = PERIOD_MS
   #nextMs = 0
-  /** When a preferred member took over from here. */
+  /** When this node last transferred leadership to a preferred member. */
   #gaveMs = Number.NEGATIVE_INFINITY
 
   constructor(deps: PreferredLeaderDeps) {
@@ -42,7 +42,7 @@ export class PreferredLeader {
     if (deps.preferred.length > 0) this.#timer = deps.clock.every(PERIOD_MS, () => void this.look())
   }
 
-  /** Hands leadership over if a more preferred member can take it. Never rejects: it is looked at again. */
+  /** Transfers leadership if a more preferred member is eligible. Never rejects. */
   async look(): Promise<void> {
     const { leadership, replica, clock, log } = this.#deps
     if (this.#isMoving || !leadership.isReady || clock.monotonicMs() < this.#nextMs) return
@@ -54,12 +54,12 @@ export class PreferredLeader {
     if (Number.isFinite(awayMs)) this.#pauseMs = PERIOD_MS
     this.#isMoving = true
     try {
-      log.info({ to }, 'handing leadership to a preferred member')
+      log.info({ to }, 'transferring leadership to a preferred member')
       await replica.transferLeadership(to)
       this.#gaveMs = clock.monotonicMs()
     } catch (error) {
       this.#pause()
-      log.info({ to, reason: errorMessage(error) }, 'the preferred member did not take over')
+      log.info({ to, reason: errorMessage(error) }, 'leadership transfer to the preferred member failed')
     }
     this.#isMoving = false
   }
@@ -74,7 +74,7 @@ export class PreferredLeader {
   }
 }
 
-/** The first member, preferred above this node, that is fit to lead and nearly caught up. Pure. */
+/** The first member ranked above this node that is fit to lead and nearly caught up. */
 export function betterLeader(
   { ownId, preferred }: Pick<PreferredLeaderDeps, 'ownId' | 'preferred'>,
   { progress, members, heardWithinMs }: Pick<ReplicaStatus, 'progress' | 'members' | 'heardWithinMs'>,

@@ -1,7 +1,6 @@
 /**
- * Tells whoever restarts the nodes of a group one after the other whether the next one may be stopped: this node has all
- * that its group has, so a majority is left without the next one. How much of the log this node still lacks is asked of its
- * leader, as nobody else knows.
+ * Readiness probe for rolling restarts. A node is ready when it has caught up with its group, so that stopping the next
+ * node leaves a majority. A follower asks the leader, which is the only node that knows its lag.
  */
 import { errorCode } from '../../lib/errors.ts'
 import { defaultRaftConfig } from '../../raft/protocol/config.ts'
@@ -17,11 +16,11 @@ export interface ReadinessDeps {
   readonly peers: PeerServices
 }
 
-/** What a leader is asked: whether it is so little that the asking node lacks. */
+/** The peer RPC that asks the leader whether the caller has caught up. */
 const METHOD = 'caughtUp'
-/** Below the second that Kubernetes gives a probe where it is told nothing else. */
+/** Below the default Kubernetes probe timeout of one second. */
 const TIMEOUT_MS = 800
-/** As many entries as a learner may lack that shall vote. */
+/** The same lag limit as for promoting a learner. */
 const LAG_MAX = defaultRaftConfig.promotionLagEntries
 
 export class Readiness {
@@ -32,28 +31,29 @@ export class Readiness {
     deps.peers.handle(METHOD, (from) => Promise.resolve({ meta: isCaughtUp(deps.replica.status(), from) }))
   }
 
-  /** What is missing, in a few words; undefined: nothing. Never rejects. */
+  /** A short reason why the node is not ready, or undefined if it is. Never rejects. */
   async lack(): Promise<string | undefined> {
     const { id, leader, filled, trusted, commitIndex, appliedIndex } = this.#deps.replica.status()
-    if (leader === null) return 'nobody leads'
-    if (leader === id) return this.#deps.leadership.isServing ? undefined : 'this node does not lead yet'
-    if (!filled || !trusted) return 'this node is being filled'
-    if (commitIndex - appliedIndex >= LAG_MAX) return 'this node has not applied what is committed'
+    if (leader === null) return 'no leader'
+    if (leader === id)
+      return this.#deps.leadership.isServing ? undefined : 'this node was elected but is not serving yet'
+    if (!filled || !trusted) return 'initial sync in progress'
+    if (commitIndex - appliedIndex >= LAG_MAX) return 'this node is still applying committed entries'
     return this.#lackBy(leader)
   }
 
   async #lackBy(leader: string): Promise<string | undefined> {
     try {
       const { meta } = await this.#deps.peers.ask(leader, { method: METHOD, timeoutMs: TIMEOUT_MS })
-      return meta === true ? undefined : 'this node lacks entries that its group has'
+      return meta === true ? undefined : 'this node is catching up with the leader'
     } catch (error) {
-      // One of the version before does not know the question, and an upgrade is not to wait for it.
-      return errorCode(error) === 'PEER_FAILED' ? undefined : 'the leader does not answer'
+      // A leader on the previous version lacks this RPC, which must not block a rolling upgrade.
+      return errorCode(error) === 'PEER_FAILED' ? undefined : 'the leader is not responding'
     }
   }
 }
 
-/** By the word of a leader; whoever leads no more knows nothing. */
+/** Always false on a node that is no longer the leader. */
 function isCaughtUp({ progress }: Status, id: string): boolean {
   const member = progress[id]
   return member?.filled === true && member.lagEntries < LAG_MAX

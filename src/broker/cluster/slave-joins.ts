@@ -1,7 +1,7 @@
 /**
- * Slaves of a master: each asks to be a learner of its group, and is given an id. An id belongs to one disk: a slave that
- * knows its id keeps it wherever it is reached, and one that comes with an empty disk gets a new one in the place of the
- * learner that was reached where it is.
+ * Admits slaves to a master's group as learners and assigns their ids. An id belongs to a data directory: a slave keeps
+ * its id when its address changes, and a slave with an empty directory gets a new id that replaces the learner
+ * previously at its address.
  */
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
@@ -16,45 +16,45 @@ export interface SlaveJoinsDeps {
     list(): MemberList
     change(change: MemberChange): Promise<void>
   }
-  /** The cluster of the group. */
+  /** The group's cluster id. */
   readonly clusterId: () => string | null
-  /** False for a member of a group that votes: nodes are added to that by an operator. */
+  /** False in a Raft group, where an operator adds members. */
   readonly isMaster: boolean
   readonly clock: Pick<Clock, 'monotonicMs'>
 }
 
 export interface Slave {
-  /** Undefined for an empty disk. */
+  /** Undefined if the data directory is empty. */
   readonly id: string | undefined
   readonly clusterId: string | undefined
-  /** `host:port` where its master reaches it. */
+  /** The `host:port` at which the master reaches the slave. */
   readonly place: string
 }
 
-/** The last id that a place was given. */
+/** The id last assigned to an address. */
 interface Given {
   readonly id: string
   readonly atMs: number
-  /** For so long it is given no other one. */
+  /** Minimum time before the address is assigned another id. */
   readonly pauseMs: number
 }
 
-/** Slaves that wait for each other's change: more are told to come again. */
+/** Maximum number of queued joins. Further ones are rejected with `BROKER_BUSY`. */
 const MAX_WAITING = 16
-/** Places whose last id is remembered. */
+/** Maximum number of addresses whose last id is remembered. */
 const GIVEN_MAX = 64
 /**
- * Between the ids of a slave that comes without its disk again and again, as one that crashes at each start: each is a change of members,
- * in the log of all. The second one is given at once, and after that the pause doubles.
+ * Backoff between ids for a slave that keeps joining with an empty directory, such as one in a crash loop, because each
+ * new id is a replicated membership change. The second id is assigned immediately; then the delay doubles.
  */
 const PAUSE_MS = 1_000
 const PAUSE_MAX_MS = 60_000
-/** Who was silent for so long makes room for another slave where the group has all the members that it can have. */
+/** When the group is full, a slave that has been unreachable for this long is removed to admit a new one. */
 const AWAY_MS = 600_000
 
 export class SlaveJoins {
   readonly #deps: SlaveJoinsDeps
-  /** By place. It may not have come to the slave, which waits for less long than a slow disk may take. */
+  /** By address. The slave may have timed out before receiving its id, for example because of a slow disk. */
   readonly #given = new Map<string, Given>()
   #last: Promise<unknown> = Promise.resolve()
   #waiting = 0
@@ -64,16 +64,20 @@ export class SlaveJoins {
   }
 
   /**
-   * Makes it a learner, or finds that it is; one after the other. Resolves with its id. Rejects with `BROKER_REMOVED` for
-   * an id that is out for good, `BROKER_REFUSED`, `BROKER_BUSY`, and as `Members.change`.
+   * Adds the slave as a learner unless it already is one, and resolves with its id. Joins run one at a time. Rejects
+   * with `BROKER_REMOVED` for a removed id, `BROKER_REJECTED`, `BROKER_BUSY`, or the errors of `Members.change`.
    */
   async join(slave: Slave): Promise<string> {
     const { isMaster, clusterId } = this.#deps
-    if (!isMaster) throw refusal('BROKER_REFUSED', 'this group has members that vote: add nodes with raftmq member add')
+    if (!isMaster)
+      throw refusal(
+        'BROKER_REFUSED',
+        'this is a Raft group and does not accept slaves; add nodes with raftmq member add',
+      )
     if (slave.clusterId !== undefined && slave.clusterId !== clusterId()) {
       throw refusal(
         'BROKER_REFUSED',
-        `the slave holds a log of cluster ${slave.clusterId}, this is ${clusterId() ?? '?'}`,
+        `the slave's log belongs to cluster ${slave.clusterId}, but the master's cluster is ${clusterId() ?? '?'}`,
       )
     }
     if (this.#waiting >= MAX_WAITING) throw refusal('BROKER_BUSY', `${this.#waiting} slaves are joining`)
@@ -90,7 +94,8 @@ export class SlaveJoins {
   async #join({ id, place }: Slave): Promise<string> {
     const { members } = this.#deps
     if (id !== undefined) {
-      if (hasId(members.list().removed, id)) throw refusal('BROKER_REMOVED', `${id} was removed, for good`)
+      if (hasId(members.list().removed, id))
+        throw refusal('BROKER_REMOVED', `${id} was permanently removed from the group`)
       await members.change({ kind: 'move', id, place })
       return id
     }
@@ -102,7 +107,8 @@ export class SlaveJoins {
     this.#remember(place, given)
     const add = (): Promise<void> => members.change({ kind: 'add', id: given.id, place })
     await add().catch(async (error: unknown) => {
-      // A slave without a disk that stays, as in a container, comes anew and elsewhere each time: those that it was add up.
+      // A slave on ephemeral storage rejoins with a new address and id after each restart, so stale learners
+      // accumulate.
       const away = errorCode(error) === 'RAFT_TOO_MANY_MEMBERS' ? longestAway(members.list()) : undefined
       if (away === undefined) throw error
       await members.change({ kind: 'remove', id: away })
@@ -111,19 +117,16 @@ export class SlaveJoins {
     return given.id
   }
 
-  /** An id for a place that was given `last` before. Throws BROKER_BUSY where that was too short a while ago. */
+  /** The next id for an address whose previous assignment was `last`. Throws `BROKER_BUSY` during the backoff. */
   #next(last: Given | undefined): Given {
     const { members, clock } = this.#deps
     const id = nextId(members.list())
     const atMs = clock.monotonicMs()
     if (last === undefined || atMs - last.atMs > 2 * PAUSE_MAX_MS) return { id, atMs, pauseMs: 0 }
-    // It did not become a member: there was no room, or another change was under way.
+    // The previous id was never added, because the group was full or another change was in progress.
     if (last.id === id) return last
     if (atMs - last.atMs < last.pauseMs) {
-      throw refusal(
-        'BROKER_BUSY',
-        'it comes with an empty disk again and again, and is given another id a little later',
-      )
+      throw refusal('BROKER_BUSY', 'the slave keeps joining with an empty data directory; retry later for a new id')
     }
     return { id, atMs, pauseMs: Math.min(Math.max(PAUSE_MS, 2 * last.pauseMs), PAUSE_MAX_MS) }
   }
@@ -135,7 +138,7 @@ export class SlaveJoins {
   }
 }
 
-/** Above every id that the group ever had. */
+/** An id higher than any the group has ever used. */
 function nextId({ members, removed }: MemberList): string {
   return `n${highestNumber([...members.map(({ id }) => id), ...removed]) + 1}`
 }

@@ -1,9 +1,10 @@
 /**
- * A node whose disk becomes slow says so to its leader at once. If it leads itself, and its disk has been slow for a time,
- * it hands leadership to a member whose disk is good. Where all disks are slow (they are one medium, or the host stands
- * still) leadership stays: handed round it would only add elections.
- * A disk that has room only where old segments go counts as slow: its leader refuses sends, though others may have room for
- * them.
+ * Reports a slow disk to the leader immediately. If this node is the leader and its disk stays slow, it transfers
+ * leadership to a member with a healthy disk. If all disks are slow (shared storage, or a paused host), leadership
+ * stays, since moving it would only cause elections.
+ *
+ * A disk that has used up its space reserve also counts as slow, because a leader on it rejects sends that other
+ * members could store.
  */
 import type { Timer } from '../../lib/clock.ts'
 import type { Fitness } from '../../raft/protocol/types.ts'
@@ -20,7 +21,7 @@ export interface SlowDiskStepDownDeps extends StepDownDeps {
 }
 
 const PERIOD_MS = 200
-/** Looks so far apart: the process stood still between them. */
+/** A gap this long between checks means that the process was paused. */
 const STILL_MS = 5 * PERIOD_MS
 
 export class SlowDiskStepDown {
@@ -37,7 +38,7 @@ export class SlowDiskStepDown {
     this.#timer = deps.clock.every(PERIOD_MS, () => void this.look())
   }
 
-  /** Never rejects: it is looked at again. */
+  /** Runs one periodic check. Never rejects. */
   async look(): Promise<void> {
     const { state, leadership, replica, clock } = this.#deps
     const nowMs = clock.monotonicMs()
@@ -48,7 +49,7 @@ export class SlowDiskStepDown {
     if (isBad !== this.#isBad) replica.setFitness({ diskSlow: isBad })
     this.#isBad = isBad
     if (!leadership.isReady || !(state.slowDisk.isTooSlow(nowMs) || isFull)) return
-    await this.#resignation.offer(`the disk of this leader is ${isFull ? 'full' : 'too slow'}`)
+    await this.#resignation.offer(`this leader's disk is ${isFull ? 'full' : 'too slow'}`)
   }
 
   close(): void {

@@ -1,11 +1,11 @@
 /**
- * Whether a disk has become too slow to lead on: the 99th percentile of its syncs has been above a limit for a time, or one
- * sync has not come back for as long. Pure: times are handed in, in monotonic milliseconds.
+ * Detects a disk that is too slow for a leader: its 99th percentile fsync latency has exceeded a limit for some time,
+ * or a single fsync has been pending for that long. Callers pass in monotonic times in milliseconds.
  */
 export interface SlowDiskOptions {
-  /** A sync that takes longer is slow. */
+  /** An fsync that takes longer than this is slow. */
   readonly limitMs: number
-  /** How long it has to go on. */
+  /** How long the slowness must last. */
   readonly forMs: number
 }
 
@@ -14,21 +14,21 @@ interface Sample {
   readonly tookMs: number
 }
 
-/** Share of syncs that may be slow: the 99th percentile is below the limit then. */
+/** The fraction of fsyncs that may be slow while the 99th percentile stays below the limit. */
 const SLOW_SHARE = 0.01
 const SAMPLES_MAX = 4096
 
 export class SlowDisk {
   readonly #options: SlowDiskOptions
-  /** Of the last `forMs`, oldest first, behind `#from` that are older. */
+  /** Oldest first. Samples from index `#from` on are within the window; earlier ones have expired. */
   #samples: Sample[] = []
   #from = 0
   #slow = 0
-  /** When the sync that is under way began. */
+  /** Start time of the fsync in flight. */
   #beganMs: number | undefined
-  /** Since when it has been slow, at every look. */
+  /** Start of the current uninterrupted slow period. */
   #slowSinceMs: number | undefined
-  /** When the last slow sync ended. */
+  /** End time of the last slow fsync. */
   #lastSlowMs = 0
 
   constructor(options: SlowDiskOptions) {
@@ -53,7 +53,7 @@ export class SlowDisk {
     this.#look(nowMs)
   }
 
-  /** The process stood still for most of the time from `fromMs` to `toMs`: how long syncs took then says nothing of the disk. */
+  /** Discards latencies measured between `fromMs` and `toMs`, when the process was paused. */
   stoodStill(fromMs: number, toMs: number): void {
     if (this.#beganMs !== undefined) this.#beganMs = toMs
     this.#samples = this.#samples.slice(this.#from).filter(({ endMs }) => endMs <= fromMs)
@@ -63,15 +63,16 @@ export class SlowDisk {
     this.#lastSlowMs = slow.at(-1)?.endMs ?? 0
   }
 
-  /** Slow now, for however short a time: nothing to hand leadership to. */
+  /** Whether the disk is slow right now, however briefly. Such a node is not a leadership transfer target. */
   isSlow(nowMs: number): boolean {
     this.#look(nowMs)
     return this.#slowSinceMs !== undefined
   }
 
   /**
-   * Looked at every now and then: also a disk that does not answer at all is slow. What counts is the time from the first
-   * slow sync to the last: one alone stands among the samples for `forMs`, however fast the disk has been since.
+   * Whether the disk has been slow for the whole window. Poll this, so that a hung fsync is also detected. The duration
+   * runs from the first slow fsync to the last, because a single outlier stays among the samples for a whole window
+   * even if the disk has recovered.
    */
   isTooSlow(nowMs: number): boolean {
     this.#look(nowMs)
@@ -89,7 +90,7 @@ export class SlowDisk {
     else this.#slowSinceMs ??= hangsSinceMs ?? this.#firstSlowMs(nowMs)
   }
 
-  /** When the sync began that is under way and slow already. */
+  /** Start time of the fsync in flight, if it has already exceeded the limit. */
   #hangsSinceMs(nowMs: number): number | undefined {
     return this.#beganMs !== undefined && nowMs - this.#beganMs > this.#options.limitMs ? this.#beganMs : undefined
   }
@@ -103,7 +104,7 @@ export class SlowDisk {
     return this.#samples.length - this.#from
   }
 
-  /** Every sync of the log comes by here, with thousands before it: they move once for many. */
+  /** Runs for every fsync with thousands of samples in the array, so compaction is amortized. */
   #dropFirst(): void {
     if ((this.#samples[this.#from]?.tookMs ?? 0) > this.#options.limitMs) this.#slow--
     this.#from++

@@ -1,4 +1,4 @@
-/** A leader that is of no use as one gives leadership to a member that is. Why is for others to say (`…-leaver.ts`). */
+/** Transfers leadership from an unfit leader to a healthy member. The `*-step-down.ts` monitors decide when. */
 import type { Clock } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
@@ -21,25 +21,27 @@ export class StepDown {
     this.#warnings = new RateLimitedLogger(deps)
   }
 
-  /** `why`: for the log. Nothing where this node does not lead; nor, but for a warning, where nobody could better. Never rejects. */
+  /**
+   * Tries to step down, logging `reason`. No-op on a follower; only warns if no member is fit to lead. Never rejects.
+   */
   async offer(why: string): Promise<void> {
     const { replica, log } = this.#deps
     const status = replica.status()
     if (this.#isUnderWay || status.role !== 'leader') return
     const to = successor(status)
-    if (to === undefined) return this.#warnings.warn({}, `${why}, and no other member could lead better`)
+    if (to === undefined) return this.#warnings.warn({}, `${why}, but no other member is fit to lead`)
     this.#isUnderWay = true
     try {
-      log.warn({ to }, `${why}: leadership goes to another member`)
+      log.warn({ to }, `${why}; transferring leadership`)
       await replica.transferLeadership(to)
     } catch (error) {
-      log.warn({ to, reason: errorMessage(error) }, 'the member did not take over')
+      log.warn({ to, reason: errorMessage(error) }, 'leadership transfer failed')
     }
     this.#isUnderWay = false
   }
 }
 
-/** Whether leadership may go there: it has the whole log, a good disk, and is heard. With a bad disk it would leave again. */
+/** Whether a follower is a valid transfer target: initial sync complete, healthy disk and recent contact. */
 export function isFitToLead(
   { filled, isDiskGood, lastContactMs }: FollowerStatus,
   { heardWithinMs }: Pick<ReplicaStatus, 'heardWithinMs'>,
@@ -47,7 +49,7 @@ export function isFitToLead(
   return filled && isDiskGood && lastContactMs <= heardWithinMs
 }
 
-/** The voter that is furthest among those that are fit to lead. Pure. */
+/** The voter with the highest match index among those fit to lead. */
 export function successor({
   id,
   members,

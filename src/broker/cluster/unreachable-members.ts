@@ -1,33 +1,34 @@
 /**
- * A group goes on without some of its members, and no client notices before one more is away: its leader says who it is, once for
- * each time.
+ * Warns once per outage, on the leader, about an unreachable member. Clients notice nothing until the quorum is lost.
  */
 import type { Log } from '../../lib/log.ts'
 import { majority } from '../../raft/membership/quorum.ts'
 import type { ReplicaStatus } from '../../raft/core/status.ts'
 
-/** Heartbeats are answered many times a second. */
+/** Spans many heartbeat intervals. */
 const SILENT_MS = 1_000
-/** A restart takes less. */
+/** Longer than a restart takes. */
 const LOOKS = 10
 
 export class UnreachableMembers {
   readonly #log: Log
-  /** For how many looks in a row each was silent. By looks and not by time: a process that stood still has missed nobody. */
+  /**
+   * Consecutive failed checks by member. Counting checks rather than time avoids false alarms after a process pause.
+   */
   #looks: ReadonlyMap<string, number> = new Map()
 
   constructor({ log }: { readonly log: Log }) {
     this.#log = log
   }
 
-  /** Once a second. Who does not lead has nobody's `progress`. */
+  /** Called once per second. `progress` is empty on a follower. */
   look({ members, progress }: Pick<ReplicaStatus, 'members' | 'progress'>): void {
     const before = this.#looks
     const silent = Object.entries(progress).filter(([, { lastContactMs }]) => lastContactMs >= SILENT_MS)
     this.#looks = new Map(silent.map(([id]) => [id, (before.get(id) ?? 0) + 1]))
     for (const [member, looks] of before) {
       const isBack = looks >= LOOKS && member in progress && !this.#looks.has(member)
-      if (isBack) this.#log.info({ member }, 'a member of this group is back')
+      if (isBack) this.#log.info({ member }, 'a member is reachable again')
     }
     for (const [member, looks] of this.#looks) if (looks === LOOKS) this.#tell(member, members.voters)
   }
@@ -36,8 +37,8 @@ export class UnreachableMembers {
     const heard = voters.filter((id) => !this.#looks.has(id)).length
     this.#log.warn(
       { member, voters, votersToSpare: Math.max(0, heard - majority(voters.length)) },
-      'a member of this group is away for ten seconds, and the group goes on without it: start it again, or put another in its ' +
-        'place (raftmq member replace)',
+      'a member has been unreachable for 10 seconds and the group is running without it; restart it or ' +
+        'replace it (raftmq member replace)',
     )
   }
 }

@@ -1,52 +1,51 @@
 import { defineErrors, type RaftmqError } from '../../lib/errors.ts'
 
 /**
- * What a broker refuses or cannot do. `response-codes.ts` turns each into RocketMQ's response code; the message becomes
- * the remark.
+ * Broker error codes. `response-codes.ts` maps each to a RocketMQ response code, and the message becomes the remark.
  */
 export const brokerErrors = defineErrors({
   BROKER_NOT_LEADER: {
-    doc: 'This node does not lead its group, or not any more: nothing was stored. Ask the leader.',
+    doc: 'This node is not the leader of its group. Nothing was stored. Retry on the leader.',
     retriable: true,
   },
   BROKER_BUSY: {
-    doc: 'Too much is in flight, or no quorum could take the request in time: nothing was stored. Try again later.',
+    doc: 'Too many requests are in flight, or no quorum was available in time. Nothing was stored. Retry later.',
     retriable: true,
   },
   BROKER_DISK_FULL: {
-    doc: 'No quorum of the group has disk space for the request: nothing was stored. Reads continue, and writes resume when space is freed.',
+    doc: 'No quorum of the group has disk space for the request. Nothing was stored. Reads continue, and writes resume when space is freed.',
     retriable: true,
   },
   BROKER_UNDECIDED: {
-    doc: 'The request was proposed and its fate was not known in time: it may or may not be stored.',
+    doc: 'The request was proposed, but its outcome was not known before the timeout. It may or may not have been stored.',
     retriable: true,
   },
   BROKER_MESSAGE_ILLEGAL: {
-    doc: 'A message breaks a limit: body, properties or batch. Nothing was stored.',
+    doc: 'A message exceeds a limit on its body, properties or batch. Nothing was stored.',
     retriable: false,
   },
   BROKER_INVALID_PARAMETER: {
-    doc: 'A name or number of the request is not allowed; the message names it.',
+    doc: 'A request parameter is invalid. The error message names it.',
     retriable: false,
   },
   BROKER_NO_PERMISSION: {
-    doc: 'The topic, the group or the broker does not allow it.',
+    doc: 'The permissions of the topic, consumer group or broker do not allow the request.',
     retriable: false,
   },
   BROKER_TOPIC_NOT_EXIST: {
-    doc: 'The topic does not exist and may not be created by this request.',
+    doc: 'The topic does not exist and cannot be created automatically by this request.',
     retriable: false,
   },
   BROKER_GROUP_NOT_EXIST: {
-    doc: 'The subscription group does not exist and may not be created by this request.',
+    doc: 'The subscription group does not exist and cannot be created automatically by this request.',
     retriable: false,
   },
   BROKER_SUBSCRIPTION_NOT_EXIST: {
-    doc: 'The consumer group has no live member, or none that subscribes to the topic.',
+    doc: 'The consumer group has no connected member that subscribes to the topic.',
     retriable: true,
   },
   BROKER_SUBSCRIPTION_NOT_LATEST: {
-    doc: 'The subscription that this node knows is older than the one asked for; the next heartbeat brings it.',
+    doc: 'The subscription registered on this node is older than the one in the request. The next heartbeat updates it.',
     retriable: true,
   },
   BROKER_SUBSCRIPTION_UNREADABLE: {
@@ -54,15 +53,15 @@ export const brokerErrors = defineErrors({
     retriable: false,
   },
   BROKER_FILTER_NOT_EXIST: {
-    doc: 'The SQL92 expression of the subscription that this node knows cannot be parsed.',
+    doc: 'The SQL92 expression of the registered subscription cannot be parsed.',
     retriable: false,
   },
   BROKER_NO_MESSAGE: {
-    doc: 'The receipt of a popped message names a place where the queue has no message.',
+    doc: 'The receipt handle of a popped message refers to a queue offset that has no message.',
     retriable: false,
   },
   BROKER_NOT_FOUND: {
-    doc: 'Nothing is stored under what was asked for.',
+    doc: 'The requested item was not found.',
     retriable: false,
   },
   BROKER_CONSUMER_OFFLINE: {
@@ -70,34 +69,34 @@ export const brokerErrors = defineErrors({
     retriable: true,
   },
   BROKER_CLIENT_TIMEOUT: {
-    doc: 'A consumer that had to be asked did not answer in time.',
+    doc: 'A consumer did not respond to a request from the broker in time.',
     retriable: true,
   },
   BROKER_UNSUPPORTED: {
-    doc: 'This version does not do it; the message says what.',
+    doc: 'This version does not support the operation. The error message names it.',
     retriable: false,
   },
   BROKER_ILLEGAL_OPERATION: {
-    doc: 'What is asked for may not be done to what it names, or not any more; the message says why.',
+    doc: 'The operation is not allowed on its target, or no longer is. The error message gives the reason.',
     retriable: false,
   },
   BROKER_REMOVED: {
-    doc: 'This node was removed from its group, for good. Its folder is of no use to the group any more.',
+    doc: 'This node was permanently removed from its group. Its data directory cannot be used to rejoin.',
     retriable: false,
   },
   BROKER_OUTVOTED: {
-    doc: 'A log that lacks what this node had committed was elected after a power loss in async flush, or the node lost its tables. It archives its data and is refilled from the leader.',
+    doc: 'After a power loss with async flush, the group elected a leader that lacks entries this node had committed; or the node lost its tables. The node archives its data and resyncs from the leader.',
     retriable: false,
   },
   BROKER_REFUSED: {
-    doc: 'The request cannot be done as it is; the message says why.',
+    doc: 'The request was rejected. The error message gives the reason.',
     retriable: false,
   },
 })
 
 export type BrokerErrorCode = Extract<keyof typeof brokerErrors.specs, string>
 
-/** Short for the many places that refuse a request: `throw refusal('BROKER_NO_PERMISSION', why)`. */
+/** Shorthand for creating a broker error: `throw brokerError('BROKER_NO_PERMISSION', message)`. */
 export function refusal(code: BrokerErrorCode, message: string): RaftmqError<BrokerErrorCode> {
   return brokerErrors.create(code, message)
 }

@@ -1,4 +1,4 @@
-/** What a node calls itself towards clients and administrators. */
+/** The identity that a node presents to clients and administrators. */
 import type { Host } from '../../message/record.ts'
 
 export interface BrokerIdentity {
@@ -8,7 +8,7 @@ export interface BrokerIdentity {
   readonly address: string
   /** Advertised IP (RocketMQ brokerIP1). */
   readonly ip: string
-  /** The advertised address as records and message ids carry it. */
+  /** The advertised address in the form stored in records and message ids. */
   readonly storeHost: Host
   /** RocketMQ regionId, `DefaultRegion` unless configured. */
   readonly regionId: string

@@ -1,50 +1,51 @@
-/** What the parts of a node need of its heart: the door to the log, and what lies behind it. */
+/** Interfaces for proposing Raft entries and applying them to replicated tables. */
 import type { MessagesDraft } from '../../message/batch-draft.ts'
 import type { RecordDraft } from '../../message/record.ts'
 
-/** How a send ended, once it is decided. */
+/** The result of a successful send. */
 export interface Stored {
   readonly queueOffset: number
   /** Byte offset of the record in the CommitLog. */
   readonly offset: number
   readonly storeTimestampMs: number
-  /** Raft's index of its entry. */
+  /** The Raft index of the entry that contains the record. */
   readonly index: number
 }
 
 /**
- * When a send is acknowledged: by the leader's own write alone (`early-acks.ts`), as the group's mode says, or applied,
- * whatever the mode: who sends the half of a transaction ends it next.
+ * When a send is acknowledged:
+ * - `written`: after the leader's local write (`early-acks.ts`).
+ * - `byMode`: according to the group's durability mode.
+ * - `applied`: after apply, in every mode. Used for half messages, which END_TRANSACTION looks up right afterwards.
  */
 export type AckWhen = 'written' | 'byMode' | 'applied'
 
-/** The door to the Raft log. Everything that changes replicated state goes through here. */
+/** Proposes Raft entries. Every change to replicated state goes through this interface. */
 export interface Proposals {
   /**
-   * What `records` would fail with now for so many bytes or more: `BROKER_NOT_LEADER`, `BROKER_BUSY`. Whoever takes a
-   * request apart asks first: a node that has too much to do refuses most of what comes.
+   * The error that `records` would return now for a proposal of at least `bytes`, such as `BROKER_NOT_LEADER` or
+   * `BROKER_BUSY`. Call it before decoding a request, so that an overloaded node sheds load cheaply.
    */
   refusalOf(bytes: number): Error | undefined
   /**
-   * Appends the records of `drafts` (one or more, consecutive in their queue) in one entry and calls `done` once the group's
-   * mode lets it be acknowledged (sync replication: committed), if `when` says nothing else. Exactly one of
-   * `stored`/`error` is given.
-   * Errors: `BROKER_NOT_LEADER`, `BROKER_BUSY` (certainly not stored), `BROKER_UNDECIDED` (may or may not be stored).
+   * Appends the records of `drafts` (one or more, consecutive in their queue) as one entry. Calls `done` with either an
+   * error or the results, at the point selected by `when` (by default, per the group's durability mode).
+   * Errors: `BROKER_NOT_LEADER` and `BROKER_BUSY` (not stored), `BROKER_OUTCOME_UNKNOWN` (possibly stored).
    */
   records(
     drafts: readonly MessagesDraft[],
     done: (error: Error | undefined, stored: readonly Stored[] | undefined) => void,
     when?: AckWhen,
   ): void
-  /** Appends a table command; resolves with what applying it returned, after commit and apply, in every mode. */
+  /** Appends a table command and resolves with its result after it is committed and applied, in every mode. */
   command(command: Command): Promise<unknown>
-  /** As `command`, with records in the same entry: effect and cause are one (send-back, delayed delivery, …). */
+  /** Like `command`, but atomically appends records in the same entry (send-back, delayed delivery and so on). */
   commandWithRecords(command: Command, drafts: readonly RecordDraft[]): Promise<readonly Stored[]>
 }
 
 /**
- * A change of a replicated table: `[name of the table, operation, arguments…]`, encoded with msgpackr in the log.
- * Applying one uses nothing but its arguments and the tables: the same on every replica.
+ * A change to a replicated table, stored in the log as the MessagePack array `[table, operation, ...arguments]`.
+ * Applying it depends only on its arguments and the tables, so every replica gets the same result.
  */
 export interface Command {
   readonly table: string
@@ -52,15 +53,15 @@ export interface Command {
   readonly args: readonly unknown[]
 }
 
-/** One table of the state machine: commands in, reads out, snapshots of its rows. */
+/** One table of the replicated state machine. */
 export interface ReplicatedTable {
   readonly name: string
-  /** Applies an operation. Deterministic; an operation it does not know is our bug. Returns what the proposer gets. */
+  /** Applies an operation deterministically and returns the result for the proposer. An unknown operation is a bug. */
   apply(op: string, args: readonly unknown[], at: { readonly timestampMs: number }): unknown
-  /** Rows whose value changed since the last call, for the snapshot; `undefined` marks a deleted row. */
+  /** The rows changed since the last call, for incremental snapshots. `undefined` marks a deleted row. */
   takeChanges(): ReadonlyMap<string, unknown>
-  /** All rows, for a reset and for the digest, in key order. */
+  /** All rows in key order, for full snapshots and digests. */
   rows(): Iterable<readonly [key: string, value: unknown]>
-  /** Replaces everything by `rows`. */
+  /** Replaces the table's contents with `rows`. */
   load(rows: Iterable<readonly [key: string, value: unknown]>): void
 }

@@ -1,7 +1,7 @@
 /**
- * The configuration of a running node, as administrators read it (26) and change it (25, RocketMQ Configuration). What is
- * asked anew for each request, or each time that old segments are looked for, can be changed while the node runs: on this
- * node alone, and for good where it has a file.
+ * The configuration of a running node, for GET_BROKER_CONFIG and UPDATE_BROKER_CONFIG (RocketMQ Configuration). Options
+ * that are read on every use can be changed at runtime. A change applies only to this node, and is saved to its
+ * configuration file if it has one.
  */
 import type { Clock } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
@@ -13,29 +13,29 @@ import { type Mode, modeOf } from './mode.ts'
 import { brokerOptionTable } from './options-table.ts'
 import { brokerKeys, type BrokerConfiguration, type BrokerOptions } from './options.ts'
 
-/** Keys that are the group's, not this node's: a change of them goes through the log. */
+/** Keys that belong to the group. Changes to them are replicated through the log. */
 const ofGroup = ['flushDiskType', 'raftReplication'] as const satisfies readonly (keyof typeof brokerOptionTable)[]
 
-/** The log says these, whatever a file does. */
+/** Keys for which the log overrides the configuration file. */
 const byLog: readonly string[] = [...ofGroup, 'dLegerPeers']
 const shared: readonly string[] = Object.entries(brokerOptionTable)
   .filter(([key, { scope }]) => scope === 'group' && !byLog.includes(key))
   .map(([key]) => key)
 
-/** What an update asks of the group. */
+/** The part of an update that must be replicated. */
 export type GroupChange = Partial<Pick<BrokerOptions, (typeof ofGroup)[number]>>
 
 export interface LiveConfigurationDeps {
   readonly clock: Clock
   readonly log: Log
-  /** Writes changed keys into the file that the next start reads; throws if it cannot. Undefined: the embedding program owns the settings. */
+  /** Saves changed keys to the configuration file, or throws. Undefined if an embedding program owns the settings. */
   readonly saveSettings?: ((changes: ReadonlyMap<string, string>) => void) | undefined
 }
 
 export class LiveConfiguration {
-  /** Changes in place: whoever holds it sees the new values. */
+  /** Mutated in place, so holders of this object see new values. */
   readonly options: BrokerOptions
-  /** What the node's file says of the mode. */
+  /** The durability mode set in the node's configuration file. */
   readonly fileMode: Partial<Mode>
   readonly #effective: Map<string, string>
   readonly #deps: LiveConfigurationDeps
@@ -55,12 +55,15 @@ export class LiveConfiguration {
     this.#changedMs = deps.clock.nowMs()
   }
 
-  /** `changed` is called when settings were changed, in place of whoever was to be called before: of nodes that follow one another. */
+  /**
+   * Sets the change listener. It replaces the previous one, because this object outlives a node that is restarted in
+   * place.
+   */
   onChange(changed: () => void): void {
     this.#changed = changed
   }
 
-  /** A slave joined its group under `nodeId`. */
+  /** Records the node id that the master assigned to this slave. */
   joinedAs(nodeId: string): void {
     Object.assign(this.options, { nodeId, peers: this.options.peers.map((place) => ({ ...place, id: nodeId })) })
   }
@@ -69,7 +72,7 @@ export class LiveConfiguration {
     return formatProperties(this.#effective)
   }
 
-  /** What has to be the same on all nodes of a group; of passwords nothing but whether there is one. */
+  /** The settings that must match on all nodes of a group. Passwords are masked. */
   get groupSettings(): Readonly<Record<string, string>> {
     return Object.fromEntries(shared.map((key) => [key, this.#effective.get(key) ?? '']))
   }
@@ -78,14 +81,14 @@ export class LiveConfiguration {
     return { counter: this.#counter, stateVersion: 0, timestamp: this.#changedMs }
   }
 
-  /** The log says what the mode is: shown in place of the file's. */
+  /** Reports the replicated durability mode instead of the configured one. */
   showMode(values: Required<GroupChange>): void {
     for (const key of ofGroup) this.#effective.set(key, values[key])
   }
 
   /**
-   * Takes all entries of a `.properties` text, or none. Throws BROKER_INVALID_PARAMETER. Returns what is left to be done
-   * by the group: its keys are not changed here. `unsaved` is set if the change applies but will be lost on restart.
+   * Applies all entries of a `.properties` text, or none. Throws `BROKER_INVALID_PARAMETER`. Group-level keys are not
+   * applied but returned, for the caller to replicate. `unsaved` is set if the change will be lost on restart.
    */
   update(text: string): GroupChange & { readonly unsaved?: string } {
     const { entries } = parse(text)
@@ -98,7 +101,7 @@ export class LiveConfiguration {
       const option = optionOf(key)
       const parsed = option.parse(value)
       if (parsed === undefined) {
-        throw refusal('BROKER_INVALID_PARAMETER', `${key}=${value} is impossible: it must be ${option.allowed}`)
+        throw refusal('BROKER_INVALID_PARAMETER', `${key}=${value} is invalid: it must be ${option.allowed}`)
       }
       if (ofGroup.some((name) => name === key)) group[key] = parsed
       else values[key] = parsed
@@ -116,15 +119,21 @@ export class LiveConfiguration {
     return unsaved === undefined ? group : { ...group, unsaved }
   }
 
-  /** The one rule of `options.ts` between a key that may change and another: its file would not start the node again. */
+  /**
+   * Enforces the only cross-option rule in `options.ts` that involves a live option, so that the saved file stays
+   * valid.
+   */
   #checkSize(bytes: unknown): void {
     const { maxInFlightBytes } = this.options
     if (typeof bytes !== 'number' || bytes < maxInFlightBytes) return
     const why = `it must be below maxInFlightBytes (${maxInFlightBytes})`
-    throw refusal('BROKER_INVALID_PARAMETER', `maxMessageSize=${bytes} is impossible: ${why}`)
+    throw refusal('BROKER_INVALID_PARAMETER', `maxMessageSize=${bytes} is invalid: ${why}`)
   }
 
-  /** Returns why it failed. The change still applies, as in RocketMQ, so that a node with a read-only file can be drained. */
+  /**
+   * Returns a warning on failure. As in RocketMQ, the change still applies, so a node with a read-only file can be
+   * drained.
+   */
   #save(changes: ReadonlyMap<string, string>): string | undefined {
     try {
       this.#deps.saveSettings?.(changes)
@@ -146,13 +155,13 @@ function optionOf(key: string): Option<unknown> {
 
 function whyNot(key: string): string {
   const isHonoured = brokerKeys.of(key).class === 'honoured'
-  return isHonoured ? `${key} cannot be changed while the broker runs` : brokerKeys.whyNot(key)
+  return isHonoured ? `${key} cannot be changed while the broker is running` : brokerKeys.whyNot(key)
 }
 
 function parse(text: string): ReturnType<typeof parseRemoteProperties> {
   try {
     return parseRemoteProperties(text, 'request')
   } catch (error) {
-    throw refusal('BROKER_INVALID_PARAMETER', `the configuration cannot be read: ${String(error)}`)
+    throw refusal('BROKER_INVALID_PARAMETER', `cannot parse the configuration: ${String(error)}`)
   }
 }

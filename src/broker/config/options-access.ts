@@ -1,4 +1,4 @@
-/** Options of access control (RocketMQ AuthConfig); a part of `options-table.ts`. */
+/** Access control options (RocketMQ AuthConfig), included in `options-table.ts`. */
 import { clusterSecretOptions } from '../../lib/cluster-secret.ts'
 import { boolean, type Option, option, optional, string } from '../../lib/options.ts'
 import { SessionCredentials, decoded, userOption } from '../../net/user-option.ts'
@@ -7,16 +7,16 @@ export const accessOptions = {
   authenticationEnabled: boolean({
     default: false,
     scope: 'group',
-    doc: 'Clients are taken only with the signature of a user (docs/operations/security.md).',
+    doc: 'Requires every client request to be signed by a user (docs/operations/security.md).',
   }),
   authorizationEnabled: boolean({
     default: false,
     scope: 'group',
-    doc: 'Users that are no super users do only what they have a right to. Without authenticationEnabled whoever names a user is taken for it.',
+    doc: 'Checks the permissions of users other than super users. Without authenticationEnabled, the user name in a request is trusted without verification.',
   }),
   initAuthenticationUser: userOption({
     scope: 'group',
-    doc: 'A super user that the group makes where it is not there: the first.',
+    doc: 'The initial super user, created if it does not exist.',
   }),
   innerClientAuthenticationCredentials: optional(
     option({
@@ -26,20 +26,20 @@ export const accessOptions = {
       format: (credentials) => JSON.stringify(credentials),
       isSecret: true,
       scope: 'group',
-      doc: 'Another one, by which a slave comes to its master; and RocketMQ’s proxy, if its file says the same.',
+      doc: 'Credentials of an internal super user. Slaves use them to connect to their master, and so does a RocketMQ proxy configured with the same value.',
     }),
   ),
-  authenticationWhitelist: codes('Request codes that need no signature, with "," between them.'),
-  authorizationWhitelist: codes('Request codes that need no right, with "," between them.'),
+  authenticationWhitelist: codes('Comma-separated request codes that are exempt from authentication.'),
+  authorizationWhitelist: codes('Comma-separated request codes that are exempt from authorization.'),
   ...clusterSecretOptions,
   raftPeerSecretRequired: boolean({
     default: true,
-    doc: 'With a cluster secret, whether peers without one are refused. False only while a running group is given its secret (docs/operations/security.md).',
+    doc: 'Rejects peers without the cluster secret, if one is set. Disable it only while rolling out a secret to a running group (docs/operations/security.md).',
   }),
   'tls.node.names': string({
     default: '',
     defaultDoc: "without a cluster secret: the subject of this node's certificate, or a host in `dLegerPeers`",
-    doc: 'Common names or subjectAltNames, with "," between them, one of which the certificate of a peer must have (docs/operations/tls.md).',
+    doc: 'Comma-separated common names or subjectAltNames. A peer certificate must contain one of them (docs/operations/tls.md).',
   }),
   exposeUserPasswords: boolean({
     default: false,
@@ -57,7 +57,7 @@ export const accessOptions = {
   }),
 } as const
 
-/** Whether any client request can be refused for lack of credentials or permissions. */
+/** Whether any client request can be rejected for missing credentials or permissions. */
 export function controlsAccess(
   options: Readonly<Record<'authenticationEnabled' | 'authorizationEnabled' | 'aclEnable', boolean>>,
 ): boolean {
@@ -68,7 +68,7 @@ function codes(doc: string): Option<readonly string[]> {
   return option<readonly string[]>({
     default: [],
     defaultDoc: 'none',
-    allowed: 'numbers with "," between them',
+    allowed: 'comma-separated numbers',
     parse: (text) => {
       const list = text
         .split(',')

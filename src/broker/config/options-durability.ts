@@ -1,4 +1,4 @@
-/** When a send is acknowledged, and how much may stand on less than the strictest mode (`docs/concepts/durability.md`). */
+/** Options that control when a send is acknowledged and bound the loss window (`docs/concepts/durability.md`). */
 import { boolean, integer, oneOf } from '../../lib/options.ts'
 
 const KiB = 1024
@@ -9,43 +9,53 @@ export const durability = {
     default: 'SYNC_FLUSH',
     scope: 'group',
     isLive: true,
-    doc: 'What counts as held: SYNC_FLUSH after an fsync, ASYNC_FLUSH once written (within maxUnflushed…). Of a new group only: afterwards its log says it (`raftmq mode`).',
+    doc: 'When a replica counts an entry as stored: after fsync (SYNC_FLUSH), or after the write, within maxUnflushedBytes and maxUnflushedMs (ASYNC_FLUSH). The file sets only the initial value of a new group; change it with `raftmq mode`.',
   }),
   raftReplication: oneOf(['sync', 'async'], {
     default: 'sync',
     scope: 'group',
     isLive: true,
-    doc: 'When a send is acknowledged: sync once a majority holds it, async once the leader does (within maxUnreplicated…). Of a new group only: afterwards its log says it (`raftmq mode`).',
+    doc: 'When a send is acknowledged: after a majority has stored it (sync), or after the leader has, within maxUnreplicatedBytes and maxUnreplicatedMs (async). The file sets only the initial value of a new group; change it with `raftmq mode`.',
   }),
   raftFlushWhenPeerDown: boolean({
     default: true,
     scope: 'group',
-    doc: 'ASYNC_FLUSH: while a member is down and no other can be spared, sends are acknowledged as in SYNC_FLUSH.',
+    doc: 'With ASYNC_FLUSH, falls back to SYNC_FLUSH while a member is down and one more failure would lose the quorum.',
   }),
   maxUnflushedBytes: integer({
     default: 64 * MiB,
     min: 64 * KiB,
     scope: 'group',
-    doc: 'ASYNC_FLUSH: bytes written and not yet on disk; at the bound acknowledgements wait for the fsync.',
+    doc: 'With ASYNC_FLUSH, the maximum bytes written but not yet fsynced. At the limit, acknowledgements wait for fsync.',
   }),
   maxUnflushedMs: integer({
     default: 500,
     min: 10,
     max: 60_000,
     scope: 'group',
-    doc: 'The same as an age. If unset, a shorter flushIntervalCommitLog or flushCommitLogThoroughInterval lowers it.',
+    doc: 'With ASYNC_FLUSH, the maximum age of data not yet fsynced. If unset, a shorter flushIntervalCommitLog or flushCommitLogThoroughInterval lowers it.',
   }),
   maxUnreplicatedBytes: integer({
     default: 64 * MiB,
     min: 64 * KiB,
     scope: 'group',
-    doc: 'raftReplication=async: bytes acknowledged and not yet committed; at the bound acknowledgements wait for the commit.',
+    doc: 'With raftReplication=async, the maximum bytes acknowledged but not yet committed. At the limit, acknowledgements wait for the commit.',
   }),
-  maxUnreplicatedMs: integer({ default: 1000, min: 10, max: 60_000, scope: 'group', doc: 'The same as an age.' }),
+  maxUnreplicatedMs: integer({
+    default: 1000,
+    min: 10,
+    max: 60_000,
+    scope: 'group',
+    doc: 'With raftReplication=async, the maximum age of an acknowledged but uncommitted send.',
+  }),
   slowDiskLimitMs: integer({
     default: 500,
     min: 1,
-    doc: 'A leader whose fsyncs take longer than so many milliseconds at the 99th percentile hands leadership over.',
+    doc: 'A leader transfers leadership if its 99th percentile fsync latency exceeds this for slowDiskForMs.',
   }),
-  slowDiskForMs: integer({ default: 2000, min: 100, doc: 'That has to go on for so long, in milliseconds.' }),
+  slowDiskForMs: integer({
+    default: 2000,
+    min: 100,
+    doc: 'How long fsync latency must exceed slowDiskLimitMs before the leader steps down.',
+  }),
 } as const

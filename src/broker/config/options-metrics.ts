@@ -1,31 +1,34 @@
-/** Figures for Prometheus (RocketMQ BrokerConfig, MetricsExporterType): `src/broker/metrics`. */
+/** Prometheus exporter options (RocketMQ BrokerConfig, MetricsExporterType), used by `src/broker/metrics`. */
 import { oneOf, option, optional } from '../../lib/options.ts'
 import { host, port } from './options-values.ts'
 
-/** What Prometheus takes for the name of a label. */
+/** A valid Prometheus label name. */
 const LABEL = /^[a-zA-Z_][a-zA-Z0-9_]*$/
 
 export const metricsOptions = {
   metricsExporterType: oneOf(['DISABLE', 'PROM'], {
     default: 'DISABLE',
-    doc: 'PROM: figures for Prometheus at `http://metricsPromExporterHost:metricsPromExporterPort/metrics`, with TLS `https`.',
+    doc: 'PROM serves Prometheus metrics at `http://metricsPromExporterHost:metricsPromExporterPort/metrics` (`https` with TLS).',
   }),
-  metricsPromExporterPort: port({ default: 5_557, doc: 'Where Prometheus asks. Nodes of one host need a port each.' }),
+  metricsPromExporterPort: port({
+    default: 5_557,
+    doc: 'Port of the metrics endpoint. Nodes on the same host need different ports.',
+  }),
   metricsPromExporterHost: optional(
-    host({ default: '', doc: 'The address to listen on for that.' }),
-    'brokerIP1; bindAddress where that is no address of this machine',
+    host({ default: '', doc: 'Address that the metrics endpoint listens on.' }),
+    'brokerIP1, or bindAddress if brokerIP1 is not a local address',
   ),
   metricsPromExporterTls: optional(
     oneOf(['disabled', 'permissive', 'enforcing'], {
       default: 'disabled',
-      doc: 'Whether Prometheus is answered by TLS at that port: not, beside others who ask in the clear, or nobody else.',
+      doc: 'TLS mode of the metrics endpoint: plain text only (disabled), both (permissive) or TLS only (enforcing).',
     }),
     'tls.server.mode',
   ),
   metricsLabel: option<ReadonlyMap<string, string>>({
     default: new Map(),
     allowed: 'labels as `name:value,name:value`',
-    doc: 'Labels that all figures have.',
+    doc: 'Labels added to every metric.',
     parse: readLabels,
     format: (labels) => Array.from(labels, ([name, value]) => `${name}:${value}`).join(','),
   }),

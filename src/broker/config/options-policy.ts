@@ -1,4 +1,7 @@
-/** Which broker settings may fall back, and which ignored RocketMQ keys stop start-up (`lib/file-policy.ts`). */
+/**
+ * Which invalid broker settings fall back to defaults, and which unsupported RocketMQ keys stop start-up
+ * (`lib/file-policy.ts`).
+ */
 import { type FilePolicy, isRequested, type Refusal, type Setting } from '../../lib/file-policy.ts'
 import { tlsConfigFileRefusal } from '../../net/tls/options.ts'
 
@@ -17,7 +20,7 @@ const lenient = `
   metricsLabel
 `
 
-// flushDiskType is not here: when it is lost, its default is the safest value.
+// flushDiskType is not listed, because its default is already the safest value.
 const safety = `
   brokerName brokerRole brokerPermission enableDLegerCommitLog dLegerPeers dLegerSelfId enableControllerMode
   inSyncReplicas storePathRootDir storePathCommitLog bindAddress configBlackList useTLS aclEnable
@@ -57,7 +60,7 @@ const refusals: readonly Refusal[] = [
   {
     keys: ['messageStorePlugIn'],
     applies: () => true,
-    why: 'store plug-ins such as tiered storage do not run, so messages would be gone after fileReservedTime. Remove it, and set fileReservedTime to the full retention.',
+    why: 'store plug-ins such as tiered storage are not loaded, so messages would be deleted after fileReservedTime. Remove it, and set fileReservedTime to the full retention period.',
   },
   {
     keys: ['storePathDLedgerCommitLog'],
@@ -78,12 +81,12 @@ const refusals: readonly Refusal[] = [
   {
     keys: ['useTLS'],
     applies: (value, setting) => isRequested(value) && !dialsByTls(setting),
-    why: 'name servers would be dialled in plain text. Set tls.enable=true (docs/operations/tls.md).',
+    why: 'connections to name servers would use plain text. Set tls.enable=true (docs/operations/tls.md).',
   },
   {
     keys: ['tls.client.trustCertPath'],
     applies: (value, setting) => dialsByTls(setting) && value !== setting('tls.server.trustCertPath'),
-    why: 'servers would be verified against other authorities. A node has one trust file, tls.server.trustCertPath.',
+    why: 'servers would be verified against different certificate authorities. A node has one trust file, tls.server.trustCertPath.',
   },
 ]
 

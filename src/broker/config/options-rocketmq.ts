@@ -1,12 +1,12 @@
 /**
- * The properties that RocketMQ 5 has (BrokerConfig, MessageStoreConfig, NettyServerConfig, NettyClientConfig, AuthConfig)
- * and that are not honoured, each with the reason.
+ * RocketMQ 5 properties (BrokerConfig, MessageStoreConfig, NettyServerConfig, NettyClientConfig, AuthConfig) that
+ * RaftMQ ignores, each with the reason.
  */
 
-/** Keys that tune machinery which does not exist here: they change nothing that a client could see. */
+/** Keys that tune RocketMQ internals with no counterpart here. Ignoring them has no effect visible to clients. */
 export const withoutMeaning: readonly (readonly [why: string, keys: string])[] = [
   [
-    'one event loop serves all requests: there are no thread pools',
+    'there are no thread pools; one event loop serves all requests',
     `
       sendMessageThreadPoolNums putMessageFutureThreadPoolNums pullMessageThreadPoolNums
       litePullMessageThreadPoolNums ackMessageThreadPoolNums processReplyMessageThreadPoolNums
@@ -21,7 +21,7 @@ export const withoutMeaning: readonly (readonly [why: string, keys: string])[] =
     `,
   ],
   [
-    'requests other than sends do not wait in queues of their own; sends: waitTimeMillsInSendQueue, maxInFlightBytes',
+    'only sends are queued; see waitTimeMillsInSendQueue and maxInFlightBytes',
     `
       sendThreadPoolQueueCapacity putThreadPoolQueueCapacity pullThreadPoolQueueCapacity
       litePullThreadPoolQueueCapacity ackThreadPoolQueueCapacity replyThreadPoolQueueCapacity
@@ -37,7 +37,7 @@ export const withoutMeaning: readonly (readonly [why: string, keys: string])[] =
     `,
   ],
   [
-    'the log is written by positioned writes, not through mapped files and pages',
+    'the log uses positional writes, not memory-mapped files',
     `
       transferMsgByHeap warmMapedFileEnable flushLeastPagesWhenWarmMapedFile transientStorePoolEnable
       transientStorePoolSize fastFailIfNoBufferInStorePool writeWithoutMmap commitIntervalCommitLog
@@ -51,21 +51,21 @@ export const withoutMeaning: readonly (readonly [why: string, keys: string])[] =
     `,
   ],
   [
-    'when to flush follows from flushDiskType and maxUnflushedBytes, maxUnflushedMs: flushes are grouped, one in flight',
+    'flushing uses group commit and is controlled by flushDiskType, maxUnflushedBytes and maxUnflushedMs',
     `
       flushIntervalCommitLog flushCommitLogTimed flushCommitLogThoroughInterval flushIntervalConsumeQueue
       flushConsumeQueueThoroughInterval syncFlushTimeout wakeFlushWhenPutMessage enableRunningFlagsInFlush
     `,
   ],
   [
-    'nothing in the log is locked: one event loop appends',
+    'appends run on one event loop and need no lock',
     `
       useReentrantLockWhenPutMessage useABSLock spinLockCollisionRetreatOptimalDegree topicQueueLockNum
       debugLockEnable putMessageTimeout
     `,
   ],
   [
-    'derived files (ConsumeQueue, indexes) have a form of their own, and are rebuilt from the log where they end',
+    'derived files (ConsumeQueue, indexes) use a different format and are recovered from the log',
     `
       mappedFileSizeConsumeQueue mapperFileSizeBatchConsumeQueue maxHashSlotNum maxIndexNum
       messageIndexEnable messageIndexSafe enableAsyncReput recheckReputOffsetFromCq
@@ -78,7 +78,7 @@ export const withoutMeaning: readonly (readonly [why: string, keys: string])[] =
     `,
   ],
   [
-    'retention is one replicated decision: deleteWhen, fileReservedTime, diskMaxUsedSpaceRatio, diskSpaceCleanForciblyRatio',
+    'retention is replicated and controlled by deleteWhen, fileReservedTime, diskMaxUsedSpaceRatio and diskSpaceCleanForciblyRatio',
     `
       cleanResourceInterval deleteCommitLogFilesInterval deleteConsumeQueueFilesInterval
       deleteFileBatchMax maxBatchDeleteFilesNum diskSpaceWarningLevelRatio replicasPerDiskPartition
@@ -86,7 +86,7 @@ export const withoutMeaning: readonly (readonly [why: string, keys: string])[] =
     `,
   ],
   [
-    'replication is Raft, to a slave too: raftHeartbeatMs, raftMaxAppendBytes',
+    'replication uses Raft, also to slaves; see raftHeartbeatMs and raftMaxAppendBytes',
     `
       haSendHeartbeatInterval haTransferBatchSize haFlowControlEnable maxHaTransferByteInSecond
       haMaxTimeSlaveNotCatchup offsetCheckInSlave syncMasterFlushOffsetWhenStartup maxSlaveResendLength
@@ -94,11 +94,11 @@ export const withoutMeaning: readonly (readonly [why: string, keys: string])[] =
     `,
   ],
   [
-    'a majority of the members decides; of a SYNC_MASTER inSyncReplicas',
+    'a Raft group waits for a majority, and a SYNC_MASTER for inSyncReplicas',
     'totalReplicas minInSyncReplicas enableAutoInSyncReplicas',
   ],
   [
-    'only with enableControllerMode or enableSlaveActingMaster',
+    'only used with enableControllerMode or enableSlaveActingMaster',
     `
       controllerAddr fetchControllerAddrByDnsLookup syncBrokerMetadataPeriod checkSyncStateSetPeriod
       syncControllerMetadataPeriod controllerHeartBeatTimeoutMills brokerElectionPriority
@@ -108,7 +108,7 @@ export const withoutMeaning: readonly (readonly [why: string, keys: string])[] =
     `,
   ],
   [
-    'tables are entries of the log and snapshots of its state: not files written from time to time',
+    'metadata is stored in the Raft log and its snapshots, not in periodically flushed files',
     `
       flushConsumerOffsetInterval flushConsumerOffsetHistoryInterval flushDelayOffsetInterval
       consumerOffsetUpdateVersionStep delayOffsetUpdateVersionStep configManagerVersion
@@ -116,7 +116,7 @@ export const withoutMeaning: readonly (readonly [why: string, keys: string])[] =
     `,
   ],
   [
-    'only with the RocksDB store',
+    'only used by the RocksDB store',
     `
       cleanRocksDBDirtyCQIntervalMin statRocksDBCQIntervalSec memTableFlushIntervalMs enableRocksDBLog
       rocksdbCQDoubleWriteEnable combineCQLoadingCQTypes combineCQPreferCQType combineAssignOffsetCQType
@@ -133,7 +133,7 @@ export const withoutMeaning: readonly (readonly [why: string, keys: string])[] =
     `,
   ],
   [
-    'only with lite or priority topics',
+    'only used by lite or priority topics',
     `
       enableLmqQuota enableLiteEventMode enableLitePopLog liteEventCheckInterval liteEventFullDispatchDelayTime
       liteEventFullDispatchDelayTimeForWildcardGroup liteLagCountMetricsEnable liteLagLatencyCollectEnable
@@ -142,9 +142,9 @@ export const withoutMeaning: readonly (readonly [why: string, keys: string])[] =
       minLiteTTl priorityOrderAsc popFromRetryProbabilityForPriority useSeparateRetryQueue
     `,
   ],
-  ['only with enableCalcFilterBitMap', 'bitMapLengthConsumeQueueExt'],
+  ['only used with enableCalcFilterBitMap', 'bitMapLengthConsumeQueueExt'],
   [
-    'sockets are Node.js sockets',
+    'networking uses Node.js sockets, not Netty',
     `
       serverSocketSndBufSize serverSocketRcvBufSize serverSocketBacklog serverPooledByteBufAllocatorEnable
       writeBufferHighWaterMark writeBufferLowWaterMark clientSocketSndBufSize clientSocketRcvBufSize
@@ -154,11 +154,11 @@ export const withoutMeaning: readonly (readonly [why: string, keys: string])[] =
     `,
   ],
   [
-    'a clean stop always finishes what is in flight and hands leadership over',
+    'a graceful shutdown always completes in-flight requests and transfers leadership',
     'enableShutdownGracefully shutdownWaitTimeSeconds',
   ],
   [
-    'users and rights are tables of the log, in memory on every node, and what was decided is remembered until they change',
+    'users and ACLs are replicated tables held in memory, and authorization results are cached until they change',
     `
       authConfigPath authenticationStrategy authorizationStrategy userCacheMaxNum userCacheExpiredSecond
       userCacheRefreshSecond aclCacheMaxNum aclCacheExpiredSecond aclCacheRefreshSecond
@@ -167,14 +167,14 @@ export const withoutMeaning: readonly (readonly [why: string, keys: string])[] =
     `,
   ],
   [
-    'where RocketMQ itself is installed',
+    'it describes a RocketMQ installation',
     `
       rocketmqHome brokerConfigPath isBrokerContainer isInBrokerContainer configName
       clusterName
     `,
   ],
   [
-    'statistics and logs of RocketMQ that are not kept here',
+    'these RocketMQ statistics and logs are not kept',
     `
       commercialBaseCount commercialSizePerMsg accountStatsEnable accountStatsPrintZeroValues
       maxStatsIdleTimeInMinutes enableDetailStat autoDeleteUnusedStats isolateLogEnable
@@ -184,16 +184,16 @@ export const withoutMeaning: readonly (readonly [why: string, keys: string])[] =
     `,
   ],
   [
-    'registration is one small request per name server, sent when something changed and every registerNameServerPeriod',
+    'registration is one small request per name server, sent on every change and every registerNameServerPeriod',
     `
       compressedRegister forceRegister enableSingleTopicRegister enableSplitRegistration
       splitRegistrationSize enableSplitMetadata splitMetadataSize updateNameServerAddrPeriod
       fetchNamesrvAddrInterval loadBalancePollNameServerInterval cleanOfflineBrokerInterval
     `,
   ],
-  ['forwarding has forwardWithinMs', 'forwardTimeout'],
+  ['use forwardTimeoutMs', 'forwardTimeout'],
   [
-    'timers are an index on disk that is derived from the log, not a wheel: they are due to the millisecond',
+    'timers use an on-disk index with millisecond precision, not a timer wheel',
     `
       timerPrecisionMs timerRollWindowSlot timerFlushIntervalMs timerEnableCheckMetrics timerCheckMetricsWhen
       timerSkipUnknownError timerWarmEnable timerEnableRetryUntilSuccess timerCongestNumEachSlot
@@ -202,27 +202,27 @@ export const withoutMeaning: readonly (readonly [why: string, keys: string])[] =
     `,
   ],
   [
-    'what is due is delivered in entries of many messages, in the order of the level',
+    'due messages are delivered in batches, in order within each delay level',
     'enableScheduleAsyncDeliver scheduleAsyncDeliverMaxPendingLimit scheduleAsyncDeliverMaxResendNum2Blocked',
   ],
   [
-    'ends of transactions that arrive together share an entry of the log',
+    'concurrent transaction commits and rollbacks are batched into one log entry',
     'transactionOpMsgMaxSize transactionOpBatchInterval transactionMetricFlushInterval',
   ],
   [
-    'one limit for all pulls, whether their messages are in memory or not: maxTransferBytesOnMessageInMemory and maxTransferCountOnMessageInMemory',
+    'maxTransferBytesOnMessageInMemory and maxTransferCountOnMessageInMemory apply to all pulls, including those read from disk',
     'maxTransferBytesOnMessageInDisk maxTransferCountOnMessageInDisk',
   ],
 ]
 
 /**
- * Keys that would change what the broker does, and do not: `key=value of RocketMQ's default`. That value says nothing;
- * any other is answered with a warning.
+ * Unsupported keys that would change the broker's behaviour, as `key=RocketMQ default`. The default value is accepted
+ * silently; any other value causes a warning.
  */
 export const unsupported: readonly (readonly [why: string, defaults: string])[] = [
   ['ACL 1.0 files are enforced (aclEnable) but not converted to ACL 2.0 users', 'migrateAuthFromV1Enabled=false'],
   [
-    'users and rights are tables of the log: no other code asks for them or decides',
+    'custom providers are not loaded; users and ACLs are built-in replicated tables',
     `
       authenticationProvider=org.apache.rocketmq.auth.authentication.provider.DefaultAuthenticationProvider
       authenticationMetadataProvider=org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider
@@ -231,29 +231,32 @@ export const unsupported: readonly (readonly [why: string, defaults: string])[] 
     `,
   ],
   [
-    'a node has one certificate, and trusts one set of authorities: tls.server.certPath, tls.server.trustCertPath',
+    'a node has one certificate and one trust file: tls.server.certPath and tls.server.trustCertPath',
     'tls.client.certPath= tls.client.keyPath= tls.client.keyPassword= tls.client.trustCertPath=',
   ],
-  ['name servers and other nodes are verified always', 'tls.client.authServer=true'],
-  ['no certificate is made up', 'tls.test.mode.enable=false'],
-  ['the keys of that file stand in this one', 'tls.config.file='],
-  ['tls.enable says it', 'useTLS=false'],
-  ['RocketMQ 4 only; a SYNC_MASTER has haMaxGapNotInSync', 'haSlaveFallbehindMax=268435456'],
+  ['certificates of name servers and other nodes are always verified', 'tls.client.authServer=true'],
+  ['self-signed test certificates are not generated', 'tls.test.mode.enable=false'],
+  ['put the TLS keys in the broker configuration file', 'tls.config.file='],
+  ['use tls.enable', 'useTLS=false'],
+  ['RocketMQ 4 only; use haMaxGapNotInSync', 'haSlaveFallbehindMax=268435456'],
   ['RocketMQ 4 only; there are no filter servers', 'filterServerNums=0'],
   ['RocketMQ 4 only; see messageDelayLevel', 'maxDelayTime=40'],
-  ['no SOCKS proxy', 'socksProxyConfig={}'],
+  ['SOCKS proxies are not available', 'socksProxyConfig={}'],
   [
-    'groups elect by Raft: no controller and no acting master',
+    'groups elect a leader with Raft; there is no controller or acting master',
     `
       enableControllerMode=false enableSlaveActingMaster=false enableRemoteEscape=false
       lockInStrictMode=false allAckInSyncStateSet=false
     `,
   ],
-  ['the CommitLog of a group lies in storePathCommitLog, too', 'storePathDLedgerCommitLog='],
-  ['one store only', 'storeType=default messageStorePlugIn= readOnlyCommitLogStorePaths= highSpeedMode=false'],
-  ['name servers are named in namesrvAddr', 'fetchNameSrvAddrByDnsLookup=false fetchNamesrvAddrByAddressServer=false'],
+  ['Raft groups also store the CommitLog in storePathCommitLog', 'storePathDLedgerCommitLog='],
   [
-    'pops are rows of the log (docs/internals/decisions/0009): nothing of them is buffered, polled for or revived apart from it',
+    'only the built-in store is available',
+    'storeType=default messageStorePlugIn= readOnlyCommitLogStorePaths= highSpeedMode=false',
+  ],
+  ['list the name servers in namesrvAddr', 'fetchNameSrvAddrByDnsLookup=false fetchNamesrvAddrByAddressServer=false'],
+  [
+    'POP state is a replicated table (docs/internals/decisions/0009), with no separate buffer, polling or revive service',
     `
       popPollingSize=1024 popPollingMapSize=100000 popPollingMapExpireTimeSeconds=600
       maxPopPollingSize=100000 reviveInterval=1000 reviveMaxSlow=3 reviveScanTime=10000
@@ -271,11 +274,11 @@ export const unsupported: readonly (readonly [why: string, defaults: string])[] 
     `,
   ],
   [
-    'there is no timer wheel to be stopped, or to take delay levels over',
+    'there is no timer wheel to stop or to route delay levels through',
     'timerInterceptDelayLevel=false timerStopEnqueue=false timerStopDequeue=false disappearTimeAfterStart=-1',
   ],
   [
-    'SQL filters look at every message: no bit maps of filters are kept',
+    'SQL92 filters evaluate every message; there are no filter bitmaps',
     `
       enableCalcFilterBitMap=false expectConsumerNumUseFilter=32
       maxErrorRateOfBloomFilter=20 filterDataCleanTimeSpan=86400000 filterSupportRetry=false
@@ -284,15 +287,18 @@ export const unsupported: readonly (readonly [why: string, defaults: string])[] 
     `,
   ],
   [
-    'no compacted topics yet',
+    'compacted topics are not implemented',
     `
       enableCompaction=true compactionMappedFileSize=104857600 compactionCqMappedFileSize=10485760
       compactionScheduleInternal=900000 maxOffsetMapSize=104857600
     `,
   ],
-  ['no light queues yet', 'enableLmq=false enableMultiDispatch=false maxLmqConsumeQueueNum=20000 enableLmqStats=false'],
   [
-    'metrics are for Prometheus alone, all of them or none (metricsExporterType)',
+    'light message queues (LMQ) are not implemented',
+    'enableLmq=false enableMultiDispatch=false maxLmqConsumeQueueNum=20000 enableLmqStats=false',
+  ],
+  [
+    'metrics are exported only to Prometheus and cannot be enabled individually (see metricsExporterType)',
     `
       metricsOtelCardinalityLimit=50000 metricsGrpcExporterTarget=
       metricsGrpcExporterHeader= metricGrpcExporterTimeOutInMills=3000
@@ -313,7 +319,7 @@ export const unsupported: readonly (readonly [why: string, defaults: string])[] 
     `,
   ],
   [
-    'only what RocketMQ does by default is done',
+    'only the RocketMQ default behaviour is implemented',
     `
       startAcceptSendRequestTimeStamp=0 traceOn=true regionId=DefaultRegion rejectPullConsumerEnable=false
       realTimeNotifyConsumerChange=true

@@ -1,4 +1,4 @@
-/** Masters and slaves, as RocketMQ's files without DLedger and controller have them (`docs/concepts/durability.md`). */
+/** Options for RocketMQ's master/slave deployment without DLedger or a controller (`docs/concepts/durability.md`). */
 import { boolean, integer, optional } from '../../lib/options.ts'
 import { address, advertisedHost } from './options-values.ts'
 
@@ -8,49 +8,49 @@ export const slaveOptions = {
   haListenPort: integer({
     default: 0,
     max: 65_535,
-    defaultDoc: '0, which is listenPort + 1',
-    doc: 'Where a master and its slaves reach each other. Not asked with enableDLegerCommitLog.',
+    defaultDoc: '0, meaning listenPort + 1',
+    doc: 'Port for replication between a master and its slaves. Ignored with enableDLegerCommitLog.',
   }),
   brokerIP2: optional(
-    advertisedHost({ default: '', doc: 'The host that a master and its slaves are told for that.' }),
+    advertisedHost({ default: '', doc: 'Host advertised for replication between a master and its slaves.' }),
     'brokerIP1',
   ),
   haMasterAddress: optional(
     address({
       default: { host: '127.0.0.1', port: 1 },
-      doc: 'SLAVE: where it dials its master, in place of what the name server says (`haServerAddr`).',
+      doc: 'On a SLAVE, the replication address of its master. Overrides the `haServerAddr` returned by the name server.',
     }),
   ),
   haHousekeepingInterval: integer({
     default: 20_000,
     min: 1000,
-    doc: 'SYNC_MASTER: a slave that said nothing for so many milliseconds counts as not connected.',
+    doc: 'On a SYNC_MASTER, milliseconds without a response after which a slave counts as disconnected.',
   }),
   haMaxGapNotInSync: integer({
     default: 256 * MiB,
     min: 1,
-    doc: 'SYNC_MASTER: a slave that lacks so many bytes of the log is not waited for.',
+    doc: 'On a SYNC_MASTER, the lag in bytes at which a slave is out of sync and sends stop waiting for it.',
   }),
   inSyncReplicas: integer({
     default: 1,
     min: 1,
     max: 15,
-    doc: 'SYNC_MASTER: how many must hold a send, the master among them; 1 counts as 2, for waiting is what SYNC_MASTER asks for.',
+    doc: 'On a SYNC_MASTER, the number of replicas, including the master, that must store a send. 1 is treated as 2, because a SYNC_MASTER always waits for a slave.',
   }),
   slaveTimeout: integer({
     default: 3000,
     min: 1,
-    doc: 'SYNC_MASTER: how long a send waits for the slaves, in milliseconds and no longer than decideWithinMs; then FLUSH_SLAVE_TIMEOUT.',
+    doc: 'On a SYNC_MASTER, milliseconds a send waits for slaves before returning FLUSH_SLAVE_TIMEOUT. Capped by proposalTimeoutMs.',
   }),
   slaveReadEnable: boolean({
     default: false,
     isLive: true,
-    doc: 'Whether stock consumers may be told to pull from another node than the leader or master; ours stay with that. Their group says from which: `brokerId`, and `whichBrokerWhenConsumeSlowly` while they are far behind. A slave answers pulls in any case.',
+    doc: 'Allows redirecting stock consumers to a follower or slave; the RaftMQ client always pulls from the leader. The subscription group selects the node with `brokerId`, or `whichBrokerWhenConsumeSlowly` for lagging consumers. A slave serves pulls regardless of this option.',
   }),
   accessMessageInMemoryMaxRatio: integer({
     default: 40,
     min: 1,
     max: 100,
-    doc: 'slaveReadEnable: far behind is a log of more than so many percent of the memory of the machine.',
+    doc: 'With slaveReadEnable, a consumer counts as lagging when its backlog exceeds this percentage of physical memory.',
   }),
 } as const

@@ -1,6 +1,6 @@
 /**
- * The broker properties that are honoured. Keys that RocketMQ has are RocketMQ's, in its units and with its defaults,
- * but for the flush: where nothing is said, it is sync.
+ * The supported broker properties. Keys shared with RocketMQ keep its names, units and defaults, except that
+ * flushDiskType defaults to SYNC_FLUSH.
  */
 import { boolean, integer, oneOf, optional, string } from '../../lib/options.ts'
 import { accessOptions } from './options-access.ts'
@@ -33,69 +33,69 @@ const identity = {
   brokerClusterName: name({
     default: 'DefaultCluster',
     scope: 'group',
-    doc: 'The cluster that routes and tools show.',
+    doc: 'Cluster name shown in routes and admin tools.',
   }),
   brokerName: optional(
-    name({ default: '', scope: 'group', doc: 'The name of the broker group, as producers and consumers see it.' }),
+    name({ default: '', scope: 'group', doc: 'Name of the broker group as seen by producers and consumers.' }),
     'the host name',
   ),
   brokerId: integer({
     default: 0,
     min: -1,
-    doc: 'Of a master 0, of a slave its number. In a group a node registers as 0 while it leads and as 1 + the number in its id while it follows.',
+    doc: '0 for a master, and a positive number for a slave. In a Raft group the leader registers as 0, and a follower as the number in its node id plus 1.',
   }),
   brokerRole: oneOf(['ASYNC_MASTER', 'SYNC_MASTER', 'SLAVE'], {
     default: 'ASYNC_MASTER',
-    doc: 'Not asked with enableDLegerCommitLog. A master leads alone, and a slave holds what its master has; a SYNC_MASTER waits for its slaves.',
+    doc: 'Role in a master/slave deployment. A master is never replaced automatically, a SLAVE replicates its master, and a SYNC_MASTER waits for its slaves before acknowledging. Ignored with enableDLegerCommitLog.',
   }),
 } as const
 
 const network = {
-  listenPort: port({ default: 10_911, doc: 'Where clients connect.' }),
+  listenPort: port({ default: 10_911, doc: 'Port for client connections.' }),
   vipChannel: boolean({
     default: true,
-    doc: 'Clients are taken at listenPort − 2, too, if it is free: the RocketMQ dashboard and old Java clients connect there (their VIP channel).',
+    doc: 'Also accepts clients on listenPort − 2, if that port is free. The RocketMQ dashboard and old Java clients use it as the VIP channel.',
   }),
   bindAddress: optional(
-    host({ default: '', doc: 'The address to listen on, for clients and for peers.' }),
-    '`0.0.0.0`; `::` with an IPv6 address as brokerIP1, or for this node in dLegerPeers',
+    host({ default: '', doc: 'Address to listen on for clients and peers.' }),
+    '`0.0.0.0`, or `::` if brokerIP1 or the address of this node in dLegerPeers is IPv6',
   ),
   brokerIP1: optional(
     advertisedHost({
       default: '',
-      doc: 'The host advertised to clients. Message ids carry its address, so a name must resolve at start-up.',
+      doc: 'Host advertised to clients. Message ids contain its IP address, so a host name must resolve at start-up.',
     }),
-    'bindAddress if that is a specific address, else the first address of this machine',
+    'bindAddress if it is a specific address, otherwise the first address of this machine',
   ),
   raftAdvertisedPort: optional(
-    port({ default: 1, doc: 'The port that clients are told, where it differs from listenPort (NAT, proxies).' }),
+    port({ default: 1, doc: 'Port advertised to clients, if it differs from listenPort (NAT, proxies).' }),
     'listenPort',
   ),
   namesrvAddr: optional(
-    addresses({ default: [], doc: 'The name servers to register with: `a:9876;b:9876`.' }),
-    '`NAMESRV_ADDR` of the environment',
+    addresses({ default: [], doc: 'Name servers to register with, such as `a:9876;b:9876`.' }),
+    'the `NAMESRV_ADDR` environment variable',
   ),
   serverChannelMaxIdleTimeSeconds: integer({
     default: 120,
     min: 1,
     max: 86_400,
-    doc: 'A connection without traffic for so long is closed.',
+    doc: 'Idle time after which a client connection is closed.',
   }),
   channelExpiredTimeout: integer({
     default: 120_000,
     min: 1000,
-    doc: 'A client without a heartbeat for so many milliseconds is forgotten.',
+    doc: 'Milliseconds without a heartbeat after which a client is unregistered.',
   }),
   registerNameServerPeriod: integer({
     default: 30_000,
     min: 10_000,
     max: 60_000,
-    doc: 'How often, in milliseconds, the node registers with its name servers even if nothing changed.',
+    doc: 'Interval in milliseconds between periodic name server registrations.',
   }),
   registerBrokerTimeoutMills: integer({
     default: 24_000,
     min: 100,
-    doc: 'How long a name server may take to answer a registration.',
+    doc: 'Timeout for a name server registration.',
   }),
 } as const
 
@@ -103,132 +103,135 @@ const group = {
   enableDLegerCommitLog: boolean({
     default: false,
     scope: 'group',
-    doc: 'The node is a member of the group in dLegerPeers. Otherwise it is a master or a slave (brokerRole).',
+    doc: 'Runs the node as a member of the Raft group in dLegerPeers. Otherwise it is a master or slave (see brokerRole).',
   }),
   dLegerGroup: optional(
-    name({ default: '', scope: 'group', doc: 'The name of the Raft group, which peers compare.' }),
+    name({ default: '', scope: 'group', doc: 'Name of the Raft group. Peers with a different name are rejected.' }),
     'brokerName',
   ),
   dLegerPeers: optional(
     peerPlaces({
       default: [],
       scope: 'group',
-      doc: 'The members a new group begins with, and where peers reach them.',
+      doc: 'Initial members of a new group, with their peer addresses.',
     }),
   ),
   dLegerSelfId: optional(
-    string({ default: '', pattern: NODE_ID, allowed: 'an id such as n0', doc: 'Which of the members this node is.' }),
+    string({ default: '', pattern: NODE_ID, allowed: 'an id such as n0', doc: 'The id of this node in dLegerPeers.' }),
   ),
   preferredLeaderId: optional(
     string({
       default: '',
       pattern: /^n\d{1,9}(;n\d{1,9})*;?$/,
-      allowed: 'ids such as n0 with ";" between them',
-      doc: 'Members that should lead while they can. The first in the list that is caught up is handed leadership.',
+      allowed: 'semicolon-separated ids such as n0;n1',
+      doc: 'Preferred leaders, in order. Leadership is transferred to the first one that is caught up.',
     }),
   ),
   raftListen: optional(
-    address({ default: { host: '0.0.0.0', port: 1 }, doc: 'Where peers connect, where it differs from dLegerPeers.' }),
+    address({
+      default: { host: '0.0.0.0', port: 1 },
+      doc: 'Address to listen on for peers, if it differs from dLegerPeers.',
+    }),
     'bindAddress and the port in dLegerPeers',
   ),
   raftPeerAddresses: dialAddresses({
     default: [],
     defaultDoc: 'as in dLegerPeers',
-    doc: 'Where this node dials a peer, where that differs: `n1=127.0.0.1:7001;…`.',
+    doc: 'Addresses this node uses to connect to peers, if they differ from dLegerPeers, such as `n1=127.0.0.1:7001;…`.',
   }),
   raftHeartbeatMs: integer({
     default: raft.heartbeatMs,
     min: 10,
-    doc: 'How often a leader that has nothing to say speaks.',
+    doc: 'Interval between heartbeats from an idle leader.',
   }),
   raftElectionTimeoutMinMs: integer({
     default: raft.electionTimeoutMinMs,
     min: 20,
-    doc: 'A follower that heard no leader for a time drawn between this and the next asks for an election.',
+    doc: 'Lower bound of the randomized election timeout. A follower starts an election after this long without contact from a leader.',
   }),
   raftElectionTimeoutMaxMs: integer({
     default: raft.electionTimeoutMaxMs,
     min: 20,
-    doc: 'The upper end of that time.',
+    doc: 'Upper bound of the randomized election timeout.',
   }),
   raftMaxAppendBytes: integer({
     default: raft.maxAppendBytes,
     min: 4 * KiB,
     max: 16 * MiB,
-    doc: 'Bytes of one message to a follower, about; one entry always goes.',
+    doc: 'Approximate maximum size of one AppendEntries message. A single entry is always sent, even if it is larger.',
   }),
   raftSpareDelayMs: integer({
     default: raft.spareDelayMs,
     min: 0,
     max: 100,
-    doc: 'Sync flush: about how long a busy leader gathers entries for a voter that the quickest majority does without. 0: all get each at once.',
+    doc: 'With sync flush, how long a busy leader batches entries for voters outside the fastest majority. 0 sends to all voters immediately.',
   }),
   raftMaxInflightMessages: integer({
     default: raft.maxInflightMessages,
     min: 1,
     max: 65_536,
-    doc: 'Messages on the way to one follower and not yet answered.',
+    doc: 'Maximum number of unacknowledged AppendEntries messages per follower.',
   }),
   raftMaxInflightBytes: integer({
     default: raft.maxInflightBytes,
     min: 4 * KiB,
-    doc: 'The same in bytes; not below raftMaxAppendBytes.',
+    doc: 'Maximum bytes of unacknowledged AppendEntries messages per follower. Must be at least raftMaxAppendBytes.',
   }),
   raftMaxUncommittedBytes: integer({
     default: raft.maxUncommittedBytes,
     min: MiB,
-    doc: 'Bytes of entries that a leader holds and that are not committed; above it sends are answered busy.',
+    doc: 'Maximum bytes of uncommitted entries on the leader. Above it, sends are rejected as busy.',
   }),
 } as const
 
 const store = {
-  storePathRootDir: optional(string({ default: '', doc: 'The folder of all data of this node.' }), '`~/store`'),
+  storePathRootDir: optional(string({ default: '', doc: 'Data directory of this node.' }), '`~/store`'),
   storePathCommitLog: optional(
-    string({ default: '', pattern: /^[^,]+$/, allowed: 'one folder', doc: 'The folder of the CommitLog.' }),
+    string({ default: '', pattern: /^[^,]+$/, allowed: 'a single directory', doc: 'Directory of the CommitLog.' }),
     '`commitlog` under storePathRootDir',
   ),
   mappedFileSizeCommitLog: integer({
     default: GiB,
     min: 64 * KiB,
     max: 4 * GiB,
-    doc: 'Bytes of a segment of the CommitLog. Nodes may differ: followers roll where the leader rolled.',
+    doc: 'Size of a CommitLog segment in bytes. It may differ between nodes, because followers use the segment boundaries of the leader.',
   }),
   deleteWhen: hours({
     default: [4],
     isLive: true,
-    doc: 'At which hours of the day old segments are dropped, local time.',
+    doc: 'Hours of the day, in local time, at which expired segments are deleted.',
   }),
   fileReservedTime: integer({
     default: 72,
     min: 0,
     max: 876_000,
     isLive: true,
-    doc: 'Hours a segment is kept after its last write.',
+    doc: 'Hours to retain a segment after its last write.',
   }),
   diskMaxUsedSpaceRatio: integer({
     default: 75,
     min: 10,
     max: 95,
     isLive: true,
-    doc: 'Percent of the disk in use from which old segments are dropped at any hour.',
+    doc: 'Disk usage percentage above which expired segments are deleted without waiting for deleteWhen.',
   }),
   diskSpaceCleanForciblyRatio: integer({
     default: 85,
     min: 30,
     max: 99,
     isLive: true,
-    doc: 'Percent of the disk in use from which segments are dropped whatever their age (cleanFileForciblyEnable). One full disk is not enough where the group can write without it.',
+    doc: 'Disk usage percentage above which unexpired segments are also deleted (see cleanFileForciblyEnable). A full disk on one node does not trigger this if a quorum can write without it.',
   }),
   cleanFileForciblyEnable: boolean({
     default: true,
     isLive: true,
-    doc: 'Whether a full disk may drop segments that are not old yet.',
+    doc: 'Allows deleting unexpired segments when disk usage exceeds diskSpaceCleanForciblyRatio.',
   }),
   tailCacheBytes: integer({
-    // What one client may have on its way: of a smaller one, entries are gone before they are applied, and read again.
+    // Covers one client's in-flight bytes. With less, entries are evicted before they are applied and must be reread.
     default: 8 * MiB,
     min: 64 * KiB,
-    doc: 'Recent bytes of the CommitLog kept in memory for peers and for consumers that keep up.',
+    doc: 'Bytes at the end of the CommitLog cached in memory for followers and caught-up consumers.',
   }),
 } as const
 
@@ -240,11 +243,11 @@ export const brokerOptionTable = {
   ...tlsOptions,
   'tls.enable': boolean({
     default: false,
-    doc: 'Whether this node, too, speaks TLS to name servers and to the nodes of its group. With tls.server.mode=enforcing it always does.',
+    doc: 'Uses TLS for outbound connections to name servers and peers. Implied by tls.server.mode=enforcing.',
   }),
   configBlackList: string({
     default: '',
-    doc: 'Keys that UPDATE_BROKER_CONFIG must not change, separated by ";".',
+    doc: 'Semicolon-separated keys that UPDATE_BROKER_CONFIG must not change.',
   }),
   ...durability,
   ...store,

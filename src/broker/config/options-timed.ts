@@ -1,4 +1,4 @@
-/** The broker properties of messages that wait: for their delay, for a time of their own, for their transaction's end. */
+/** Options for delayed, timer and transactional messages. */
 import { boolean, integer } from '../../lib/options.ts'
 import { delays } from './options-values.ts'
 
@@ -6,13 +6,13 @@ export const timedOptions = {
   messageDelayLevel: delays({
     default: '1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h'.split(' ').map(delayOf),
     scope: 'group',
-    doc: 'The delays of levels 1, 2, ….',
+    doc: 'Space-separated delays for delay levels 1, 2 and so on.',
   }),
   timerWheelEnable: boolean({
     default: true,
     scope: 'group',
     isLive: true,
-    doc: 'Whether messages may wait for a time of their own (TIMER_DELIVER_MS, TIMER_DELAY_MS, TIMER_DELAY_SEC).',
+    doc: 'Enables timer messages (TIMER_DELIVER_MS, TIMER_DELAY_MS, TIMER_DELAY_SEC).',
   }),
   timerMaxDelaySec: integer({
     default: 31_622_400,
@@ -20,13 +20,13 @@ export const timedOptions = {
     max: 315_360_000,
     scope: 'group',
     isLive: true,
-    doc: 'How long such a message may wait at most. RocketMQ’s default is 259200, three days; here it is 366 days.',
+    doc: 'Maximum delay of a timer message. The default is 366 days; in RocketMQ it is three days (259200).',
   }),
   recallMessageEnable: boolean({
     default: true,
     scope: 'group',
     isLive: true,
-    doc: 'Whether producers may take waiting messages back by their handle (370). RocketMQ’s default is false.',
+    doc: 'Allows producers to recall pending timer messages (RECALL_MESSAGE). In RocketMQ the default is false.',
   }),
   enableTopicMessageTypeCheck: boolean({
     default: false,
@@ -38,25 +38,25 @@ export const timedOptions = {
     default: false,
     scope: 'group',
     isLive: true,
-    doc: 'Whether topics may be of the type MIXED.',
+    doc: 'Allows topics with the message type MIXED.',
   }),
   rejectTransactionMessage: boolean({
     default: false,
     scope: 'group',
     isLive: true,
-    doc: 'Whether messages of transactions are refused.',
+    doc: 'Rejects transactional messages.',
   }),
   transactionTimeOut: integer({
     default: 6000,
     min: 1,
     isLive: true,
-    doc: 'Milliseconds after its birth from which a half message without an end is checked.',
+    doc: 'Age in milliseconds at which an unresolved half message is first checked with its producer.',
   }),
   transactionCheckInterval: integer({
     default: 30_000,
     min: 100,
     isLive: true,
-    doc: 'How often, in milliseconds, producers are asked what became of their transactions.',
+    doc: 'Interval in milliseconds between transaction status checks.',
   }),
   transactionCheckMax: integer({
     default: 15,
@@ -64,7 +64,7 @@ export const timedOptions = {
     max: 1000,
     scope: 'group',
     isLive: true,
-    doc: 'A half message that was asked about so often goes to TRANS_CHECK_MAX_TIME_TOPIC.',
+    doc: 'Number of status checks after which an unresolved half message is moved to TRANS_CHECK_MAX_TIME_TOPIC.',
   }),
 } as const
 

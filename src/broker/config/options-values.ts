@@ -1,4 +1,4 @@
-/** The kinds of values that only broker properties have. */
+/** Option value types specific to the broker. */
 import { isDialable, isHost, isLoopback, canonicalIp } from '../../lib/hosts.ts'
 import { integer, option, string, type Option, type Row } from '../../lib/options.ts'
 import { topicFault } from '../../message/topic-name.ts'
@@ -8,18 +8,18 @@ export interface Address {
   readonly port: number
 }
 
-/** A member of the group, at the address that the others are told. */
+/** A group member and its advertised peer address. */
 export interface PeerPlace extends Address {
   readonly id: string
 }
 
-/** Ids that DLedger takes: the number makes the brokerId a follower registers with. */
-/** Slaves get new ones for years, of which none comes again. */
+/** Node ids in DLedger's format. The number determines the brokerId that a follower registers with. */
+/** Nine digits, because slaves keep receiving new ids and ids are never reused. */
 export const NODE_ID = /^n\d{1,9}$/
 
 const withoutBrackets = (text: string): string => text.replace(/^\[(.*)\]$/, '$1')
 
-/** `host:port`; an IPv6 address in brackets. Undefined for anything else. */
+/** Parses `host:port`, with an IPv6 address in brackets. Returns undefined if the text is invalid. */
 export function parseAddress(text: string): Address | undefined {
   const colon = text.lastIndexOf(':')
   const [host, port] = [text.slice(0, Math.max(colon, 0)), text.slice(colon + 1)]
@@ -30,7 +30,7 @@ export function parseAddress(text: string): Address | undefined {
 
 export const formatAddress = ({ host, port }: Address): string => `${host.includes(':') ? `[${host}]` : host}:${port}`
 
-/** Where RocketMQ puts a port behind an address itself, its files have an IPv6 address in brackets. */
+/** Accepts IPv6 addresses in brackets, which RocketMQ files use because RocketMQ appends the port to the text. */
 export const host = (row: Row<string>): Option<string> =>
   option({
     ...row,
@@ -39,11 +39,11 @@ export const host = (row: Row<string>): Option<string> =>
     format: String,
   })
 
-/** A host that others are told to connect to. */
+/** A host that is advertised to clients or peers. */
 export const advertisedHost = (row: Row<string>): Option<string> =>
   option({
     ...row,
-    allowed: 'one host name or IP address that others can connect to (not 0.0.0.0), without a port',
+    allowed: 'a single reachable host name or IP address (not 0.0.0.0), without a port',
     parse: (text) => [withoutBrackets(text)].find(isDialable),
     format: String,
   })
@@ -51,23 +51,23 @@ export const advertisedHost = (row: Row<string>): Option<string> =>
 export const port = (row: Row<number>): Option<number> => integer({ ...row, min: 1, max: 65_535 })
 
 export const address = (row: Row<Address>): Option<Address> =>
-  option({ ...row, allowed: 'an address host:port', parse: parseAddress, format: formatAddress })
+  option({ ...row, allowed: 'a host:port address', parse: parseAddress, format: formatAddress })
 
 /** `a:9876;b:9876`. */
 export const addresses = (row: Row<readonly Address[]>): Option<readonly Address[]> =>
   option({
     ...row,
-    allowed: 'addresses host:port with ";" between them',
+    allowed: 'semicolon-separated host:port addresses',
     parse: (text) => every(text, ';', parseAddress),
     format: (value) => value.map(formatAddress).join(';'),
   })
 
-/** DLedger's form: `n0-127.0.0.1:40911;n1-…`. */
+/** DLedger's format: `n0-127.0.0.1:40911;n1-…`. */
 export const peerPlaces = (row: Row<readonly PeerPlace[]>): Option<readonly PeerPlace[]> =>
   option({
     ...row,
     allowed:
-      'n0-host:port;n1-host:port;… with ids and addresses that differ, seven members at most, and no wildcard address',
+      'n0-host:port;n1-host:port;… with at most seven members, unique ids and addresses, and no wildcard address',
     parse: (text) => {
       const peers = every(text, ';', (part) => parsePlace(part, '-'))
       return peers !== undefined && peers.length <= 7 && distinct(peers) ? peers : undefined
@@ -75,11 +75,11 @@ export const peerPlaces = (row: Row<readonly PeerPlace[]>): Option<readonly Peer
     format: (value) => value.map((peer) => `${peer.id}-${formatAddress(peer)}`).join(';'),
   })
 
-/** Where this node dials a given peer: `n1=127.0.0.1:7001;…`. */
+/** Per-peer connection address overrides: `n1=127.0.0.1:7001;…`. */
 export const dialAddresses = (row: Row<readonly PeerPlace[]>): Option<readonly PeerPlace[]> =>
   option({
     ...row,
-    allowed: 'n1=host:port;n2=host:port;… with ids that differ',
+    allowed: 'n1=host:port;n2=host:port;… with unique ids',
     parse: (text) => {
       const peers = every(text, ';', (part) => parsePlace(part, '='))
       return peers !== undefined && new Set(peers.map(({ id }) => id)).size === peers.length ? peers : undefined
@@ -87,18 +87,20 @@ export const dialAddresses = (row: Row<readonly PeerPlace[]>): Option<readonly P
     format: (value) => value.map((peer) => `${peer.id}=${formatAddress(peer)}`).join(';'),
   })
 
-/** A file name's worth of text. `room@broker` is how clients that share queues by machine room know its room. */
+/**
+ * A name that is safe in a file name. `@` is allowed for `room@broker`, used by the machine room allocation strategy.
+ */
 export const name = (row: Row<string>): Option<string> =>
   string({
     ...row,
     pattern: /^[A-Za-z0-9][A-Za-z0-9._@-]{0,126}$/,
-    allowed: 'a name of letters, digits, ".", "_", "@" and "-", 127 characters at most',
+    allowed: 'a name of at most 127 letters, digits, ".", "_", "@" and "-"',
   })
 
 export const topicName = (row: Row<string>): Option<string> =>
   option({
     ...row,
-    allowed: 'the name of a topic: letters, digits, "%", "|", "_" and "-", 127 characters at most',
+    allowed: 'a topic name of at most 127 letters, digits, "%", "|", "_" and "-"',
     parse: (text) => (topicFault(text) === undefined ? text : undefined),
     format: (value) => value,
   })
@@ -107,7 +109,7 @@ export const topicName = (row: Row<string>): Option<string> =>
 export const hours = (row: Row<readonly number[]>): Option<readonly number[]> =>
   option({
     ...row,
-    allowed: 'hours from 00 to 23 with ";" between them',
+    allowed: 'semicolon-separated hours from 00 to 23',
     parse: (text) => every(text, ';', (part) => (/^([01]?\d|2[0-3])$/.test(part) ? Number(part) : undefined)),
     format: (value) => value.map((hour) => String(hour).padStart(2, '0')).join(';'),
   })
@@ -123,7 +125,7 @@ const UNITS: readonly (readonly [unit: string, ms: number])[] = [
 export const delays = (row: Row<readonly number[]>): Option<readonly number[]> =>
   option({
     ...row,
-    allowed: 'delays such as 1s, 10m, 2h, 1d with a space between them',
+    allowed: 'space-separated delays such as 1s 10m 2h 1d',
     parse: (text) => every(text, /\s+/, parseDelay),
     format: (value) => value.map(formatDelay).join(' '),
   })

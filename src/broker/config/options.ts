@@ -1,6 +1,6 @@
 /**
- * The configuration of a broker node: from a RocketMQ `.properties` file to the typed values that the node is built
- * with. `options-table.ts` has the keys that are honoured, `options-rocketmq.ts` the others that RocketMQ has.
+ * Resolves a RocketMQ `.properties` file into typed broker options. `options-table.ts` lists the supported keys and
+ * `options-rocketmq.ts` the ignored ones.
  */
 import { type FilePolicy, reviewFile } from '../../lib/file-policy.ts'
 import { isWildcard } from '../../lib/hosts.ts'
@@ -23,7 +23,7 @@ import { parseAddress, type Address, type PeerPlace } from './options-values.ts'
 
 type TableValues = OptionValues<typeof brokerOptionTable>
 
-/** Keys that are unset in most files, and what the machine says in their place. */
+/** Optional keys whose defaults are derived from the machine or from other options. */
 type Filled =
   | 'bindAddress'
   | 'brokerName'
@@ -33,7 +33,7 @@ type Filled =
   | 'storePathCommitLog'
   | 'dLegerGroup'
 
-/** Every option of a node, resolved: nothing is left to be guessed. Keys and units are those of the file. */
+/** A node's options with all defaults resolved. Keys and units match the configuration file. */
 export interface BrokerOptions extends Omit<TableValues, Filled | 'namesrvAddr' | 'raftListen' | 'raftAdvertisedPort'> {
   readonly bindAddress: string
   readonly brokerName: string
@@ -44,55 +44,55 @@ export interface BrokerOptions extends Omit<TableValues, Filled | 'namesrvAddr' 
   readonly storePathRootDir: string
   readonly storePathCommitLog: string
   readonly dLegerGroup: string
-  /** Empty: the node registers nowhere. */
+  /** If empty, the node does not register with any name server. */
   readonly namesrvAddr: readonly Address[]
-  /** What clients are told: brokerIP1 with raftAdvertisedPort, else with listenPort. */
+  /** The address advertised to clients: brokerIP1 with raftAdvertisedPort or listenPort. */
   readonly advertised: Address
-  /** Without enableDLegerCommitLog: what the node is. Undefined for a member of a group. */
+  /** The role in a master/slave deployment. Undefined with enableDLegerCommitLog. */
   readonly role: 'master' | 'slave' | undefined
-  /** This node's id: dLegerSelfId; of a master `n0`; of a slave the one its master gave it, `''` before. */
+  /** dLegerSelfId in a Raft group, `n0` for a master, and the assigned id for a slave (`''` until it has joined). */
   readonly nodeId: string
-  /** The members of the group at the addresses they tell each other, this node included; a master or a slave alone. */
+  /** All members with their advertised peer addresses, including this node. For a master or slave, only this node. */
   readonly peers: readonly PeerPlace[]
-  /** The other members at the addresses this node dials. */
+  /** The other members, with the addresses this node connects to. */
   readonly dialPeers: readonly PeerPlace[]
-  /** Where peers connect. */
+  /** The listen address for peer connections. */
   readonly peerListen: Address
-  /** slaveReadEnable: a pull that is so many bytes behind the end of the log is better served by a slave. */
+  /** With slaveReadEnable, a pull this many bytes behind the end of the log is redirected to a slave. */
   readonly slowPullBytes: number
-  /** Where ACL 1.0 files are looked for: aclFile, else below ROCKETMQ_HOME. */
+  /** Paths searched for ACL 1.0 files: aclFile, or the default paths under ROCKETMQ_HOME. */
   readonly aclPaths: readonly string[]
 }
 
-/** What a file does not say and the machine knows. */
+/** Properties of the host from which defaults are derived. */
 export interface Machine {
   readonly hostName: string
   readonly homeFolder: string
-  /** The first address of this machine that others may reach; 127.0.0.1 if there is none. */
+  /** The first externally reachable address of this machine, or 127.0.0.1. */
   readonly localAddress: string
-  /** `NAMESRV_ADDR` of the environment. */
+  /** The `NAMESRV_ADDR` environment variable. */
   readonly namesrvAddr: string | undefined
-  /** `ROCKETMQ_HOME` of the environment. */
+  /** The `ROCKETMQ_HOME` environment variable. */
   readonly rocketmqHome?: string | undefined
   readonly memoryBytes: number
 }
 
-/** The id of a master: it is the first of its group, and the only one that votes. */
+/** The node id of a master, which is the first member and only voter of its group. */
 export const MASTER_NODE_ID = 'n0'
 
 export interface BrokerConfiguration {
   readonly options: BrokerOptions
-  /** Every honoured key with its effective value, as a file would say it, but for passwords. */
+  /** Every supported key with its effective value in file syntax. Passwords are masked. */
   readonly effective: readonly (readonly [key: string, value: string])[]
-  /** The keys that the file gives a value. */
+  /** The keys that the file sets explicitly. */
   readonly said: ReadonlySet<string>
-  /** One line each: keys that would change what the broker does and do not, and keys nobody knows. */
+  /** One-line warnings about unsupported and unknown keys. */
   readonly warnings: readonly string[]
 }
 
 /**
  * Reads a broker's configuration.
- * @throws `OPTIONS_INVALID`: one line for each impossible value with file, line, key and what is allowed.
+ * @throws `OPTIONS_INVALID`, listing each invalid value with its file, line, key and allowed values.
  */
 export function readBrokerOptions(file: Properties, machine: Machine): BrokerConfiguration {
   const { properties, warnings } = reviewFile(brokerFilePolicy, file)
@@ -116,13 +116,13 @@ export function readBrokerOptions(file: Properties, machine: Machine): BrokerCon
   }
 }
 
-/** Whoever names members means a group that elects. Without its switch the node would lead by itself, beside a group of its name. */
+/** DLedger keys suggest that a Raft group was intended, but without the switch the node runs as a standalone master. */
 function strayWarnings({ entries }: Properties, { enableDLegerCommitLog }: TableValues): readonly string[] {
   const isStray = ({ key, value }: PropertyEntry): boolean =>
     (key === 'dLegerPeers' || key === 'dLegerSelfId') && value !== '' && !enableDLegerCommitLog
   return entries
     .filter(isStray)
-    .map((entry) => `${placeOf(entry)}: ${entry.key} changes nothing without enableDLegerCommitLog=true`)
+    .map((entry) => `${placeOf(entry)}: ${entry.key} has no effect without enableDLegerCommitLog=true`)
 }
 
 function roleWarnings({ brokerId, brokerRole, inSyncReplicas }: TableValues, { role, peers }: BrokerOptions): string[] {
@@ -142,7 +142,7 @@ function roleWarnings({ brokerId, brokerRole, inSyncReplicas }: TableValues, { r
   return warnings
 }
 
-/** A RocketMQ file that shortens its flush interval asks for a smaller window of loss. */
+/** A shorter RocketMQ flush interval expresses a smaller loss window, so it lowers the default. */
 function unflushedMs({ entries }: Properties, { maxUnflushedMs }: TableValues): number {
   if (entries.some(({ key, value }) => key === 'maxUnflushedMs' && value !== '')) return maxUnflushedMs
   const intervals = entries
@@ -192,11 +192,11 @@ function resolve(values: TableValues, machine: Machine): BrokerOptions {
   }
 }
 
-/** Whether the node speaks TLS to those that it dials. */
+/** Whether outbound connections use TLS. */
 export const dialsByTls = (values: Pick<TableValues, 'tls.enable' | 'tls.server.mode'>): boolean =>
   values['tls.enable'] || values['tls.server.mode'] === 'enforcing'
 
-/** RocketMQ BrokerStartup: the port beside the one for clients, where nothing is said. */
+/** Defaults to listenPort + 1, as in RocketMQ BrokerStartup. */
 const haPort = ({ haListenPort, listenPort }: TableValues): number =>
   haListenPort === 0 ? listenPort + 1 : haListenPort
 
@@ -218,14 +218,14 @@ function namesrvOf(machine: Machine): readonly Address[] {
     const place = parseAddress(part.trim())
     if (place === undefined) {
       throw invalidOptions([
-        `NAMESRV_ADDR of the environment is ${JSON.stringify(machine.namesrvAddr)}, it must be addresses host:port with ";" between them`,
+        `the NAMESRV_ADDR environment variable must be semicolon-separated host:port addresses, got ${JSON.stringify(machine.namesrvAddr)}`,
       ])
     }
     return place
   })
 }
 
-/** A path below a folder, by the separator that the folder is written with. */
+/** Joins using the path separator that `directory` already uses. */
 function joinPath(folder: string, name: string): string {
   const separator = folder.includes('\\') && !folder.includes('/') ? '\\' : '/'
   return folder.endsWith(separator) ? folder + name : folder + separator + name
@@ -241,13 +241,13 @@ const rules: readonly Rule[] = [
     must(
       v.enableDLegerCommitLog || v.brokerRole !== 'SLAVE' || v.brokerId > 0,
       'brokerId',
-      'above 0 with brokerRole=SLAVE: its number beside its master, which is 0',
+      'greater than 0 with brokerRole=SLAVE, because 0 is the master',
     ),
   (v) =>
     must(
       v.enableDLegerCommitLog || (haPort(v) !== v.listenPort && haPort(v) <= 65_535),
       'haListenPort',
-      'another port than listenPort, and one that exists: clients and slaves connect apart',
+      'a valid port different from listenPort, because clients and slaves use separate ports',
     ),
   (v) =>
     must(
@@ -295,45 +295,49 @@ const rules: readonly Rule[] = [
     must(
       v.raftMaxInflightBytes >= v.raftMaxAppendBytes,
       'raftMaxInflightBytes',
-      `not below raftMaxAppendBytes (${v.raftMaxAppendBytes})`,
+      `at least raftMaxAppendBytes (${v.raftMaxAppendBytes})`,
     ),
   (v) =>
     must(
       v.raftMaxUncommittedBytes >= v.raftMaxAppendBytes,
       'raftMaxUncommittedBytes',
-      `not below raftMaxAppendBytes (${v.raftMaxAppendBytes})`,
+      `at least raftMaxAppendBytes (${v.raftMaxAppendBytes})`,
     ),
   (v) => must(v.maxInFlightBytes > v.maxMessageSize, 'maxInFlightBytes', `above maxMessageSize (${v.maxMessageSize})`),
   (v) =>
     must(
       v.dLegerPeers === undefined || !v.enableDLegerCommitLog || clientPortIsFree(v),
       'listenPort',
-      'another port than the one in dLegerPeers: clients and peers connect apart',
+      'different from the port in dLegerPeers, because clients and peers use separate ports',
     ),
   ...tlsRules,
   (v) =>
     must(
       !v['tls.enable'] || v['tls.server.mode'] !== 'disabled',
       'tls.server.mode',
-      'permissive or enforcing with tls.enable=true: whoever dials others by TLS takes them so',
+      'permissive or enforcing with tls.enable=true, because a node that connects with TLS must also accept it',
     ),
   (v) =>
     must(
       !dialsByTls(v) || v['tls.server.trustCertPath'] !== '',
       'tls.server.trustCertPath',
-      'set with tls.enable=true or tls.server.mode=enforcing: it verifies name servers and other nodes',
+      'set with tls.enable=true or tls.server.mode=enforcing, to verify name servers and other nodes',
     ),
   (v) =>
     must(
       v['tls.server.mode'] !== 'disabled' || (v.metricsPromExporterTls ?? 'disabled') === 'disabled',
       'metricsPromExporterTls',
-      'disabled with tls.server.mode=disabled: the port for metrics has no certificate of its own',
+      'disabled with tls.server.mode=disabled, because the metrics endpoint uses the server certificate',
     ),
 ]
 
-/** Also asked of the environment, so not of the file alone. */
+/** Checked on the resolved options, because the value may come from the environment. */
 function lackOfNamesrv({ role, namesrvAddr }: BrokerOptions): Problem | undefined {
-  return must(role !== 'slave' || namesrvAddr.length > 0, 'namesrvAddr', 'set for a slave: there it finds its master')
+  return must(
+    role !== 'slave' || namesrvAddr.length > 0,
+    'namesrvAddr',
+    'set on a slave, which finds its master through the name servers',
+  )
 }
 
 const ids = (v: TableValues): string => (v.dLegerPeers ?? []).map(({ id }) => id).join(', ')

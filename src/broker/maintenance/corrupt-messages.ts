@@ -1,7 +1,7 @@
 /**
- * Messages that have rotted on the disk. Where other nodes have them they come back (`corruption-repair.ts`), and are waited for.
- * A node by itself passes over them, for consumers and for messages that wait to be delivered: a single one would keep back
- * all behind it, for good. It says so, and it does not do it at once, as a disk may fail for a moment only.
+ * Handles corrupt messages. If another node has a copy, readers wait for the repair (`corruption-repair.ts`). A node
+ * without replicas logs and skips them, both for consumers and for scheduled delivery, because a single corrupt message
+ * would otherwise block its queue forever. It waits first, in case the disk failure is transient.
  */
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
@@ -12,7 +12,7 @@ import type { MessageStore } from '../../store/message-store.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
 
 export interface CorruptMessagesDeps {
-  /** No other node has a copy of this one's log. */
+  /** Whether this node has the only copy of the log. */
   readonly isAlone: () => boolean
   readonly store: Pick<MessageStore, 'pull' | 'queueBounds'>
   readonly stats: Pick<BrokerStats, 'add'>
@@ -20,33 +20,35 @@ export interface CorruptMessagesDeps {
   readonly log: Log
 }
 
-/** By then the disk was asked again, and again (`corruption-repair.ts`). */
+/** Long enough for many repeated reads (`corruption-repair.ts`). */
 const LOST_AFTER_MS = 60_000
-/** What nobody met for so long was sound meanwhile. Longer than the pauses between two looks at transactions. */
+/**
+ * Corruption not seen for this long is assumed to have cleared. Longer than the interval between transaction checks.
+ */
 const FORGOTTEN_AFTER_MS = 3_600_000
 
-/** Damaged places that are known at once. Of more the oldest are forgotten, and count from anew. */
+/** Maximum number of tracked corrupt locations. The oldest are evicted, which restarts their grace period. */
 const MET_MAX = 100_000
-/** Messages that are passed over as one. */
+/** Maximum number of consecutive messages skipped in one step. */
 const ROW_MAX = 64
 
-/** Where they were: a place in a queue, or in the CommitLog. */
+/** A position in a queue or in the CommitLog. */
 export type RottenPlace = { readonly queueId: number; readonly queueOffset: number } | { readonly offset: number }
 
 type QueuePlace = Pick<PullRequest, 'topic' | 'queueId' | 'queueOffset'>
 
 export class CorruptMessages {
   readonly #deps: CorruptMessagesDeps
-  /** By what an error says is damaged: when readers met that first and last. */
+  /** By error message: when readers first and last hit that corruption. */
   readonly #met = new Map<string, { readonly firstMs: number; readonly lastMs: number }>()
-  /** Where consumers were led past some, and that is told: others come by there, too. */
+  /** Queue positions whose skip has been logged, so that other consumers do not log it again. */
   readonly #told = new Set<string>()
 
   constructor(deps: CorruptMessagesDeps) {
     this.#deps = deps
   }
 
-  /** Whether a read failed for rot that nobody can repair, and has for a time. */
+  /** Whether a read failed because of corruption that is persistent and cannot be repaired. */
   areLost(error: unknown): boolean {
     const code = errorCode(error)
     if (code === 'STORE_LOST') return true
@@ -60,7 +62,7 @@ export class CorruptMessages {
     return nowMs - firstMs >= LOST_AFTER_MS
   }
 
-  /** How many messages in a row are lost with the one at `place`: they go as one. */
+  /** The number of consecutive lost messages starting at `position`. */
   async rowFrom(place: QueuePlace): Promise<number> {
     const { max = 0 } = this.#deps.store.queueBounds(place.topic, place.queueId) ?? {}
     const most = Math.min(ROW_MAX, max - place.queueOffset)
@@ -70,8 +72,8 @@ export class CorruptMessages {
   }
 
   /**
-   * What a consumer is given whose pull failed with `error`: where it goes on, as behind messages that retention took. Throws
-   * the error while what it names may come back.
+   * Returns the result for a pull that failed with `error`, directing the consumer past the lost messages as if
+   * retention had deleted them. Rethrows the error while a repair is still possible.
    */
   async behind({ topic, queueId, queueOffset }: PullRequest, error: unknown): Promise<PullResult> {
     if (!this.areLost(error)) throw error
@@ -84,13 +86,13 @@ export class CorruptMessages {
     return emptyResult('removing', queueOffset + messages, min, max)
   }
 
-  /** So many messages of the topic, the first of them at `place`, come to nobody any more. */
+  /** Counts and logs `messages` skipped messages of `topic`, starting at `position`. */
   passedOver(topic: string, place: RottenPlace, messages: number): void {
     this.#deps.stats.add('ROTTEN_NUMS', topic, messages)
-    this.#deps.log.error({ topic, ...place, messages }, 'messages are lost: they have rotted, and nobody has them')
+    this.#deps.log.error({ topic, ...place, messages }, 'skipped corrupt messages because no replica has a valid copy')
   }
 
-  /** One that may come back yet is not, and ends a row as a sound one does. */
+  /** A message that may still be repaired is not lost, and ends a run like an intact one. */
   async #isLost(place: QueuePlace): Promise<boolean> {
     try {
       await this.#deps.store.pull({ ...place, maxCount: 1, maxBytes: 1 })

@@ -1,8 +1,8 @@
 /**
- * Damage in the durable part of the log is never cut away and never served: the entries are fetched from a peer, checked
- * against this node's own indexes and terms, and written in their place (FAST'18, "Protocol-Aware Recovery"). What no peer
- * has any more, and this node has yet to apply, comes to it with its leader's state (`Fitness.stuckAt`). What nobody else ever had is
- * for `lost-entries.ts`.
+ * Repairs corruption in the durable part of the log, which is never truncated or served. The entries are fetched from a
+ * peer, verified against this node's indexes and terms, and rewritten in place (FAST'18, "Protocol-Aware Recovery"). If
+ * no peer still has entries that this node must apply, it needs a snapshot from the leader (`Fitness.stuckAt`). Entries
+ * that no other node ever had are handled by `lost-entries.ts`.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
@@ -47,7 +47,7 @@ interface Wanted {
   readonly last: number
 }
 
-/** What a peer has of damaged entries: some, nothing that it can give now, or a log that ends before them. */
+/** The result of asking a peer for corrupt entries: repaired, unavailable for now, or its log ends before them. */
 type Answer = 'given' | 'none' | 'endsBefore'
 
 const isWanted = struct<Wanted>({ first: isCount, last: isCount })
@@ -57,7 +57,7 @@ export class CorruptionRepair {
   readonly #timer: Timer
   #isRunning = false
   #closed = false
-  /** The first entry that nobody gives and that was told of. */
+  /** The unrepairable index that was last logged. */
   #toldStuckAt = 0
 
   constructor(deps: CorruptionRepairDeps) {
@@ -66,7 +66,7 @@ export class CorruptionRepair {
     this.#timer = deps.clock.every(PERIOD_MS, () => void this.run())
   }
 
-  /** Tries every damaged range once, with every peer. Never rejects: what is left is tried again. */
+  /** Tries each corrupt range once with every peer. Never rejects; the next run retries the rest. */
   async run(): Promise<void> {
     if (this.#isRunning || this.#closed) return
     this.#isRunning = true
@@ -90,7 +90,7 @@ export class CorruptionRepair {
     if (!this.#closed && answers.every((answer) => answer === 'endsBefore')) await lost.look(range, others)
   }
 
-  /** What is left after a round no peer could give. Who is the only voter leads with what there is. */
+  /** Reports the ranges that no peer could repair. A sole voter must remain able to lead, so it reports none. */
   #tellReplica(): void {
     const { log, replica } = this.#deps
     const { id, appliedIndex, commitIndex, members } = replica.status()
@@ -105,13 +105,13 @@ export class CorruptionRepair {
     replica.setFitness({ damagedFrom: range && Math.max(range.first, commitIndex + 1), stuckAt })
   }
 
-  /** Once for each: a node that waits for this is there, and answers nothing. */
+  /** Logs once per index, because a node that is stuck here looks alive but serves nothing. */
   #tellStuck(index: number): void {
     if (index === this.#toldStuckAt) return
     this.#toldStuckAt = index
     const text =
-      `entry ${index} is committed and has rotted, and no other node gives it now: this one applies nothing behind it. Where none ever ` +
-      'will, raftmq recover --force-single-node goes on without it'
+      `committed entry ${index} is corrupt and no peer can currently supply it, so this node cannot apply later entries. If no copy ` +
+      'exists, run raftmq recover --force-single-node to continue without it'
     this.#deps.logger.error({ index }, text)
   }
 
@@ -125,14 +125,14 @@ export class CorruptionRepair {
     try {
       const wanted: Wanted = { first, last }
       const { meta, payload } = await peers.ask(peer, { method: METHOD, meta: wanted, timeoutMs: TIMEOUT_MS })
-      // A peer may give fewer at a time; the rest stays a damaged range. What it gives is checked by the log.
-      const { last: given } = fromPeer(isWanted, meta, 'repair answer')
+      // A peer may return only a prefix, leaving the rest marked corrupt. The log verifies what it receives.
+      const { last: given } = fromPeer(isWanted, meta, 'repair response')
       if (given < first) return 'endsBefore'
       await log.repairEntries({ first, last: given, bytes: [payload] })
-      logger.warn({ first, last: given, peer }, 'damaged entries were replaced by those of a peer')
+      logger.warn({ first, last: given, peer }, 'repaired corrupt entries from a peer')
       return 'given'
     } catch (error) {
-      logger.debug({ first, last, peer, reason: errorMessage(error) }, 'damaged entries could not be repaired')
+      logger.debug({ first, last, peer, reason: errorMessage(error) }, 'failed to repair corrupt entries')
       return 'none'
     }
   }
@@ -140,11 +140,12 @@ export class CorruptionRepair {
   async #give(meta: unknown): ReturnType<ServiceHandler> {
     const { log } = this.#deps
     const { first, last } = fromPeer(isWanted, meta, 'repair request')
-    // Who asks may have entries behind those of any other log. That this one ends before them is an answer, too.
+    // The requester's log may be longer than this one. An empty range signals that this log ends earlier.
     const end = Math.min(last, log.end.index)
     if (first > end) return { meta: { first, last: first - 1 } satisfies Wanted }
     const found = await log.read(first, end, MAX_BYTES)
-    if (found === undefined) throw peerErrors.create('PEER_FAILED', `entries ${first} to ${last} are not here`)
+    if (found === undefined)
+      throw peerErrors.create('PEER_FAILED', `entries ${first} to ${last} are not available on this node`)
     const given: Wanted = { first: found.first, last: found.last }
     return { meta: given, payload: found.bytes }
   }

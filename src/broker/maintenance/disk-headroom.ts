@@ -1,19 +1,22 @@
 /**
- * How far sends may fill the disks of a group. Before old segments go, what waits in them is stored again, and that takes room: as
- * much as the first of them at most. Sends are refused while there is no more than that. On disks that are full to the last byte
- * nothing could go, and nobody could be elected.
+ * Reserves disk headroom that sends cannot use. Before old segments are deleted, their pending messages are rewritten
+ * to the end of the log, which needs up to one segment of space. On completely full disks, the group could neither
+ * delete segments nor elect a leader.
  */
 import type { DiskSpace } from '../../store/fs/file-system.ts'
 import type { RetentionOptions } from '../../store/commitlog/retention.ts'
 
-/** Where nothing waits: what is written to let go of segments, and to elect a leader. */
+/** The minimum headroom, for the entries that delete segments and elect a leader. */
 const KEPT_BYTES_MIN = 8 << 20
-/** Of what waits, with what queues and indexes take for it. */
+/** Overhead factor for the queue and index entries of rewritten messages. */
 const TIMES_STORED = 1.5
-/** Segments must have begun to go before sends are refused. */
+/** Caps the headroom, so that segment deletion starts before sends are rejected. */
 const KEPT_SHARE = 3 / 4
 
-/** Bytes of a disk that sends leave free. `waitingBytes`: of the first segment that could go, if somebody waits for a message in it. */
+/**
+ * Bytes of a disk that sends must leave free. `pendingBytes` is the size of the oldest segment if it has pending
+ * messages.
+ */
 export function keptFromSends(
   waitingBytes: number,
   options: Pick<RetentionOptions, 'forceUsedRatio' | 'maxUsedRatio'>,
@@ -26,27 +29,27 @@ export function keptFromSends(
 
 export class DiskHeadroom {
   readonly #endOffset: () => number
-  /** Where the log ended at the last look, and where it may end until the next one. */
+  /** The log end offset at the last disk check, and the offset that it may reach before the next one. */
   #seenOffset = 0
   #limitOffset = Infinity
 
-  /** `endOffset`: where the log ends now. */
+  /** `endOffset` returns the current end of the log. */
   constructor(endOffset: () => number) {
     this.#endOffset = endOffset
   }
 
-  /** The disks were looked at: sends may take `roomBytes`. */
+  /** Records the result of a disk check: sends may append `availableBytes` more. */
   saw(roomBytes: number): void {
     this.#seenOffset = this.#endOffset()
     this.#limitOffset = this.#seenOffset + roomBytes
   }
 
-  /** Nothing is left: sends are refused. */
+  /** Whether sends must be rejected. */
   get isUsedUp(): boolean {
     return this.#endOffset() >= this.#limitOffset
   }
 
-  /** The log grows so fast that it is time to look again. */
+  /** Whether the log has grown enough to check the disks again early. */
   get isHalfUsed(): boolean {
     return this.#endOffset() - this.#seenOffset >= (this.#limitOffset - this.#seenOffset) / 2
   }

@@ -1,31 +1,32 @@
 /**
- * How far old segments are deleted by force, expired or not, as their disk is nearly full. Messages in them that wait for a
- * time of their own are stored again first, at the end of the log. If the log holds little else, all of it would be written
- * again and again, and the disk would stay as full.
- * So the log is gone through in rounds, each up to where the log ended when it began. After a round that stored most of the
- * log again, the next one waits until there is more to gain: as much of other messages as the disk has room left.
+ * Limits forced deletion of unexpired segments on a nearly full disk. Pending timer messages in those segments are
+ * first rewritten to the end of the log. If the log contains little else, it would be rewritten endlessly without
+ * freeing space.
+ *
+ * Deletion therefore runs in rounds, each up to the log end at its start. After a round that mostly rewrote messages,
+ * the next one waits until the other messages take as much space as remains free on the disk.
  */
 export interface LogNow {
-  /** Of the log, in order; the last one grows. */
+  /** The log's segments in order. The last one is active. */
   readonly segments: readonly { readonly startOffset: number; readonly endOffset: number }[]
-  /** Bytes of messages that were stored again so far. */
+  /** Total bytes of messages rewritten so far. */
   readonly storedAgain: number
-  /** Of the log's disk. */
+  /** Free space on the log's disk. */
   readonly freeBytes: number
 }
 
 export class ForcedDeletion {
-  /** Where the log ended when the round began. */
+  /** The log end offset at the start of the round. */
   #end = 0
-  /** What had been stored again by then. */
+  /** Total rewritten bytes at the start of the round. */
   #storedAgain = 0
 
-  /** Offset of the log: segments that end there or before may be deleted. */
+  /** Segments that end at or before the returned offset may be deleted. */
   until({ segments, storedAgain, freeBytes }: LogNow): number {
     const first = segments[0]
     const last = segments.at(-1)
     if (first === undefined || last === undefined || first.endOffset <= this.#end) return this.#end
-    // The round is over: the log holds what was stored again in it, and what else came since.
+    // The round is complete: the log contains only messages rewritten during it and messages appended since.
     const waiting = storedAgain - this.#storedAgain
     const others = last.endOffset - first.startOffset - waiting
     if (waiting > others && others < freeBytes) return this.#end

@@ -1,32 +1,34 @@
 /**
- * How full the disks of a group are. Expired segments are deleted for the sake of the fullest one. Those that have not
- * expired are deleted only where the group could soon write no more: one follower with a full disk, whatever fills it,
- * costs nobody messages for which the others have room.
+ * Disk usage across a group. The fullest disk triggers deletion of expired segments. Unexpired segments are deleted
+ * only when a quorum is running out of space, so one follower's full disk does not cost messages that the others can
+ * store.
  */
 import { isCount, isNumber, struct } from '../../lib/guards.ts'
 import { hasQuorum, quorumValue } from '../../raft/membership/quorum.ts'
 import type { ReplicaStatus } from '../../raft/core/status.ts'
 import { type DiskSpace, usedRatio } from '../../store/fs/file-system.ts'
 
-/** As a node says it of itself. Log and queues may lie on two disks. */
+/** Disk usage reported by a node. The log and the other data may be on different disks. */
 export interface NodeDisks {
   readonly data: DiskSpace
   readonly log: DiskSpace
-  /** Where its log starts. */
+  /** The start offset of the node's log. */
   readonly startOffset: number
 }
 
 const isDiskSpace = struct<DiskSpace>({ totalBytes: isNumber, freeBytes: isNumber })
 export const isNodeDisks = struct<NodeDisks>({ data: isDiskSpace, log: isDiskSpace, startOffset: isCount })
 
-/** `disks` once the node has let go of all before `startOffset`, which takes a moment: until then it is no reason for more to go. */
+/**
+ * Usage once the node has deleted everything before `startOffset`, so that a pending deletion does not trigger another.
+ */
 export function settled(disks: NodeDisks, startOffset: number): NodeDisks {
   const goingBytes = Math.max(0, startOffset - disks.startOffset)
   const freed = ({ totalBytes, freeBytes }: DiskSpace): DiskSpace => ({ totalBytes, freeBytes: freeBytes + goingBytes })
   return { data: freed(disks.data), log: freed(disks.log), startOffset }
 }
 
-/** Of the fuller one, from 0 to 1. */
+/** The used fraction (0 to 1) of the fuller disk. */
 export function fullerRatio({ data, log }: NodeDisks): number {
   return Math.max(usedRatio(data), usedRatio(log))
 }
@@ -38,14 +40,14 @@ function freeRatio(disks: NodeDisks): number {
 export interface KnownDisks {
   readonly status: Pick<ReplicaStatus, 'members' | 'progress'>
   readonly own: NodeDisks
-  /** Of those who were asked and answered. Who did not is taken to be as full as the fullest. */
+  /** The members that responded. The others are assumed to be as full as the fullest. */
   readonly others: ReadonlyMap<string, NodeDisks>
 }
 
 export interface UsedDisks {
-  /** Shares that are in use, from 0 to 1. */
+  /** The used fraction (0 to 1) of the fullest disk in the group. */
   readonly fullest: number
-  /** The fullest disk of the quorum that has most room: once that is full, the group writes no more. */
+  /** The used fraction of the fullest disk in the quorum with the most free space. Writes stop when it is full. */
   readonly needed: number
 }
 
@@ -53,10 +55,10 @@ export function usedDisks(known: KnownDisks): UsedDisks {
   return { fullest: 1 - least(known, freeRatio), needed: 1 - inQuorum(known, freeRatio) }
 }
 
-/** Room for entries until the disks are looked at again, or old segments go. */
+/** Space for the entries appended before the next disk check or segment deletion. */
 const ENTRIES_BYTES = 1 << 20
 
-/** Whether the group writes on without `id`: others are a quorum who have just said that they have room. */
+/** Whether the group can keep writing without `id`, because a quorum of other members just reported free space. */
 export function canSpare({ status, own, others }: KnownDisks, id: string): boolean {
   return hasQuorum(status.members, (voter) => {
     const follower = status.progress[voter]
@@ -65,17 +67,17 @@ export function canSpare({ status, own, others }: KnownDisks, id: string): boole
   })
 }
 
-/** Bytes that the log may grow by until the quorum that has most room leaves no more than `keptOf` one of its disks. */
+/** Bytes that the log may grow by before the quorum with the most free space reaches the headroom `reservedOf`. */
 export function roomForLog(known: KnownDisks, keptOf: (log: DiskSpace) => number): number {
   return inQuorum(known, (disks) => roomOn(disks, keptOf))
 }
 
-/** The same of one node. */
+/** Like `availableForLog`, for a single node. */
 export function roomOn(disks: NodeDisks, keptOf: (log: DiskSpace) => number): number {
   return freeOf(disks) - keptOf(disks.log)
 }
 
-/** A file system that does not know its size says nothing of its room either. */
+/** A file system that reports no size is treated as unlimited. */
 function freeOf({ log }: NodeDisks): number {
   return log.totalBytes === 0 ? Infinity : log.freeBytes
 }

@@ -1,6 +1,6 @@
 /**
- * Lets go of what lies before the start of the group's log: every node by itself, once its queues stand without it. Where the
- * log starts is the leader's decision (`retention-service.ts`).
+ * Deletes the segments before the group's log start. Each node does this locally, once its queues no longer refer to
+ * them. The leader decides the log start (`retention-service.ts`).
  */
 import { errorCode, errorMessage, toError } from '../../lib/errors.ts'
 import { isBoolean, isCount, struct } from '../../lib/guards.ts'
@@ -19,21 +19,21 @@ export interface LogStartMoverDeps {
     readonly log: Pick<CommitLog, 'start' | 'segments' | 'dropBefore'>
     readonly store: Pick<MessageStore, 'logStart' | 'endOffset' | 'moveLogStart'>
   }
-  /** Whether a leader's state is taking the place of this node's: nothing else changes its log meanwhile. */
+  /** Whether a snapshot is being installed. Nothing else may modify the log during that time. */
   readonly isReplacing: () => boolean
   readonly table: Pick<LogStartTable, 'offset'>
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly peers: PeerServices
   readonly status: () => Pick<ReplicaStatus, 'leader'>
-  /** On a leader: whether others have room for entries, and are a quorum without `peer`. */
+  /** On the leader: whether a quorum without `peer` has space for new entries. */
   readonly canSpare: (peer: string) => boolean
-  /** The log let go of its front: Raft must know its new start. */
+  /** Notifies Raft that a prefix of the log was deleted. */
   readonly startMoved: () => void
   readonly logger: Log
   readonly fatal: (error: Error) => void
 }
 
-/** A leader is asked where the group's log starts, and whether the group can do without who asks. */
+/** The peer RPC that asks the leader for the group's log start, and whether the group can write without the caller. */
 const METHOD = 'logStart'
 const TIMEOUT_MS = 2_000
 
@@ -46,12 +46,12 @@ const isLeaderAnswer = struct<LeaderAnswer>({ offset: isCount, isSpared: isBoole
 
 export class LogStartMover {
   readonly #deps: LogStartMoverDeps
-  /** The last move that was asked for. */
+  /** The most recently queued move. */
   #moving: Promise<void> = Promise.resolve()
-  /** Where the group's log starts, as its leader said. */
+  /** The group's log start as reported by the leader. */
   #toldOffset = 0
   #isSpared = false
-  /** The code of the error that the last move ended with; undefined: it ended well. */
+  /** The error code of the last move, or undefined if it succeeded. */
   #obstacle: string | undefined
 
   constructor(deps: LogStartMoverDeps) {
@@ -62,19 +62,19 @@ export class LogStartMover {
     })
   }
 
-  /** What must be written before segments go finds no room. */
+  /** Whether deletion is blocked because there is no space for the writes that must precede it. */
   get isCramped(): boolean {
     return LACK_OF_ROOM.has(this.#obstacle ?? '')
   }
 
-  /** Others write on without this node, as their leader said: what room is left here waits for a use. */
+  /** Whether the leader reported that the group can write without this node, which can then keep its space reserve. */
   get isSpared(): boolean {
     return this.#isSpared
   }
 
   /**
-   * Where this node's log may start. A follower on a full disk does not get as far as the entry that moves the group's: it goes by
-   * what its leader says, for what it has applied.
+   * The offset at which this node's log may start. A follower with a full disk cannot append the entry that moves the
+   * log start, so it uses the offset reported by the leader, capped at what it has applied.
    */
   get offset(): number {
     const { state, table } = this.#deps
@@ -84,7 +84,7 @@ export class LogStartMover {
     return Math.max(table.offset, segments.findLast(({ endOffset }) => endOffset <= told)?.endOffset ?? 0)
   }
 
-  /** Asks the leader where the group's log starts. Never rejects: one that does not answer is asked again in a second. */
+  /** Asks the leader for the group's log start. Never rejects; the caller retries every second. */
   async askLeader(): Promise<void> {
     const { status, leadership, peers } = this.#deps
     const { leader } = status()
@@ -96,8 +96,8 @@ export class LogStartMover {
   }
 
   /**
-   * The start moved, or may have: lets go of what lies before it, one move behind the other. What cannot go yet goes with a later
-   * call: a disk may have no room even for what has to be written first.
+   * Queues the deletion of everything before the log start. Moves run one at a time. A move that fails for lack of
+   * space is retried by a later call.
    */
   move(): void {
     const { state, isReplacing, startMoved, logger, fatal } = this.#deps
@@ -107,7 +107,7 @@ export class LogStartMover {
         if (isReplacing()) return
         const isMoved = offset <= state.log.start.offset && offset <= state.store.logStart
         if (isMoved && this.#obstacle === undefined) return
-        // A follower may hear of it before it holds what the start stands on.
+        // A follower may learn the new start before it has applied the log that far.
         if (offset > state.store.endOffset) return
         await state.store.moveLogStart(offset)
         if (isReplacing()) return
@@ -117,15 +117,15 @@ export class LogStartMover {
       .then(() => void (this.#obstacle = undefined))
       .catch((error: unknown) => {
         const code = errorCode(error) ?? ''
-        // Where a queue begins may have to be read from the log: what has rotted there comes from a peer.
+        // Finding a queue's new minimum may read the log. Corruption there is repaired from a peer.
         if (code !== 'STORE_CORRUPT' && !LACK_OF_ROOM.has(code)) return fatal(toError(error))
-        // Once: it is tried again every second, for days perhaps.
-        if (this.#obstacle !== code) logger.warn({ error: errorMessage(error) }, 'old segments cannot go yet')
+        // Log once: the move is retried every second, possibly for days.
+        if (this.#obstacle !== code) logger.warn({ error: errorMessage(error) }, 'cannot delete old segments yet')
         this.#obstacle = code
       })
   }
 
-  /** Resolves when no move is under way. */
+  /** Resolves when no move is in progress. */
   whenIdle(): Promise<void> {
     return this.#moving
   }

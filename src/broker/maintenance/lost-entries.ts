@@ -1,8 +1,8 @@
 /**
- * Damaged entries that this node alone can have. At first it asks its disk again, which may have failed for a moment. What stays damaged
- * is lost. Nobody misses it as long as the node is by itself; but a member that is to be filled can get no further than to there. For it
- * the leader overwrites each lost entry in its own log with a frame that names what was in it, and sends that as any other entry
- * (`docs/internals/decisions/0020-lost-entry-markers.md`).
+ * Handles corrupt entries that no other node can have. The node first rereads them, in case the disk failure was
+ * transient; entries that stay corrupt are lost. A single node can live with that, but a new member's initial sync
+ * cannot get past them. The leader therefore overwrites each lost entry with a marker frame that lists the messages it
+ * held, and replicates the marker like any other entry (`docs/internals/decisions/0020-lost-entry-markers.md`).
  */
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
@@ -21,44 +21,46 @@ export interface LostEntriesDeps {
   readonly logger: Log
 }
 
-/** When the disk is asked again, from the time on at which the damage was found. */
+/** When to reread, measured from the detection of the corruption. */
 const AGAIN_MS = [1_000, 5_000, 20_000, 50_000]
-/** From then on it is lost, as messages are that wait there (`corrupt-messages.ts`). */
+/** Entries still corrupt after this long are lost. Matches `corrupt-messages.ts`. */
 const LOST_AFTER_MS = 60_000
 
-/** The longest entry is as long. */
+/** The maximum size of an entry. */
 const SPAN_BYTES_MAX = 64 * 1024 * 1024
 
-const TOO_MUCH = 'more than 64 MiB in a row have rotted, and nobody has them'
-const UNKNOWN = 'what has rotted, and nobody has, may have changed topics, groups or offsets'
+const TOO_MUCH = 'more than 64 MiB of consecutive entries are corrupt and have no replica'
+const UNKNOWN = 'the corrupt entries have no replica and may have changed topics, groups or offsets'
 
 interface Asked {
-  /** For a member that misses it: then the disk is asked anew, as it may have come to itself long ago. */
+  /**
+   * Whether another member needs the entries. That restarts the rereads, since the disk may have recovered long ago.
+   */
   readonly isMissed: boolean
-  /** Since when it is damaged and missed, or could not be replaced. */
+  /** When this state began, or when a replacement last failed. */
   readonly sinceMs: number
-  /** How often the disk was asked again. */
+  /** The number of rereads so far. */
   readonly times: number
-  /** What was said of it last. */
+  /** The last failure reason that was logged. */
   readonly told?: string
 }
 
 export class LostEntries {
   readonly #deps: LostEntriesDeps
-  /** By the first byte of what is damaged. */
+  /** By the start offset of the corrupt range. */
   readonly #asked = new Map<number, Asked>()
 
   constructor(deps: LostEntriesDeps) {
     this.#deps = deps
   }
 
-  /** Forgets what is damaged no more. */
+  /** Drops the state of ranges that are no longer corrupt. */
   tidy(): void {
     const offsets = new Set(this.#deps.log.badRanges().map(({ offset }) => offset))
     for (const offset of this.#asked.keys()) if (!offsets.has(offset)) this.#asked.delete(offset)
   }
 
-  /** The logs of all `others` end before `range`, as each has just said itself. Never rejects. */
+  /** Called when all `others` have just confirmed that their logs end before `range`. Never rejects. */
   async look(range: BadRange, others: readonly string[]): Promise<void> {
     const { log, clock, logger } = this.#deps
     const { offset, first, last } = range
@@ -67,11 +69,11 @@ export class LostEntries {
     const known = this.#asked.get(offset)
     const asked: Asked = known?.isMissed === isMissed ? known : { isMissed, sinceMs: nowMs, times: 0 }
     if (isMissed && asked !== known) {
-      logger.warn({ first, last }, 'entries have rotted, and no member has them: the disk is asked again')
+      logger.warn({ first, last }, 'corrupt entries have no replica on any member; rereading them from disk')
     }
     const isDue = nowMs - asked.sinceMs >= (AGAIN_MS[asked.times] ?? Infinity)
     this.#asked.set(offset, isDue ? { ...asked, times: asked.times + 1 } : asked)
-    // What it meets is met by the next reader, too.
+    // Ignore errors: the next reader will hit the same one.
     if (isDue) return log.readAgain(range).catch(() => undefined)
     const span = this.#spanFrom(range)
     const end = span.at(-1)
@@ -79,13 +81,13 @@ export class LostEntries {
     const obstacle = await this.#replace(span)
     if (obstacle === undefined) return
     if (obstacle !== asked.told) {
-      const text = `new members cannot be filled until these entries have left the log (raftmq clean log): ${obstacle}`
+      const text = `new members cannot complete their initial sync until these entries are deleted (raftmq clean log): ${obstacle}`
       logger.error({ first, last }, text)
     }
     this.#asked.set(offset, { ...asked, sinceMs: nowMs, told: obstacle })
   }
 
-  /** `range`, and what follows it without a sound entry in between; nothing, where it is that itself, or is damaged no more. */
+  /** The run of adjacent corrupt ranges that starts with `range`. Empty if `range` is mid-run or no longer corrupt. */
   #spanFrom(range: BadRange): readonly BadRange[] {
     const all = this.#deps.log.badRanges()
     if (!all.includes(range) || all.some(({ end }) => end === range.offset)) return []
@@ -100,9 +102,9 @@ export class LostEntries {
   }
 
   /**
-   * Whether this leader has applied it, and every other member is among those that lack it. That stays so, whatever happens meanwhile:
-   * their logs end before a committed entry, so that none of them is elected, or can get it from anybody but this node. Who is away may
-   * have it, and is waited for.
+   * Whether this node leads, has applied the range, and every other member is known to lack it. The condition is
+   * stable: their logs end before a committed entry, so they can neither be elected nor get it from another node. An
+   * unreachable member may have a copy, so it is waited for.
    */
   #mayReplace({ last }: BadRange, others: readonly string[]): boolean {
     const { id, role, appliedIndex, members } = this.#deps.replica.status()
@@ -110,7 +112,7 @@ export class LostEntries {
     return membersOf(members).every((member) => member === id || others.includes(member))
   }
 
-  /** Undefined when it is done; else why not. */
+  /** Returns the reason for a failure, or undefined on success. */
   async #replace(span: readonly BadRange[]): Promise<string | undefined> {
     const { log, store, logger } = this.#deps
     const [offset, end] = [span[0]?.offset ?? 0, span.at(-1)?.end ?? 0]
@@ -121,11 +123,11 @@ export class LostEntries {
       const [first, last] = [span[0]?.first, span.at(-1)?.last]
       logger.error(
         { first, last, messages: messages.length },
-        'entries are lost: they have rotted, and no member has them',
+        'entries are lost: they are corrupt and no member has a valid copy',
       )
       return undefined
     } catch (error) {
-      // What is beside them has just been found to be damaged, too: it is next.
+      // An adjacent entry was just found to be corrupt as well. The next round includes it.
       return errorCode(error) === 'RAFT_BAD_ENTRIES' ? undefined : errorMessage(error)
     }
   }

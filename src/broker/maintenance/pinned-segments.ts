@@ -1,19 +1,22 @@
-/** Old segments that should go by force, and stay. A disk may be full before they go, and nobody would know what fills it. */
+/**
+ * Logs why old segments that should be force-deleted are being retained, so that operators can tell what fills the
+ * disk.
+ */
 import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
 import { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
 
-/** Offsets in the log. */
+/** The constraints on deletion. Numbers are CommitLog offsets. */
 interface StayingLog {
-  /** Where the first segment ends that could go; 0: there is none. */
+  /** End of the oldest deletable segment, or 0 if there is none. */
   readonly firstEnd: number
-  /** Whether any may go before it has expired (`cleanFileForciblyEnable`). */
+  /** Whether unexpired segments may be deleted (`cleanFileForciblyEnable`). */
   readonly isForcible: boolean
-  /** What everybody has who is waited for. */
+  /** The offset replicated to all members that retention waits for. */
   readonly held: number
-  /** By `ForcedDeletion`. */
+  /** The limit from `ForcedDeletion`. */
   readonly round: number
-  /** Of the first message that waits and is not stored again. */
+  /** The first pending message that has not been rewritten. */
   readonly waiting: number
 }
 
@@ -22,15 +25,15 @@ type Reason = readonly [keeps: (log: StayingLog) => boolean, text: string]
 const reasons: readonly Reason[] = [
   [
     ({ firstEnd }) => firstEnd === 0,
-    'there is but one, and a disk must have room for several (mappedFileSizeCommitLog)',
+    'there is only one segment, and the disk must be large enough for several (mappedFileSizeCommitLog)',
   ],
-  [({ isForcible }) => !isForcible, 'they have not expired, and cleanFileForciblyEnable is off'],
+  [({ isForcible }) => !isForcible, 'they have not expired, and cleanFileForciblyEnable is false'],
   [
     ({ round, firstEnd }) => round < firstEnd,
-    'nearly all of the log waits for a time of its own, which a larger disk has room for',
+    'almost the whole log consists of pending timer messages; use a larger disk',
   ],
-  [({ held, firstEnd }) => held < firstEnd, 'a member lacks them that is waited for, for ten minutes at most'],
-  [({ waiting, firstEnd }) => waiting < firstEnd, 'messages wait in them that could not be stored again yet'],
+  [({ held, firstEnd }) => held < firstEnd, 'a member has not replicated them yet, and is waited for up to 10 minutes'],
+  [({ waiting, firstEnd }) => waiting < firstEnd, 'they contain pending messages that could not be rewritten yet'],
 ]
 
 export class PinnedSegments {
@@ -41,11 +44,11 @@ export class PinnedSegments {
     this.#warnings = new RateLimitedLogger(deps)
   }
 
-  /** Told at every look. What passes by the next one is not worth a word. */
+  /** Called at every retention check. Warns only if the same reason holds twice in a row. */
   look(areStaying: boolean, log: StayingLog): void {
     const reason = areStaying ? reasons.find(([keeps]) => keeps(log))?.[1] : undefined
     if (reason !== undefined && reason === this.#last) {
-      this.#warnings.warn({ offset: log.firstEnd }, `a disk fills up, and all segments stay: ${reason}`)
+      this.#warnings.warn({ offset: log.firstEnd }, `the disk is filling up, but no segment can be deleted: ${reason}`)
     }
     this.#last = reason
   }

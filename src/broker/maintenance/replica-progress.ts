@@ -1,8 +1,8 @@
 /**
- * For whom a leader keeps its log when disks fill up: for members that take it. One that is away, or takes nothing as its
- * disk is full of something else or as nobody can read what it needs, is given the time of a repair. After that it is not
- * waited for, and has to be reset when it goes on: otherwise one such node would fill the disks of the others, and then
- * nothing can be written, not even that segments may go.
+ * Decides which members the leader retains its log for when disks fill up. A member that is unreachable or not making
+ * progress (its disk is full, or the entries it needs are unreadable) gets a grace period for repairs. After that it is
+ * no longer waited for and will need a snapshot. Otherwise one such member would fill the other disks until not even
+ * the entry that deletes segments could be written.
  */
 import { isVoter } from '../../raft/membership/memberships.ts'
 import type { ReplicaStatus } from '../../raft/core/status.ts'
@@ -10,13 +10,10 @@ import type { ReplicaStatus } from '../../raft/core/status.ts'
 type Status = Pick<ReplicaStatus, 'members' | 'progress'>
 
 const REPAIR_MS = 600_000
-/** For learners, and for all where disks have no time left for a repair. */
+/** The grace period for learners, and for all members when disks are about to fill up. */
 const HICCUP_MS = 30_000
 
-/**
- * The highest index that every voter holds that was heard within `patienceMs`, and every learner that is being filled.
- * Pure.
- */
+/** The highest index stored by every voter that responded within `graceMs` and by every active learner. */
 export function heldByMembers({ members, progress }: Status, patienceMs = REPAIR_MS): number {
   const held = Object.entries(progress)
     .filter(([id, { lastContactMs }]) => lastContactMs < (isVoter(members, id) ? patienceMs : HICCUP_MS))
@@ -25,12 +22,12 @@ export function heldByMembers({ members, progress }: Status, patienceMs = REPAIR
 }
 
 export class ReplicaProgress {
-  /** Where each member stood at the last look, and for how long it had stood there and lacked entries. */
+  /** Each member's match index at the last check, and how long it has been stalled there while lagging. */
   #places = new Map<string, { readonly match: number; readonly stoodMs: number }>()
 
   /**
-   * Whose disks ask for room, `passedMs` after the last look. Who takes nothing does not hear either that segments may go,
-   * and would only cost the others theirs.
+   * Updates the stall times and returns the members whose disk usage counts. A stalled member would not receive the
+   * entry that deletes segments, so deleting for its sake would only cost the others their data.
    */
   look({ progress }: Status, passedMs: number): readonly string[] {
     const before = this.#places
@@ -43,7 +40,7 @@ export class ReplicaProgress {
     return [...this.#places].flatMap(([id, { stoodMs }]) => (stoodMs === 0 ? id : []))
   }
 
-  /** The highest index that all hold who are waited for; `isUrgent`: no repair is. */
+  /** The highest index stored by all members that are waited for. `isUrgent` selects the short grace period. */
   held({ members, progress }: Status, isUrgent: boolean): number {
     const patienceMs = isUrgent ? HICCUP_MS : REPAIR_MS
     const taking = Object.entries(progress).filter(([id]) => (this.#places.get(id)?.stoodMs ?? 0) < patienceMs)

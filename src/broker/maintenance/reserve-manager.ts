@@ -1,6 +1,7 @@
 /**
- * Sees to the room that is kept back on the log's disk (`SpaceReserve`). Before old segments can go something has to be
- * written: on a full disk the reserve is given away for that, if it lets any go. With a single segment, half of it keeps consumers going.
+ * Manages the space reserve on the log's disk (`SpaceReserve`). Deleting segments requires a few writes first, so on a
+ * full disk the reserve is released if that lets a segment be deleted. With a single segment, half of it is released to
+ * keep consumers working.
  */
 import { errorCode, toError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
@@ -17,7 +18,7 @@ export interface ReserveManagerDeps {
     readonly reserve: Pick<SpaceReserve, 'isGiven' | 'grow' | 'give' | 'giveHalf' | 'lend'>
   }
   readonly mover: Pick<LogStartMover, 'isCramped' | 'askLeader' | 'move' | 'whenIdle'>
-  /** Whether any segment would go if there were room. */
+  /** Whether any segment would be deleted if there were space to do so. */
   readonly wouldGo: () => Promise<boolean>
   readonly logger: Log
   readonly fatal: (error: Error) => void
@@ -25,19 +26,19 @@ export interface ReserveManagerDeps {
 
 export class ReserveManager {
   readonly #deps: ReserveManagerDeps
-  /** The look that is under way. */
+  /** The check in progress. */
   #looking: Promise<void> | undefined
 
   constructor(deps: ReserveManagerDeps) {
     this.#deps = deps
   }
 
-  /** Every second. One look at a time. */
+  /** Called every second. Checks do not overlap. */
   look(): void {
     this.#looking ??= this.#look().finally(() => (this.#looking = undefined))
   }
 
-  /** Resolves when no look is under way. */
+  /** Resolves when no check is in progress. */
   async whenIdle(): Promise<void> {
     await this.#looking
   }
@@ -53,25 +54,24 @@ export class ReserveManager {
         await mover.askLeader()
         if (!(await this.#isOfUse())) return
         if (!(await wouldGo())) {
-          // With more segments all of it is kept: they may become free to go, and that takes room.
+          // With several segments keep the whole reserve: they may become deletable, and deleting needs space.
           if (log.segments().length === 1 && (await reserve.giveHalf()))
-            logger.warn({}, 'disk full: reserved space is released for consumer offsets and POP; sends are refused')
+            logger.warn({}, 'disk full: released reserved space for consumer offsets and POP; sends are rejected')
           return
         }
         await reserve.lend(async () => {
-          if (await reserve.give())
-            logger.warn({}, 'the disk is full: room that was kept back is used to let go of old segments')
+          if (await reserve.give()) logger.warn({}, 'disk full: using reserved space to delete old segments')
           mover.move()
           await mover.whenIdle()
         })
       }
     } catch (error) {
-      // No descriptor to spare, or no room to take a name out of a folder: it is looked at again in a second.
+      // Out of file descriptors, or no space even to unlink a file. The next check retries.
       if (!LACK_OF_ROOM.has(errorCode(error) ?? '')) fatal(toError(error))
     }
   }
 
-  /** Whether room on the log's disk is what is missing: all else may lie on another one. */
+  /** Whether the log's disk is the one that is out of space. The other data may be on a different disk. */
   async #isOfUse(): Promise<boolean> {
     const { log, folder } = this.#deps.state
     if (log.isDiskFull) return true

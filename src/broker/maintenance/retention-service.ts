@@ -1,7 +1,7 @@
 /**
- * Retention is a replicated decision: the leader looks at time and at the disks of the group and proposes where
- * the log starts; every node then drops what lies before (`log-start-mover.ts`). A failover therefore never moves a queue's
- * minimum, and no node deletes on its own.
+ * Replicated retention. The leader considers segment age and the group's disk usage and proposes a new log start; every
+ * node then deletes the segments before it (`log-start-mover.ts`). No node deletes independently, so a failover never
+ * changes a queue's minimum offset.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
@@ -50,13 +50,13 @@ export interface RetentionServiceDeps {
     readonly folder: Pick<DataFolder, 'space'>
     readonly reserve: Pick<SpaceReserve, 'isGiven' | 'grow' | 'give' | 'giveHalf' | 'lend'>
   }
-  /** Whether a leader's state is taking the place of this node's: nothing else changes its log meanwhile. */
+  /** Whether a snapshot is being installed. Nothing else may modify the log during that time. */
   readonly isReplacing: () => boolean
   readonly table: Pick<LogStartTable, 'offset'>
   readonly proposals: Pick<Proposals, 'command'>
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly peers: PeerServices
-  /** Messages that wait for a time of their own, or for the end of their transaction. */
+  /** Pending delayed, timer and half messages. */
   readonly timed: {
     readonly storedAgainBytes: number
     waitsBefore(offset: number): Promise<boolean>
@@ -64,9 +64,9 @@ export interface RetentionServiceDeps {
   }
   /** Popped messages that are not acknowledged yet. */
   readonly pops: { keepBefore(offset: number, needsSpace: boolean): Promise<number> }
-  /** Who leads, and what a leader knows of the others. */
+  /** The current leader and, on the leader, the followers' progress. */
   readonly status: () => Pick<ReplicaStatus, 'leader' | 'members' | 'progress'>
-  /** The log let go of its front: Raft must know its new start. */
+  /** Notifies Raft that a prefix of the log was deleted. */
   readonly startMoved: () => void
   readonly clock: Clock
   readonly logger: Log
@@ -74,17 +74,17 @@ export interface RetentionServiceDeps {
   readonly options: () => RetentionOptions
 }
 
-/** Others are asked how full their disks are. */
+/** The peer RPC that returns a node's disk usage. */
 const METHOD = 'disk'
 /** RocketMQ cleanResourceInterval. */
 const PERIOD_MS = 10_000
-/** While a disk fills up: ten seconds are gigabytes, and on a full disk nothing can be written, not even that segments may go. */
+/** The period under disk pressure. Gigabytes can arrive in ten seconds, and a full disk blocks even deletion. */
 const PRESSED_PERIOD_MS = 1_000
 const TIMEOUT_MS = 2_000
-/** Of the room that is left, what messages may take that are stored again before segments go. */
+/** The fraction of the free space that rewritten messages may use before segments are deleted. */
 const ROOM_SHARE = 1 / 4
 const FORCED =
-  'the disk is all but full: messages that have not expired are dropped, consumed or not (diskSpaceCleanForciblyRatio)'
+  'the disk is nearly full: deleting unexpired messages, whether consumed or not (diskSpaceCleanForciblyRatio)'
 
 export class RetentionService {
   readonly #deps: RetentionServiceDeps
@@ -97,13 +97,13 @@ export class RetentionService {
   readonly #rounds = new ForcedDeletion()
   readonly #staying: PinnedSegments
   readonly #sendRoom: DiskHeadroom
-  /** As a leader saw them at its last look. */
+  /** The group's disk usage at the leader's last check. */
   #disksSeen: KnownDisks | undefined
-  /** The decision that is under way. */
+  /** The decision in progress. */
   #deciding: Promise<void> | undefined
-  /** Looks every second: a disk fills up, or may have where nobody led here to look at it. */
+  /** Check every second: a disk is filling up, or may be while this node is not the leader and cannot tell. */
   #isPressed = true
-  /** When segments were looked at last, and when a leader last looked whose disks take the log. */
+  /** Times of the last retention pass and of the last check of follower progress. */
   #passMs: number
   #lookMs: number
 
@@ -129,7 +129,7 @@ export class RetentionService {
       if (!isSoon && nowMs - this.#passMs < PERIOD_MS) return
       this.#passMs = nowMs
       this.#seeSegments(nowMs)
-      // Its clock goes by how often it is read.
+      // `RetentionClock` must be read regularly to advance.
       this.#nowMs()
       this.apply()
       void this.decide()
@@ -138,13 +138,13 @@ export class RetentionService {
   }
 
   /**
-   * On a ready leader: proposes a new log start if something may go; `byHand` all that has expired, whatever the hour. Never
-   * rejects: it is looked at again soon.
+   * On a ready leader, proposes a new log start if any segment can be deleted. `isManual` deletes all expired segments
+   * regardless of deleteWhen. Never rejects; the next pass retries.
    */
   async decide(byHand = false): Promise<void> {
     while (this.#deciding !== undefined) {
       if (!byHand) return
-      // Who asks is told that it is done, and that look knew nothing of it.
+      // The decision in progress is not a manual one, so wait for it and then run another.
       await this.#deciding
     }
     this.#deciding = this.#decide(byHand).finally(() => (this.#deciding = undefined))
@@ -164,19 +164,19 @@ export class RetentionService {
         const isForced = offset > this.#expiredOffset
         await proposals.command(logStartCommands.move(offset))
         if (isForced) logger.warn({ offset }, FORCED)
-        else logger.info({ offset }, 'old segments are dropped')
+        else logger.info({ offset }, 'deleting old segments')
       }
     } catch (error) {
-      logger.warn({ reason: errorMessage(error) }, 'retention could not be decided')
+      logger.warn({ reason: errorMessage(error) }, 'retention check failed')
     }
   }
 
-  /** The group's log start moved, or may have before a crash: lets go of what lies before it. */
+  /** Deletes the segments before the group's log start. Called when it moves, and at start-up in case of a crash. */
   apply(): void {
     this.#mover.move()
   }
 
-  /** Whether sends have to wait until old segments went: what is left of the disks is for letting go of them. */
+  /** Whether sends are rejected because the remaining disk space is reserved for deleting segments. */
   get refusesSends(): boolean {
     return this.#deps.state.reserve.isGiven || this.#sendRoom.isUsedUp
   }
@@ -187,7 +187,7 @@ export class RetentionService {
     await this.#mover.whenIdle()
   }
 
-  /** Whether segments would go if this node led, or are to go already. */
+  /** Whether segments are due for deletion, or would be if this node were the leader. */
   async #wouldGo(): Promise<boolean> {
     const { state, table, options } = this.#deps
     if (this.#mover.offset > state.log.start.offset) return true
@@ -196,14 +196,14 @@ export class RetentionService {
     return (retentionOffset({ ...found, heldOffset: Infinity }, options()) ?? 0) > table.offset
   }
 
-  /** Up to where everything is older than `fileReservedTime`. */
+  /** The offset before which everything is older than `fileReservedTime`. */
   get #expiredOffset(): number {
     const { options } = this.#deps
     const found = { ...this.#found(1), heldOffset: 0 }
     return retentionOffset(found, { ...options(), forceUsedRatio: 1, maxSegments: Infinity }) ?? 0
   }
 
-  /** Of those that are committed: others may be cut off, and newer ones take their place. */
+  /** Records only committed segments, because uncommitted ones may be truncated and replaced. */
   #seeSegments(nowMs: number): void {
     const { log, store } = this.#deps.state
     const finished = log.segments().slice(0, -1)
@@ -230,14 +230,14 @@ export class RetentionService {
   }
 
   /**
-   * Where the log is to start, by how full the disks are, who still has to be sent the log, and what waits in old segments for a
-   * time of its own. Undefined: nothing goes.
+   * The desired log start, given disk usage, follower progress and pending messages in old segments. Undefined if
+   * nothing can be deleted.
    */
   async #wanted(byHand: boolean): Promise<number | undefined> {
     const { clock, options, state, status, timed, table } = this.#deps
     const others = status()
     const lookMs = clock.monotonicMs()
-    // A leader that stood still, or did not lead, saw nobody stand still meanwhile.
+    // Cap the elapsed time: a leader that was paused, or was not leading, observed no stalls in between.
     const ids = this.#takers.look(others, Math.min(PERIOD_MS, lookMs - this.#lookMs))
     this.#lookMs = lookMs
     const disks = await this.#disks(others, ids)
@@ -250,7 +250,7 @@ export class RetentionService {
     const chosen = {
       ...options(),
       ...(byHand && { deleteHours: [found.hour], maxSegments: Infinity }),
-      // No disk is fuller than 1: nothing goes by force.
+      // A ratio of 1 disables forced deletion.
       forceUsedRatio: isForced ? forceUsedRatio : 1,
     }
     const { freeBytes } = (await state.folder.space()).log
@@ -258,7 +258,7 @@ export class RetentionService {
       ? this.#rounds.until({ segments, storedAgain: timed.storedAgainBytes, freeBytes })
       : undefined
     await this.#seeRoom(disks, forcedOffset)
-    // Under pressure nothing goes that a voter still has to be sent; by age it may, and that voter is reset.
+    // Disk pressure never deletes entries that a voter still needs. Expiry may, and that voter then gets a snapshot.
     const heldIndex = this.#takers.held(others, isUrgent(needed, options()) || this.#sendRoom.isUsedUp)
     const held = segments.findLast(({ lastIndex }) => lastIndex <= heldIndex)?.endOffset ?? 0
     const round = forcedOffset ?? held
@@ -279,8 +279,8 @@ export class RetentionService {
   }
 
   /**
-   * How much sends may take of `disks`. What waits in the first segment has to be stored again before that goes, unless it stays: by
-   * force none goes that ends behind `forcedOffset`.
+   * Updates the space available to sends. It excludes the space for rewriting the pending messages of the oldest
+   * segment, unless that segment ends after `forcedOffset` and so will not be deleted.
    */
   async #seeRoom(disks: KnownDisks, forcedOffset = Infinity): Promise<void> {
     const { state, timed, options } = this.#deps
@@ -293,8 +293,8 @@ export class RetentionService {
   }
 
   /**
-   * Has stored again what waits before `offset`, segment by segment: that takes room before any is made. Resolves with the offset
-   * before which nobody waits for anything.
+   * Rewrites the pending messages before `offset` one segment at a time, because rewriting uses space before deletion
+   * frees any. Resolves with the offset before which no message is pending.
    */
   async #keepBefore(offset: number, freeBytes: number): Promise<number> {
     const { timed, pops, state } = this.#deps
@@ -308,7 +308,7 @@ export class RetentionService {
     return offset
   }
 
-  /** Of this node and of `asked`. */
+  /** The disk usage of this node and of `members`. */
   async #disks(status: KnownDisks['status'], asked: readonly string[]): Promise<KnownDisks> {
     const { peers, table } = this.#deps
     const others = new Map<string, NodeDisks>()
@@ -320,20 +320,24 @@ export class RetentionService {
     return { status, own: settled(await this.#ownDisks(), table.offset), others }
   }
 
-  /** For a node that may lead in a moment, and take sends before it knows of other disks. Never rejects. */
+  /**
+   * Sets the headroom from the local disk, in case this node is elected and takes sends before polling others. Never
+   * rejects.
+   */
   async #seeOwnRoom(): Promise<void> {
     const { options, logger } = this.#deps
     try {
       this.#sendRoom.saw(roomOn(await this.#ownDisks(), keptFromSends(0, options())))
     } catch (error) {
-      logger.warn({ error: errorMessage(error) }, 'the room on the disk is not known')
+      logger.warn({ error: errorMessage(error) }, 'cannot determine the free disk space')
     }
   }
 
   async #ownDisks(): Promise<NodeDisks> {
     const { folder, store, log: commitLog } = this.#deps.state
     const { data, log } = await folder.space()
-    // Files of queues never shrink. Where the log has a disk of its own, all of it would go for what cannot come of it.
+    // Queue files never shrink, so count their reusable space as free. Otherwise a log on a separate disk would be
+    // deleted entirely without freeing anything here.
     const freeBytes = data.freeBytes + store.reusableBytes
     return { data: { ...data, freeBytes }, log, startOffset: commitLog.start.offset }
   }

@@ -1,14 +1,14 @@
-/** Whether nobody else has what has rotted in the log of this node. */
+/** Determines whether this node has the only copy of the corrupt entries in its log. */
 import { isOnlyVoter } from '../../raft/membership/memberships.ts'
 import type { ReplicaStatus } from '../../raft/core/status.ts'
 import type { BadRange } from '../../store/segment/corrupt-ranges.ts'
 
-/** Of one that is away nobody knows what it has. */
+/** A member out of contact for longer may have anything in its log. */
 const HEARD_MS = 10_000
 
 /**
- * `peers`: those that this node is linked to. Who is added to one that is by itself, to be filled by it, gets as far as to the first
- * damaged entry, and brings back none.
+ * `peers` are the nodes linked to this one. A learner added to a single node syncs only up to the first corrupt entry,
+ * so it does not count as a copy.
  */
 export function isOnlyCopy(
   { id, members, progress }: Pick<ReplicaStatus, 'id' | 'members' | 'progress'>,

@@ -1,33 +1,33 @@
 /**
- * What users may do where access is controlled: a replicated table (RocketMQ AuthorizationMetadataManager). Row: the user's
- * name.
+ * The replicated table of ACL policies, keyed by user name (RocketMQ AuthorizationMetadataManager).
  *
  * | op | arguments | effect |
  * | --- | --- | --- |
- * | `update` | name, policies | an entry takes the place of the one for the same resource; the others stay |
- * | `delete` | name, type of policy, resource | removes that entry; without a resource all that the user may do |
+ * | `update` | name, policies | replaces the entries for the same resources and keeps the others |
+ * | `delete` | name, policy type, resource | removes that entry, or all of the user's policies if no resource is given
+ * |
  */
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import { TableRows, unknownOperation } from './table-rows.ts'
 
-/** One line of what a user may do, in RocketMQ's words (PolicyEntry). */
+/** One ACL rule, with RocketMQ's field names (PolicyEntry). */
 export interface PolicyEntry {
-  /** `Topic:orders`, `Group:app-*`, `Cluster:*` or `*`, in its one form: entries are found by it. */
+  /** `Topic:orders`, `Group:app-*`, `Cluster:*` or `*`. In canonical form, because it is the entry's key. */
   readonly resource: string
   readonly actions: readonly string[]
-  /** Addresses and ranges; empty: from anywhere. */
+  /** IP addresses and ranges. Empty matches any source. */
   readonly sourceIps: readonly string[]
   readonly decision: 'Allow' | 'Deny'
 }
 
 export interface Policy {
-  /** Default ones count where no custom one speaks of what is asked for. */
+  /** Default policies apply only if no custom policy matches the resource. */
   readonly policyType: 'Custom' | 'Default'
   readonly entries: readonly PolicyEntry[]
 }
 
-/** `missing`: there is no such user. */
+/** `missing` means that the user does not exist. */
 export type AclOutcome = 'done' | 'missing'
 
 const TABLE = 'acls'
@@ -41,7 +41,7 @@ export class Acls implements ReplicatedTable {
     this.#isUser = isUser
   }
 
-  /** A row is never changed in place: another one says that something changed. */
+  /** Rows are immutable, so callers can detect a change by identity. */
   get(username: string): readonly Policy[] | undefined {
     return this.#rows.get(username)
   }
@@ -53,7 +53,7 @@ export class Acls implements ReplicatedTable {
 
   apply(op: string, args: readonly unknown[]): AclOutcome {
     const [username, ...rest] = args
-    assert(typeof username === 'string', 'a command names its user')
+    assert(typeof username === 'string', 'ACL command must have a user name')
     if (op !== 'update' && op !== 'delete') return unknownOperation(TABLE, op)
     if (!this.#isUser(username)) return 'missing'
     const policies = this.get(username) ?? []
@@ -63,7 +63,7 @@ export class Acls implements ReplicatedTable {
     return 'done'
   }
 
-  /** As part of the entry that deletes the user. */
+  /** Called while applying the entry that deletes the user. */
   forget(username: string): void {
     this.#rows.delete(username)
   }
@@ -121,19 +121,19 @@ function same(policies: readonly Policy[]): readonly Policy[] {
   return policies
 }
 
-/** Log and snapshot hold what this table wrote: a wrong shape is our bug. */
+/** The log and snapshots contain only what this table wrote, so a wrong shape is a bug. */
 function decode(value: unknown): readonly Policy[] {
-  assert(Array.isArray(value), 'policies are a list')
+  assert(Array.isArray(value), 'policies must be an array')
   return value.map((policy: unknown) => {
-    assert(typeof policy === 'object' && policy !== null && 'policyType' in policy, 'a policy has its type')
-    assert('entries' in policy && Array.isArray(policy.entries), 'a policy has entries')
+    assert(typeof policy === 'object' && policy !== null && 'policyType' in policy, 'policy must have a type')
+    assert('entries' in policy && Array.isArray(policy.entries), 'policy must have entries')
     return { policyType: policy.policyType === 'Default' ? 'Default' : 'Custom', entries: policy.entries.map(entryOf) }
   })
 }
 
 function entryOf(value: unknown): PolicyEntry {
-  assert(typeof value === 'object' && value !== null, 'an entry is an object')
-  assert('resource' in value && typeof value.resource === 'string', 'an entry has its resource')
+  assert(typeof value === 'object' && value !== null, 'policy entry must be an object')
+  assert('resource' in value && typeof value.resource === 'string', 'policy entry must have a resource')
   return {
     resource: value.resource,
     actions: 'actions' in value ? textsOf(value.actions) : [],
@@ -143,6 +143,6 @@ function entryOf(value: unknown): PolicyEntry {
 }
 
 function textsOf(value: unknown): string[] {
-  assert(Array.isArray(value), 'an entry has lists of texts')
+  assert(Array.isArray(value), 'policy entry field must be an array')
   return value.map(String)
 }

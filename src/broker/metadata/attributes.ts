@@ -1,4 +1,4 @@
-/** Attributes of topics and groups, and how an administrator alters them (RocketMQ AttributeParser, AttributeUtil). */
+/** Topic and group attributes, and changes to them (RocketMQ AttributeParser, AttributeUtil). */
 import { refusal } from '../common/errors.ts'
 
 export type Attributes = Readonly<Record<string, string>>
@@ -21,17 +21,17 @@ export const topicAttributes: Readonly<Record<string, AttributeSpec>> = {
   'cleanup.policy': { changeable: false, accepts: oneOf('DELETE') },
   'message.type': {
     changeable: true,
-    // PRIORITY and LITE are of topics that are not there.
+    // PRIORITY and LITE topics are not supported.
     accepts: oneOf('UNSPECIFIED', 'NORMAL', 'FIFO', 'DELAY', 'TRANSACTION', 'MIXED'),
   },
-  // Only RocketMQ's tiered store reads this. Like a stock broker without one, we store it and keep to `fileReservedTime`.
+  // Only RocketMQ's tiered store reads this. Like a stock broker without one, we store it and apply `fileReservedTime`.
   'reserve.time': { changeable: true, accepts: (value) => /^(?:-1|\+?\d{1,19})$/.test(value) },
 }
 
-/** Groups have none: those of RocketMQ's SubscriptionGroupAttributes are of priority and lite topics. */
+/** Empty, because RocketMQ's SubscriptionGroupAttributes apply only to priority and lite topics. */
 export const groupAttributes: Readonly<Record<string, AttributeSpec>> = {}
 
-/** Parses `+key1=value1,-key2`. Throws BROKER_REFUSED with RocketMQ's words. */
+/** Parses `+key1=value1,-key2`. Throws `BROKER_REJECTED` with RocketMQ's error text. */
 export function parseAttributeChanges(text: string | undefined): AttributeChanges {
   const changes: Record<string, string> = {}
   if (text === undefined || text === '') return changes
@@ -46,7 +46,7 @@ export function parseAttributeChanges(text: string | undefined): AttributeChange
   return changes
 }
 
-/** Throws BROKER_REFUSED unless `changes` may be made to `current` (undefined: to something new). */
+/** Throws `BROKER_REJECTED` unless `changes` are valid for `current`, which is undefined for a new topic or group. */
 export function checkAttributeChanges(
   specs: Readonly<Record<string, AttributeSpec>>,
   current: Attributes | undefined,
@@ -73,7 +73,7 @@ export function checkAttributeChanges(
   }
 }
 
-/** `current` with `changes` made. Total: commands are checked before they are proposed. */
+/** Applies `changes` to `current`. Never throws, because commands are validated before they are proposed. */
 export function alterAttributes(current: Attributes, changes: AttributeChanges): Attributes {
   const altered: Record<string, string> = { ...current }
   for (const [key, value] of Object.entries(changes)) {

@@ -1,7 +1,7 @@
 /**
- * Topics and groups that are made because somebody uses them: a send to an unknown topic, a consumer group's first
- * heartbeat (RocketMQ createTopicInSendMessageMethod, createTopicInSendMessageBackMethod, findSubscriptionGroupConfig).
- * What is there is answered at once; what must be made is a command, one however many ask meanwhile.
+ * Creates topics and groups on first use, such as a send to an unknown topic or a group's first heartbeat (RocketMQ
+ * createTopicInSendMessageMethod, createTopicInSendMessageBackMethod, findSubscriptionGroupConfig). Existing rows are
+ * returned synchronously. Concurrent requests for a missing row share one command.
  */
 import { Perm } from '../../lib/topic-flags.ts'
 import { dlqTopic, groupFault, retryTopic, SystemTopic } from '../../message/topic-name.ts'
@@ -27,7 +27,7 @@ export class AutoCreate {
     this.#deps = deps
   }
 
-  /** The group, made if it may be; undefined when it may not, or its name is illegal. */
+  /** Gets or creates the group. Undefined if automatic creation is disabled or the name is invalid. */
   group(name: string): Now<SubscriptionGroup | undefined> {
     const { groups, options } = this.#deps
     const known = groups.get(name)
@@ -37,7 +37,7 @@ export class AutoCreate {
     return this.#make(name, command, () => groups.get(name))
   }
 
-  /** The topic of a send, made like `defaultTopic` when that is to be inherited from; undefined when it is not. */
+  /** Gets the topic of a send, or creates it from `defaultTopic` if that allows inheritance. Otherwise undefined. */
   topicOfSend(given: {
     readonly topic: string
     readonly defaultTopic: string | undefined
@@ -63,7 +63,7 @@ export class AutoCreate {
     )
   }
 
-  /** The group's retry topic; its order flag follows what the group subscribes to. */
+  /** Gets or creates the group's retry topic. Its order flag follows the group's subscriptions. */
   retryTopic(
     group: SubscriptionGroup,
     given: { readonly sysFlag: number; readonly order?: boolean },
@@ -79,12 +79,12 @@ export class AutoCreate {
     )
   }
 
-  /** The topic where a group's messages end that nobody could consume. */
+  /** Gets or creates the group's dead-letter topic. */
   dlqTopic(group: string): Now<TopicConfig> {
     return this.topic(topicConfig(dlqTopic(group), { readQueueNums: 1, writeQueueNums: 1 }))
   }
 
-  /** The topic, made as given when it is not there. */
+  /** Gets the topic, or creates it from `row`. */
   topic(row: TopicConfig): Now<TopicConfig> {
     const { topics } = this.#deps
     const known = topics.get(row.topicName)

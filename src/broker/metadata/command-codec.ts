@@ -1,6 +1,6 @@
 /**
- * Table commands as they lie in an entry's command block: msgpack of `[version, table, op, args]`. A build refuses to
- * propose what not every voter understands (`COMMAND_VERSION` in the handshake).
+ * Encodes table commands for an entry's command block as the MessagePack array `[version, table, op, args]`. A leader
+ * does not propose a command unless every voter supports it (`COMMAND_VERSION` in the handshake).
  */
 import { pack, unpack } from 'msgpackr'
 import { assert } from '../../lib/assert.ts'
@@ -10,8 +10,8 @@ import type { Command } from '../common/ports.ts'
 import { COMMAND_VERSION, fromPeer } from '../peers/peer-wire.ts'
 
 /**
- * The version that knows each table first. A new table comes with a new `COMMAND_VERSION`: a node that does not know it ends at
- * its first command.
+ * The command version that introduced each table. A new table requires a new `COMMAND_VERSION`, because a node without
+ * the table would stop at its first command.
  */
 export const firstVersions: Readonly<Record<string, number>> = {
   acls: 2,
@@ -31,12 +31,12 @@ export const firstVersions: Readonly<Record<string, number>> = {
   users: 2,
 }
 
-/** The version that a node must understand to apply `command`. */
+/** The version that a node must support to apply `command`. */
 export function versionOf(command: Command): number {
   return firstVersions[command.table] ?? COMMAND_VERSION
 }
 
-/** The bytes of `command`. `version`: the highest that every voter understands; the command is written in its form. */
+/** Encodes `command` in the format of `version`, the highest version that every voter supports. */
 export function encodeCommand(command: Command, version: number): Buffer {
   return pack([version, command.table, command.op, command.args])
 }
@@ -48,22 +48,25 @@ const isEncoded = tupleOf(
   arrayOf((_arg): _arg is unknown => true),
 )
 
-/** A command from a peer. Throws unless it is well-formed, and of a version and a table that this build knows. */
+/** Decodes a command from a peer. Throws if it is malformed, or if this build does not support its version or table. */
 export function readCommand(bytes: Uint8Array, maxValues?: number): Command {
-  const [, table, op, args] = fromPeer(isEncoded, unpackBounded(bytes, maxValues), 'command, or one of a newer build')
+  const [, table, op, args] = fromPeer(isEncoded, unpackBounded(bytes, maxValues), 'or unsupported command')
   return { table, op, args }
 }
 
-/** The command of a committed entry. Its bytes passed the frame's checksum, so a bad shape is our bug. */
+/** Decodes the command of a committed entry. The bytes passed the frame checksum, so a wrong shape is a bug. */
 export function decodeCommand(bytes: Uint8Array): Command {
   const decoded: unknown = unpack(bytes)
-  assert(Array.isArray(decoded), 'a command is an array')
+  assert(Array.isArray(decoded), 'command must be an array')
   const [version, table, op, args] = decoded as unknown[]
   assert(
     typeof version === 'number' && version <= COMMAND_VERSION,
-    'command version % is of a newer build',
+    'command version % is newer than this build supports',
     String(version),
   )
-  assert(typeof table === 'string' && typeof op === 'string' && Array.isArray(args), 'a command names table, op, args')
+  assert(
+    typeof table === 'string' && typeof op === 'string' && Array.isArray(args),
+    'command must have a table, op and args',
+  )
   return { table, op, args }
 }

@@ -1,12 +1,12 @@
 /**
- * A replicated table of configurations by name: what topics and subscription groups have in common.
+ * A replicated table of named configurations, used for topics and subscription groups.
  *
  * | op | arguments | effect |
  * | --- | --- | --- |
- * | `form` | rows | adds the rows that are not there: what a new group begins with |
- * | `create` | row | adds the row unless its name is there |
- * | `update` | rows, attribute changes per row | replaces the rows; attributes are merged into what is there |
- * | `delete` | name, detail | removes the row, and in the same entry what `deleted` removes from other tables |
+ * | `form` | rows | adds the missing rows; initializes a new group |
+ * | `create` | row | adds the row unless its name exists |
+ * | `update` | rows, attribute changes per row | replaces the rows and merges their attributes |
+ * | `delete` | name, detail | removes the row and, through `deleted`, related rows in other tables |
  */
 import { assert } from '../../lib/assert.ts'
 import { type AttributeChanges, type Attributes, alterAttributes } from './attributes.ts'
@@ -17,7 +17,7 @@ export interface Config {
   readonly attributes: Attributes
 }
 
-/** Goes up with every change of the table; name servers and administrators compare it (RocketMQ DataVersion). */
+/** Incremented by every change to the table. Name servers and admin tools compare it (RocketMQ DataVersion). */
 export interface TableVersion {
   readonly timestampMs: number
   readonly counter: number
@@ -25,17 +25,15 @@ export interface TableVersion {
 
 export interface ConfigTableDeps<Row extends Config> {
   readonly name: string
-  /** The name of a row that log or snapshot brought; asserts its shape. */
+  /** Returns the name of a row from the log or a snapshot. */
   readonly nameOf: (row: Row) => string
-  /**
-   * A row was deleted, if there was one: removes what other tables hold of it. Part of the entry, so it must be deterministic.
-   */
+  /** Removes related rows from other tables after a delete. Runs during apply, so it must be deterministic. */
   readonly deleted: (name: string, detail: unknown, row: Row | undefined) => void
 }
 
 type ConfigOp = 'form' | 'create' | 'update' | 'delete'
 
-/** No topic and no group has this name: `@` is no legal character. */
+/** Cannot collide with a topic or group, because `@` is not allowed in names. */
 const VERSION_KEY = '@version'
 const FIRST_VERSION: TableVersion = { timestampMs: 0, counter: 0 }
 
@@ -67,7 +65,7 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
     return this.#rows.has(name)
   }
 
-  /** All rows, in no order. */
+  /** All rows, in unspecified order. */
   all(): Iterable<Row> {
     return this.#rows.values()
   }
@@ -87,7 +85,7 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
   }
 
   *rows(): Generator<readonly [key: string, value: unknown]> {
-    // '@' sorts before letters and after digits and '%', '-': the version is put where key order wants it.
+    // '@' sorts after digits, '%' and '-' but before letters, so the version row is merged in key order.
     let isVersionDue = this.#version.counter > 0
     for (const row of this.#rows.sorted(same)) {
       if (isVersionDue && row[0] > VERSION_KEY) {
@@ -119,7 +117,7 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
     delete: (name: string, detail?: unknown): Command => this.#command('delete', [name, detail]),
   }
 
-  /** The names of the rows that a command of this table speaks of. */
+  /** The names of the rows that a command of this table affects. */
   namesIn({ op, args }: Command): string[] {
     if (op === 'delete') return typeof args[0] === 'string' ? [args[0]] : []
     const rows: unknown = op === 'create' ? [args[0]] : args[0]
@@ -142,7 +140,7 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
       }
       case 'update': {
         const changes = args[1]
-        assert(isList(changes), 'an update brings attribute changes')
+        assert(isList(changes), 'update must have attribute changes')
         this.#rowsOf(args[0]).forEach((row, place) => {
           const name = this.#deps.nameOf(row)
           const current = this.get(name)?.attributes ?? {}
@@ -153,7 +151,7 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
       }
       case 'delete': {
         const name = args[0]
-        assert(typeof name === 'string', 'a deletion names its row')
+        assert(typeof name === 'string', 'delete must have a name')
         const row = this.get(name)
         this.#rows.delete(name)
         this.#deps.deleted(name, args[1], row)
@@ -169,28 +167,28 @@ export class ConfigTable<Row extends Config> implements ReplicatedTable {
   }
 
   #rowsOf(value: unknown): Row[] {
-    assert(Array.isArray(value), 'rows come as a list')
+    assert(Array.isArray(value), 'rows must be an array')
     return value.map((row: unknown) => this.#rowOf(row))
   }
 
-  /** Log and snapshot hold what this table wrote: a wrong shape is our bug, and `nameOf` looks at it. */
+  /** The log and snapshots contain only what this table wrote, so a wrong shape is a bug. */
   #rowOf(value: unknown): Row {
-    assert(typeof value === 'object' && value !== null, 'a row is an object')
+    assert(typeof value === 'object' && value !== null, 'row must be an object')
     // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- bytes that this table wrote, under a checksum
     const row = value as Row
-    assert(typeof this.#deps.nameOf(row) === 'string', 'a row has its name')
+    assert(typeof this.#deps.nameOf(row) === 'string', 'row must have a name')
     return row
   }
 }
 
 function versionOf(value: unknown): TableVersion {
-  assert(typeof value === 'object' && value !== null, 'a version row is an object')
-  assert('counter' in value && typeof value.counter === 'number', 'a version row has its counter')
-  assert('timestampMs' in value && typeof value.timestampMs === 'number', 'a version row has its time')
+  assert(typeof value === 'object' && value !== null, 'version row must be an object')
+  assert('counter' in value && typeof value.counter === 'number', 'version row must have a counter')
+  assert('timestampMs' in value && typeof value.timestampMs === 'number', 'version row must have a timestamp')
   return { timestampMs: value.timestampMs, counter: value.counter }
 }
 
-/** Checked by `checkAttributeChanges` before it was proposed. */
+/** The value was validated by `checkAttributeChanges` before it was proposed. */
 function changesOf(value: unknown): AttributeChanges {
   const changes: Record<string, string> = {}
   for (const [name, text] of Object.entries(value ?? {})) changes[name] = String(text)

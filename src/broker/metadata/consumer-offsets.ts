@@ -1,23 +1,23 @@
 /**
- * How far every consumer group is in every queue: a replicated table (RocketMQ ConsumerOffsetManager). One row per
- * `topic@group`, holding the queues' offsets; one command carries what many consumers committed in a while.
+ * The replicated table of committed consumer offsets (RocketMQ ConsumerOffsetManager). Each `topic@group` row holds the
+ * offsets of all queues. One command batches the commits of many consumers.
  *
  * | op | arguments | effect |
  * | --- | --- | --- |
- * | `commit` | list of `[topic, group, queueId, queueOffset, queueId, queueOffset, …]` | sets them; offsets may go back |
- * | `reset` | as `commit` | an administrator moves the group: what it has in hand of those queues counts no more |
- * | `removeTopic` | topic | forgets what all groups know of the topic |
- * | `removeGroup` | group | forgets the group |
+ * | `commit` | list of `[topic, group, queueId, queueOffset, queueId, …]` | sets the offsets, which may decrease |
+ * | `reset` | like `commit` | an admin reset; also invalidates the group's in-flight messages of those queues |
+ * | `removeTopic` | topic | removes the topic's offsets for all groups |
+ * | `removeGroup` | group | removes the group's offsets |
  *
- * Of a topic or group that is gone nothing begins anew: a commit may lie behind the deletion that it was said before, and who has
- * the name next would go on from there.
+ * Commits never create a row for a deleted topic or group. A late commit may follow the deletion in the log, and a
+ * recreated topic or group would otherwise inherit its offset.
  */
 import { assert } from '../../lib/assert.ts'
 import { forgetOldest } from '../../lib/evict-oldest.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import { TableRows, unknownOperation } from './table-rows.ts'
 
-/** Offsets of the queues of one topic, as one group committed them. */
+/** One group's committed offsets for the queues of one topic. */
 export interface OffsetCommit {
   readonly topic: string
   readonly group: string
@@ -31,19 +31,19 @@ export interface OffsetPlace {
 }
 
 export interface ConsumerOffsetsDeps {
-  /** Part of the entry that moves a group. */
+  /** Called while applying the entry that resets a group's offset. */
   readonly onReset: (place: OffsetPlace) => void
-  /** Whether both are there, as the entry finds them that brings the group's first offset of the topic. */
+  /** Whether both exist. Checked when applying the group's first commit for the topic. */
   readonly isKnown: (topic: string, group: string) => boolean
 }
 
-/** A group was taken from its place in a queue. */
+/** A queue in which a group's offset was reset or deleted. */
 export interface MovedPlace extends OffsetPlace {
-  /** Where to; undefined: its topic was deleted. */
+  /** The new queueOffset, or undefined if the topic was deleted. */
   readonly to: number | undefined
 }
 
-/** Groups that pull from a topic, and how many queues it has. */
+/** The groups that pull from a topic, and its number of queues. */
 export interface TopicReaders {
   readonly readers: readonly string[]
   readonly queues: number
@@ -54,18 +54,18 @@ const nobody: TopicReaders = { readers: [], queues: 0 }
 type Queues = Map<number, number>
 
 const TABLE = 'consumerOffsets'
-/** Of `#moved`: the oldest are forgotten first. */
+/** Maximum size of `#moved`. The oldest keys are evicted first. */
 const MOVED_MAX = 10_000
 const SEPARATOR = '@'
 
 export class ConsumerOffsets implements ReplicatedTable {
   readonly name = TABLE
   readonly #rows = new TableRows<Queues>()
-  /** Of each group the topics that it has a row for: asked for one group after the other, where there are thousands. */
+  /** Index of topics by group, because callers iterate over thousands of groups. */
   readonly #topicsOf = new Map<string, Set<string>>()
   /**
-   * `topic@group` → queues where an entry took the group from its place, by a reset or as the topic was deleted, and where it
-   * committed nothing since: its consumers may not have heard of it. In no snapshot, for they soon do.
+   * By `topic@group`: the queues whose offset was reset or whose topic was deleted, with no commit since. Their
+   * consumers may not have noticed yet. The state is short-lived, so snapshots omit it.
    */
   readonly #moved = new Map<string, Set<number>>()
   readonly #deps: ConsumerOffsetsDeps
@@ -74,12 +74,12 @@ export class ConsumerOffsets implements ReplicatedTable {
     this.#deps = { onReset: () => {}, isKnown: () => true, ...deps }
   }
 
-  /** The queueOffset to consume next, or undefined when the group never committed one for this queue. */
+  /** The next queueOffset to consume, or undefined if the group has never committed one for this queue. */
   get(topic: string, group: string, queueId: number): number | undefined {
     return this.#rows.get(keyOf(topic, group))?.get(queueId)
   }
 
-  /** All that the group committed for the topic. */
+  /** The group's committed offsets for the topic, by queueId. */
   ofTopic(topic: string, group: string): ReadonlyMap<number, number> {
     return this.#rows.get(keyOf(topic, group)) ?? new Map()
   }
@@ -93,7 +93,7 @@ export class ConsumerOffsets implements ReplicatedTable {
     return [...(this.#topicsOf.get(group) ?? [])]
   }
 
-  /** Of groups that committed nothing since. */
+  /** The queues whose offset was reset or deleted, with no commit since. */
   *moved(): Generator<MovedPlace> {
     for (const [key, queueIds] of this.#moved) {
       const [topic = '', group = ''] = key.split(SEPARATOR)
@@ -111,7 +111,7 @@ export class ConsumerOffsets implements ReplicatedTable {
       case 'commit':
       case 'reset': {
         const commits = args[0]
-        assert(Array.isArray(commits), 'commits come as a list')
+        assert(Array.isArray(commits), 'commits must be an array')
         const list: readonly unknown[] = commits
         for (const commit of list) {
           this.#commit(commit)
@@ -124,11 +124,11 @@ export class ConsumerOffsets implements ReplicatedTable {
         return undefined
       }
       case 'removeTopic':
-        assert(typeof args[0] === 'string', 'the topic is named')
+        assert(typeof args[0] === 'string', 'removeTopic must have a topic')
         this.forgetTopic(args[0])
         return undefined
       case 'removeGroup':
-        assert(typeof args[0] === 'string', 'the group is named')
+        assert(typeof args[0] === 'string', 'removeGroup must have a group')
         this.forgetGroup(args[0])
         return undefined
       default:
@@ -136,12 +136,12 @@ export class ConsumerOffsets implements ReplicatedTable {
     }
   }
 
-  /** As part of an entry that moves a group by itself: what it popped is recorded there. */
+  /** Sets an offset while applying another table's entry, such as a POP checkpoint. */
   move({ topic, group, queueId }: OffsetPlace, queueOffset: number): void {
     this.#commit([topic, group, queueId, queueOffset])
   }
 
-  /** As part of the entry that deletes the topic. `readers`: who pulls from its `queues`, whether they committed there or not. */
+  /** Called while applying a topic deletion. `readers` are the groups pulling from it, even those without commits. */
   forgetTopic(topic: string, { readers, queues }: TopicReaders = nobody): void {
     for (const group of readers) {
       for (let queueId = 0; queueId < queues; queueId++) this.#noteMoved({ topic, group, queueId })
@@ -152,7 +152,9 @@ export class ConsumerOffsets implements ReplicatedTable {
     }
   }
 
-  /** As part of the entry that deletes the group. Members that run on still have topics in mind that are gone. */
+  /**
+   * Called while applying a group deletion. Keeps `#moved` for deleted topics, which running consumers may still use.
+   */
   forgetGroup(group: string): void {
     for (const topic of this.topicsOfGroup(group)) {
       this.#forgetMoved(keyOf(topic, group), this.ofTopic(topic, group).keys())
@@ -192,9 +194,9 @@ export class ConsumerOffsets implements ReplicatedTable {
   }
 
   #commit(commit: unknown): void {
-    assert(Array.isArray(commit) && commit.length % 2 === 0, 'a commit is topic, group and pairs')
+    assert(Array.isArray(commit) && commit.length % 2 === 0, 'commit must be a topic, a group and offset pairs')
     const [topic, group]: readonly unknown[] = commit
-    assert(typeof topic === 'string' && typeof group === 'string', 'a commit names topic and group')
+    assert(typeof topic === 'string' && typeof group === 'string', 'commit must have a topic and a group')
     const key = keyOf(topic, group)
     let queues = this.#rows.get(key)
     if (queues === undefined) {
@@ -213,7 +215,7 @@ export class ConsumerOffsets implements ReplicatedTable {
     forgetOldest(this.#moved, MOVED_MAX)
   }
 
-  /** The group committed in these queues, or its places there are gone. */
+  /** Called when the group commits to these queues, or its offsets for them are removed. */
   #forgetMoved(key: string, queueIds: Iterable<number>): void {
     const moved = this.#moved.get(key)
     if (moved === undefined) return
@@ -237,7 +239,7 @@ function keyOf(topic: string, group: string): string {
   return topic + SEPARATOR + group
 }
 
-/** `[queueId, queueOffset, …]` by queueId, so that replicas that heard of queues in another order write the same. */
+/** `[queueId, queueOffset, …]` sorted by queueId, so that the encoding does not depend on insertion order. */
 function encodeQueues(queues: Queues): number[] {
   const pairs: number[] = []
   for (const queueId of [...queues.keys()].sort((a, b) => a - b)) pairs.push(queueId, queues.get(queueId) ?? 0)
@@ -245,15 +247,15 @@ function encodeQueues(queues: Queues): number[] {
 }
 
 function decodeQueues(value: unknown): Queues {
-  assert(Array.isArray(value) && value.length % 2 === 0, 'an offsets row is a list of pairs')
+  assert(Array.isArray(value) && value.length % 2 === 0, 'offsets row must be an array of pairs')
   const queues: Queues = new Map()
   setPairs(queues, value, 0)
   return queues
 }
 
-/** The places that a commit names, which was applied. */
+/** The queues named by a commit that has already been applied. */
 function placesOf(commit: unknown): OffsetPlace[] {
-  assert(Array.isArray(commit), 'a commit is a list')
+  assert(Array.isArray(commit), 'commit must be an array')
   const [topic, group]: readonly unknown[] = commit
   return queueIdsOf(commit).map((queueId) => ({ topic: String(topic), group: String(group), queueId }))
 }
@@ -266,7 +268,7 @@ function setPairs(queues: Queues, pairs: readonly unknown[], from: number): void
   for (let at = from; at < pairs.length; at += 2) {
     const queueId = pairs[at]
     const queueOffset = pairs[at + 1]
-    assert(typeof queueId === 'number' && typeof queueOffset === 'number', 'offsets are pairs of numbers')
+    assert(typeof queueId === 'number' && typeof queueOffset === 'number', 'offsets must be pairs of numbers')
     queues.set(queueId, queueOffset)
   }
 }

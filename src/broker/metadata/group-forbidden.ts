@@ -1,9 +1,9 @@
 /**
- * Topics that a subscription group may not read (RocketMQ SubscriptionGroupManager.forbiddenTable): a replicated table.
+ * The replicated table of topics that a group may not read (RocketMQ SubscriptionGroupManager.forbiddenTable).
  *
  * | op | arguments | effect |
  * | --- | --- | --- |
- * | `set` | group, topic, whether reading is forbidden | |
+ * | `set` | group, topic, isForbidden | forbids or allows reading |
  */
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
@@ -15,14 +15,14 @@ const READ_BIT = 1 << 2
 
 export class GroupForbidden implements ReplicatedTable {
   readonly name = TABLE
-  /** `group@topic`, for what is forbidden. */
+  /** One `group@topic` key per forbidden pair. */
   readonly #rows = new TableRows<true>()
 
   isReadForbidden(group: string, topic: string): boolean {
     return this.#rows.has(keyOf(group, topic))
   }
 
-  /** As RocketMQ shows it: by group, then topic. */
+  /** In RocketMQ's shape: group → topic → permission bits. */
   all(): Map<string, Map<string, number>> {
     const table = new Map<string, Map<string, number>>()
     for (const key of this.#rows.keys()) {
@@ -35,13 +35,13 @@ export class GroupForbidden implements ReplicatedTable {
   apply(op: string, args: readonly unknown[]): undefined {
     if (op !== 'set') return unknownOperation(TABLE, op)
     const [group, topic, isForbidden] = args
-    assert(typeof group === 'string' && typeof topic === 'string', 'what is forbidden names group and topic')
+    assert(typeof group === 'string' && typeof topic === 'string', 'set must have a group and a topic')
     if (isForbidden === true) this.#rows.set(keyOf(group, topic), true)
     else this.#rows.delete(keyOf(group, topic))
     return undefined
   }
 
-  /** As part of the entry that deletes the group. */
+  /** Called while applying the entry that deletes the group. */
   forgetGroup(group: string): void {
     for (const key of Array.from(this.#rows.keys())) if (key.startsWith(`${group}@`)) this.#rows.delete(key)
   }

@@ -1,6 +1,6 @@
 /**
- * When the group acknowledges a send: a replicated table of one row, so that all nodes have the same answer, from the
- * same place in the log on. The files of the nodes give the first value only.
+ * The group's durability mode, which determines when a send is acknowledged. It is a replicated table, so all nodes
+ * switch at the same log position. Configuration files supply only the initial value.
  */
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
@@ -12,8 +12,8 @@ const keys = ['flush', 'replication'] as const satisfies readonly (keyof Mode)[]
 /**
  * | op | arguments | effect |
  * | --- | --- | --- |
- * | `form` | flush, replication | the mode of a group that has none yet |
- * | `set` | flush or null, replication or null | changes what is not null |
+ * | `form` | flush, replication | sets the initial mode if there is none |
+ * | `set` | flush or null, replication or null | changes the non-null values |
  */
 export class GroupMode implements ReplicatedTable {
   readonly name = TABLE
@@ -21,19 +21,19 @@ export class GroupMode implements ReplicatedTable {
   #mode: Mode | undefined
   #isChanged = false
 
-  /** `replicated`: the entry that is being applied asks for sync replication (`asksForReplication`). */
+  /** `onSyncReplication` is called while applying an entry that selects sync replication. */
   constructor(replicated: () => void = () => undefined) {
     this.#replicated = replicated
   }
 
-  /** Undefined until the first leader has formed the group. */
+  /** Undefined until the first leader has initialized the group. */
   get current(): Mode | undefined {
     return this.#mode
   }
 
   apply(op: string, args: readonly unknown[]): undefined {
     const [flush, replication] = args
-    assert(op === 'form' || op === 'set', 'the mode has no operation %', op)
+    assert(op === 'form' || op === 'set', 'unknown mode operation %', op)
     if (op === 'form' && this.#mode !== undefined) return undefined
     const before = this.#mode ?? { flush: 'sync', replication: 'sync' }
     this.#mode = {
@@ -73,17 +73,17 @@ export const modeCommands = {
   }),
 }
 
-/** Whether `command` is a change of the mode. */
+/** Whether `command` changes the mode. */
 export function isModeCommand(command: Command | undefined): boolean {
   return command?.table === TABLE
 }
 
-/** Whether all that is acknowledged behind `command` is to be held by a majority, once that is committed. */
+/** Whether `command` selects sync replication, so that later entries need a majority before they are acknowledged. */
 export function asksForReplication(command: Command | undefined): boolean {
   return isModeCommand(command) && command?.args[1] === 'sync'
 }
 
-/** `value` where it is a promptness, as it comes from the log or another process. */
+/** Validates a value from the log or another process. Returns undefined if it is invalid. */
 export function promptness(value: unknown): Promptness | undefined {
   return value === 'sync' || value === 'async' ? value : undefined
 }

@@ -1,6 +1,6 @@
 /**
- * Where the group decided that its log starts: retention is a replicated decision, so that a failover never moves a
- * queue's minimum. One row.
+ * The group's log start, as a replicated table of one row. Retention is replicated so that a failover never changes a
+ * queue's minimum offset.
  */
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
@@ -13,16 +13,16 @@ export class LogStartTable implements ReplicatedTable {
   #offset = 0
   #isChanged = false
 
-  /** Bytes of the CommitLog below this may go. */
+  /** CommitLog bytes before this offset may be deleted. */
   get offset(): number {
     return this.#offset
   }
 
   apply(op: string, args: readonly unknown[]): undefined {
-    assert(op === 'move', 'the log start has no operation %', op)
+    assert(op === 'move', 'unknown log start operation %', op)
     const [offset] = args
-    assert(typeof offset === 'number' && Number.isSafeInteger(offset), 'the log start is an offset')
-    // Never back: what was dropped is dropped.
+    assert(typeof offset === 'number' && Number.isSafeInteger(offset), 'log start must be an integer offset')
+    // The start never decreases, because deleted segments cannot be restored.
     if (offset <= this.#offset) return undefined
     this.#offset = offset
     this.#isChanged = true

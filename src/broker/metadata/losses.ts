@@ -1,59 +1,60 @@
 /**
- * What elections may have lost: a replicated table, so that everybody tells the same. An election after a leader that
- * acknowledged before the commit (or one that stood on logs in doubt) opens a row: 0 to a bound. When the leader before it
- * has come back and its log has been compared, the row says exactly what was set aside there (`lost-messages.ts`).
+ * The replicated table of possible message losses, so that every node reports the same history. An election opens a row
+ * with an upper bound if the previous leader made early acknowledgements, or if possibly incomplete logs decided the
+ * vote. When the previous leader rejoins and its log is reconciled, the row records exactly what it quarantined
+ * (`lost-messages.ts`).
  *
  * | op | arguments | effect |
  * | --- | --- | --- |
- * | `early` | term, most bytes | from here on its leader acknowledges so much before the commit, by its own file |
- * | `open` | term, most bytes, whether logs were in doubt | the election of that term may have lost so much |
- * | `seen` | term of the old leader, its id, messages, bytes, bytes that had rotted or gone with the power | what it had acknowledged and lost is known |
+ * | `early` | term, maxBytes | the term's leader may acknowledge up to maxBytes before the commit |
+ * | `open` | term, maxBytes, logs possibly incomplete | the term's election may have lost up to maxBytes |
+ * | `seen` | former term, node id, messages, bytes, unrecoverable bytes | a former leader reports its actual loss |
  */
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 
 const TABLE = 'losses'
-/** The key of the term in which messages were acknowledged before their commit; sorts behind those of the rows. */
+/** Key of the row for the term with early acknowledgements. It sorts after the loss rows. */
 const EARLY_KEY = 'early'
-/** Rows kept, the newest. */
+/** Only the newest rows are kept. */
 const ROWS_MAX = 32
-/** Reports kept of a row, the newest; its sums count those before them, too. */
+/** Only a row's newest reports are kept, but its totals include the older ones. */
 const REPORTS_MAX = 32
 const NO_ROW = { maxBytes: 0, inDoubt: false, found: undefined }
 const NO_EARLY: Early = { term: 0, maxBytes: 0 }
 const NOTHING_FOUND = { messages: 0, bytes: 0, reports: [] }
 
 export interface Loss {
-  /** The election's. */
+  /** The term of the election. */
   readonly term: number
-  /** Infinity: one node went on without all others, and nobody knows what it lacked (`raftmq recover --force-single-node`). */
+  /** Infinity after `raftmq recover --force-single-node`, because the surviving node's gap is unknown. */
   readonly maxBytes: number
-  /** Logs in doubt elected: what is lost was in no log, and is never found. */
+  /** Possibly incomplete logs decided the election. Anything lost is in no log and cannot be recovered. */
   readonly inDoubt: boolean
-  /** Undefined until the old leader's log has been seen. */
+  /** Undefined until the former leader has reported. */
   readonly found: Found | undefined
 }
 
-/** What the leader of a term acknowledges before the commit: how much of it is not committed, at most. */
+/** The maximum bytes that a term's leader may have acknowledged but not committed. */
 export type Early = Pick<Loss, 'term' | 'maxBytes'>
 
 interface Count {
-  /** Set aside, of bodies. */
+  /** Quarantined messages, and the total size of their bodies. */
   readonly messages: number
   readonly bytes: number
-  /** Of the log, at most: not set aside, as they had rotted or gone with the power of their node. Absent: none. */
+  /** Upper bound on log bytes that could not be quarantined because of corruption or power loss. Absent if 0. */
   readonly rottenBytes?: number
 }
 
-/** The sums of what was told, and who told what: one report, or several where several terms were led before that election. */
+/** Totals and individual reports. There are several reports if several terms preceded the election. */
 interface Found extends Count {
-  /** In the order in which they were told. A node tells of a term once. */
+  /** In commit order, at most one per node and term. */
   readonly reports: readonly Report[]
 }
 
 interface Report extends Count {
   readonly node: string
-  /** Which it had led. */
+  /** The term in which the node was the leader. */
   readonly term: number
 }
 
@@ -64,7 +65,7 @@ export class Losses implements ReplicatedTable {
   #isChanged = false
   #dropped: number[] = []
 
-  /** Of the leader of which is neither told nor declared what it lost; term 0: nobody. */
+  /** The early-acknowledging term whose loss has been neither reported nor declared. Term 0 means none. */
   get early(): Early {
     return this.#early
   }
@@ -74,32 +75,35 @@ export class Losses implements ReplicatedTable {
     return this.#rows
   }
 
-  /** Of the last election that may have lost something; 0: none did, as far as anybody knows. */
+  /** The term of the last election that may have lost messages, or 0 if none is known. */
   get lastTerm(): number {
     return this.#rows.findLast(({ inDoubt, found }) => inDoubt || found === undefined || isLoss(found))?.term ?? 0
   }
 
   apply(op: string, args: readonly unknown[]): undefined {
     const [term, second, third, bytes, rottenBytes = 0] = args
-    assert(typeof term === 'number', 'a loss has a term')
+    assert(typeof term === 'number', 'loss command must have a term')
     if (op === 'early') {
-      assert(typeof second === 'number', 'what is acknowledged early has a bound')
+      assert(typeof second === 'number', 'early must have a byte bound')
       this.#setEarly({ term, maxBytes: second })
     } else if (op === 'open') {
       if (term > this.#early.term) this.#setEarly(NO_EARLY)
-      assert(typeof second === 'number' && typeof third === 'boolean', 'a loss has a bound')
+      assert(typeof second === 'number' && typeof third === 'boolean', 'open must have a byte bound and a flag')
       this.#open({ term, maxBytes: second, inDoubt: third })
     } else {
-      assert(op === 'seen', 'losses have no operation %', op)
-      assert(typeof second === 'string' && typeof third === 'number' && typeof bytes === 'number', 'what was found')
-      assert(typeof rottenBytes === 'number', 'what had rotted')
+      assert(op === 'seen', 'unknown loss operation %', op)
+      assert(
+        typeof second === 'string' && typeof third === 'number' && typeof bytes === 'number',
+        'seen must have a node and counts',
+      )
+      assert(typeof rottenBytes === 'number', 'unrecoverable bytes must be a number')
       this.account(term)
       this.#seen({ node: second, term, messages: third, bytes, ...rottenOf(rottenBytes) })
     }
     return undefined
   }
 
-  /** What the leader of `term` acknowledged before the commit is committed by now, or what became of it was told. */
+  /** Marks the early acknowledgements of `term` as accounted for: they are committed, or their loss was reported. */
   account(term: number): void {
     if (term === this.#early.term) this.#setEarly(NO_EARLY)
   }
@@ -138,7 +142,7 @@ export class Losses implements ReplicatedTable {
   #open({ term, maxBytes, inDoubt }: Omit<Loss, 'found'>): void {
     const row = this.#rows.find((one) => one.term === term)
     if (row !== undefined && !isUndeclared(row)) return
-    // What was told before the election was declared stands in its row, as if it had come behind.
+    // A report that arrived before the declaration is kept, giving the same row as the opposite order.
     const toldBytes = lostBytes(row?.found)
     const bound = inDoubt ? maxBytes + toldBytes : Math.max(maxBytes, toldBytes)
     this.#put({ term, maxBytes: bound, inDoubt, found: row?.found })
@@ -147,16 +151,17 @@ export class Losses implements ReplicatedTable {
   #seen(report: Report): void {
     const next = this.#rows.find((row) => row.term > report.term)
     const told = next?.found
-    // Told again, as the answer was lost.
+    // A duplicate, retried because the response was lost.
     if (told?.reports.some(({ node, term }) => node === report.node && term === report.term) === true) return
-    // Who lost nothing may have told first.
+    // A node that lost nothing may have reported first.
     const isLost = isLoss(report)
     const isBetter = told === undefined || (!isLoss(told) && isLost)
     if (next !== undefined && !next.inDoubt && isBetter) {
       return this.#put({ ...next, found: sum(NOTHING_FOUND, report) })
     }
     if (!isLost) return
-    // Its node led again at once and opened none; or others were lost beside these: logs in doubt, or several terms.
+    // Either the node was re-elected immediately and opened no row, or this loss adds to others (incomplete logs, or
+    // several terms).
     const row = next ?? { term: report.term + 1, ...NO_ROW }
     this.#put({ ...row, maxBytes: row.maxBytes + lostBytes(report), found: sum(told ?? NOTHING_FOUND, report) })
   }
@@ -183,12 +188,12 @@ export const lossCommands = {
   }),
 }
 
-/** Whether `command` is a node's word on what it acknowledges before the commit, or had acknowledged and lost. */
+/** Whether `command` announces early acknowledgements or reports their loss. */
 export function isEarlyWord(command: Command | undefined): boolean {
   return command?.table === TABLE && (command.op === 'early' || command.op === 'seen')
 }
 
-/** Its row was opened by what was told, whose bytes are its bound. */
+/** Whether the row was created by a report, in which case its bound equals the reported bytes. */
 function isUndeclared({ maxBytes, inDoubt, found }: Loss): boolean {
   return !inDoubt && found !== undefined && maxBytes === lostBytes(found)
 }
@@ -214,27 +219,27 @@ function sum(found: Found, report: Report): Found {
   }
 }
 
-/** In the order of the terms. */
+/** Zero-padded, so that keys sort by term. */
 function keyOf(term: number): string {
   return String(term).padStart(16, '0')
 }
 
 function decodeEarly(value: unknown): Early {
   if (value === undefined) return NO_EARLY
-  assert(Array.isArray(value), 'what is acknowledged early is an array')
+  assert(Array.isArray(value), 'early row must be an array')
   const fields: readonly unknown[] = value
   const [term, maxBytes] = fields
-  assert(typeof term === 'number' && typeof maxBytes === 'number', 'and has its fields')
+  assert(typeof term === 'number' && typeof maxBytes === 'number', 'row fields have the wrong types')
   return { term, maxBytes }
 }
 
 function decode(value: unknown): Loss {
-  assert(Array.isArray(value), 'a loss is an array')
+  assert(Array.isArray(value), 'loss row must be an array')
   const fields: readonly unknown[] = value
   const [term, maxBytes, inDoubt, found] = fields
   assert(
     typeof term === 'number' && typeof maxBytes === 'number' && typeof inDoubt === 'boolean',
-    'a loss has its fields',
+    'loss row fields have the wrong types',
   )
   return { term, maxBytes, inDoubt, found: found === null ? undefined : decodeFound(found) }
 }
@@ -247,22 +252,25 @@ function encodeFound({ messages, bytes, reports, rottenBytes = 0 }: Found): unkn
 }
 
 function decodeFound(value: unknown): Found {
-  assert(Array.isArray(value), 'what was found is an array')
+  assert(Array.isArray(value), 'loss totals must be an array')
   const fields: readonly unknown[] = value
   const [messages, bytes, reports, rottenBytes] = fields
-  assert(typeof messages === 'number' && typeof bytes === 'number' && Array.isArray(reports), 'and has its fields')
-  assert(typeof rottenBytes === 'number', 'and what had rotted')
+  assert(
+    typeof messages === 'number' && typeof bytes === 'number' && Array.isArray(reports),
+    'row fields have the wrong types',
+  )
+  assert(typeof rottenBytes === 'number', 'unrecoverable bytes must be a number')
   return { messages, bytes, ...rottenOf(rottenBytes), reports: reports.map(decodeReport) }
 }
 
 function decodeReport(value: unknown): Report {
-  assert(Array.isArray(value), 'a report is an array')
+  assert(Array.isArray(value), 'loss report must be an array')
   const fields: readonly unknown[] = value
   const [node, term, messages, bytes, rottenBytes] = fields
   assert(
     typeof node === 'string' && typeof term === 'number' && typeof messages === 'number' && typeof bytes === 'number',
-    'a report has its fields',
+    'loss report fields have the wrong types',
   )
-  assert(typeof rottenBytes === 'number', 'and what had rotted')
+  assert(typeof rottenBytes === 'number', 'unrecoverable bytes must be a number')
   return { node, term, messages, bytes, ...rottenOf(rottenBytes) }
 }

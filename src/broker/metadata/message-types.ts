@@ -1,6 +1,6 @@
 /**
- * What a topic says that its messages are: the attribute `message.type` (RocketMQ TopicMessageType). RocketMQ's proxy
- * holds clients to it (DefaultTopicMessageTypeValidator); its broker alone does not.
+ * Validates messages against their topic's `message.type` attribute (RocketMQ TopicMessageType). In RocketMQ only the
+ * proxy enforces it (DefaultTopicMessageTypeValidator).
  */
 import { parseProperties, PropertyName } from '../../message/properties.ts'
 import { refusal } from '../common/errors.ts'
@@ -18,8 +18,8 @@ const DELAYS = [
 ]
 
 /**
- * What a topic takes. Clients of the remoting protocol keep an order by the queue they choose: to a FIFO topic they may
- * send without a sharding key. A type that is not here takes everything.
+ * The message types that each topic type accepts; unlisted topic types accept all. FIFO topics accept messages without
+ * a sharding key, because remoting clients preserve order by choosing the queue.
  */
 const taken: Readonly<Record<string, readonly Type[]>> = {
   NORMAL: ['NORMAL'],
@@ -28,7 +28,7 @@ const taken: Readonly<Record<string, readonly Type[]>> = {
   TRANSACTION: ['TRANSACTION'],
 }
 
-/** Throws BROKER_MESSAGE_ILLEGAL for a message, by its encoded properties, that its topic does not take. */
+/** Throws `BROKER_MESSAGE_ILLEGAL` if the topic does not accept the message with these encoded properties. */
 export function checkMessageType(topic: TopicConfig, properties: string): void {
   const expected = topic.attributes[MESSAGE_TYPE] ?? ''
   const types = Object.hasOwn(taken, expected) ? taken[expected] : undefined

@@ -1,12 +1,12 @@
 /**
- * Which client consumes a queue in order (RocketMQ RebalanceLockManager). Who holds a lock is replicated; until when is
- * not: a lock lasts 60 s from its last renewal here, and a new leader lets every lock it finds begin anew when it is elected,
- * so that no queue has two holders across a failover.
+ * Queue locks for ordered consumption (RocketMQ RebalanceLockManager). The holder is replicated, but the lease is
+ * local: a lock expires 60 s after its last renewal. A new leader restarts every lease, so a queue never has two
+ * holders across a failover.
  *
  * | op | arguments | effect |
  * | --- | --- | --- |
- * | `lock` | group, clientId, list of `topic@queueId` | the client holds them |
- * | `unlock` | group, clientId, list of `topic@queueId` | those that the client holds are free |
+ * | `lock` | group, clientId, list of `topic@queueId` | grants the locks to the client |
+ * | `unlock` | group, clientId, list of `topic@queueId` | releases the locks that the client holds |
  */
 import { assert } from '../../lib/assert.ts'
 import type { Clock } from '../../lib/clock.ts'
@@ -19,7 +19,7 @@ export interface LockedQueue {
 }
 
 export interface QueueLocksDeps {
-  /** Proposes here or not at all: what is granted is decided by this node's own view of the leases. */
+  /** Never forwards to another node, because grants depend on this node's view of the leases. */
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
   readonly clock: Clock
   /** RocketMQ rocketmq.broker.rebalance.lockMaxLiveTime, 60,000. */
@@ -35,18 +35,18 @@ export class QueueLocks implements ReplicatedTable {
   readonly #deps: QueueLocksDeps
   /** `group@topic@queueId` → clientId. */
   readonly #rows = new TableRows<string>()
-  /** When each lock was last renewed since the election, monotonic. A lock without an entry counts from `#electedMs`. */
+  /** Monotonic time of each lock's last renewal in this term. Other leases count from `#electedMs`. */
   readonly #renewed = new Map<string, number>()
   #electedMs = 0
   #term = -1
-  /** Locks whose command is in flight: nobody else gets them meanwhile. */
+  /** Locks whose command is in flight. They are not granted to another client in the meantime. */
   readonly #taking = new Map<string, string>()
 
   constructor(deps: QueueLocksDeps) {
     this.#deps = deps
   }
 
-  /** Locks or renews; resolves with those that the client holds then. Rejects as `Proposals.command` does. */
+  /** Acquires or renews locks and resolves with the queues that the client holds. Rejects like `Proposals.command`. */
   async lock<Queue extends LockedQueue>(group: string, clientId: string, queues: readonly Queue[]): Promise<Queue[]> {
     const held: Queue[] = []
     const wanted: Queue[] = []
@@ -66,11 +66,11 @@ export class QueueLocks implements ReplicatedTable {
     } finally {
       for (const queue of wanted) this.#taking.delete(keyOf(group, queue))
     }
-    // Checked again: while this waited, an unlock or another leader's lock may have been applied behind it.
+    // Check again: an unlock, or another leader's lock, may have been applied during the wait.
     return [...held, ...wanted].filter((queue) => this.#rows.get(keyOf(group, queue)) === clientId)
   }
 
-  /** This node leads in `term`: every lock begins anew, as it does not know when the last leader renewed it. */
+  /** Restarts every lease when this node becomes leader, since it does not know when they were last renewed. */
   elected(term: number): void {
     if (term === this.#term) return
     this.#term = term
@@ -85,8 +85,8 @@ export class QueueLocks implements ReplicatedTable {
   }
 
   /**
-   * Whether the group consumes in order: a member of it has asked this leader for a lock, and that is alive. What was held when
-   * the leader was elected tells nothing, as whoever had it may be long gone.
+   * Whether the group consumes in order, meaning that a member holds a live lock acquired or renewed on this leader.
+   * Locks inherited at the election do not count, because their holders may be long gone.
    */
   isGroupLocked(group: string): boolean {
     const prefix = `${group}@`
@@ -96,20 +96,20 @@ export class QueueLocks implements ReplicatedTable {
     return false
   }
 
-  /** As part of the entry that deletes the group. */
+  /** Called while applying the entry that deletes the group. */
   forgetGroup(group: string): void {
     this.#forget((of) => of === group)
   }
 
-  /** As part of the entry that deletes the topic: one of that name that is made anew has other queues. */
+  /** Called while applying the entry that deletes the topic. A recreated topic has different queues. */
   forgetTopic(topic: string): void {
     this.#forget((_group, of) => of === topic)
   }
 
   apply(op: string, args: readonly unknown[]): undefined {
     const [group, clientId, queues] = args
-    assert(typeof group === 'string' && typeof clientId === 'string', 'a lock names group and client')
-    assert(Array.isArray(queues), 'a lock lists its queues')
+    assert(typeof group === 'string' && typeof clientId === 'string', 'lock command must have a group and a client id')
+    assert(Array.isArray(queues), 'lock command must have a list of queues')
     for (const queue of queues as unknown[]) {
       const key = `${group}@${String(queue)}`
       switch (op) {
@@ -140,7 +140,7 @@ export class QueueLocks implements ReplicatedTable {
 
   load(rows: Iterable<readonly [key: string, value: unknown]>): void {
     this.#rows.load(rows, (value) => {
-      assert(typeof value === 'string', 'a lock row is a client id')
+      assert(typeof value === 'string', 'lock row must be a client id')
       return value
     })
     this.#renewed.clear()
@@ -155,7 +155,7 @@ export class QueueLocks implements ReplicatedTable {
     }
   }
 
-  /** The client whose lock is not over. */
+  /** The client that holds the lock, unless its lease has expired. */
   #liveHolder(key: string): string | undefined {
     const holder = this.#rows.get(key)
     if (holder === undefined) return undefined

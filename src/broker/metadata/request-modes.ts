@@ -1,10 +1,10 @@
 /**
- * How the consumers of a group that let the broker assign them queues get their messages: a replicated table (RocketMQ
- * MessageRequestModeManager). Row `topic@group`.
+ * The replicated table of request modes (PULL or POP) for groups that use server-side queue assignment, keyed by
+ * `topic@group` (RocketMQ MessageRequestModeManager).
  *
  * | op | arguments | effect |
  * | --- | --- | --- |
- * | `set` | topic, group, mode, number of clients that share a queue | |
+ * | `set` | topic, group, mode, popShareQueueNum | sets the mode |
  */
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
@@ -12,7 +12,7 @@ import { TableRows, unknownOperation } from './table-rows.ts'
 
 export interface RequestMode {
   readonly mode: 'PULL' | 'POP'
-  /** POP: how many more clients share a client's queues; 0 or below: all share all. */
+  /** In POP mode, the number of other clients that share each client's queues. 0 or less means all clients. */
   readonly popShareQueueNum: number
 }
 
@@ -36,12 +36,12 @@ export class RequestModes implements ReplicatedTable {
   apply(op: string, args: readonly unknown[]): undefined {
     if (op !== 'set') return unknownOperation(TABLE, op)
     const [topic, group, ...mode] = args
-    assert(typeof topic === 'string' && typeof group === 'string', 'a mode names topic and group')
+    assert(typeof topic === 'string' && typeof group === 'string', 'set must have a topic and a group')
     this.#rows.set(keyOf(topic, group), decode(mode))
     return undefined
   }
 
-  /** As part of the entry that deletes a topic or a group. */
+  /** Called while applying the entry that deletes a topic or a group. */
   forget(is: (topic: string, group: string) => boolean): void {
     for (const { topic, group } of this.all()) if (is(topic, group)) this.#rows.delete(keyOf(topic, group))
   }
@@ -72,7 +72,7 @@ function encode({ mode, popShareQueueNum }: RequestMode): unknown {
 }
 
 function decode(value: unknown): RequestMode {
-  assert(Array.isArray(value) && typeof value[1] === 'number', 'a mode is a name and a number')
+  assert(Array.isArray(value) && typeof value[1] === 'number', 'request mode must be a name and a number')
   return { mode: value[0] === 'POP' ? 'POP' : 'PULL', popShareQueueNum: value[1] }
 }
 

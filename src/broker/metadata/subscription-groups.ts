@@ -1,10 +1,10 @@
-/** The subscription groups of the group: a replicated table (RocketMQ SubscriptionGroupManager). */
+/** The replicated table of subscription groups (RocketMQ SubscriptionGroupManager). */
 import { groupFault, RETRY_TOPIC_PREFIX, SYSTEM_GROUPS } from '../../message/topic-name.ts'
 import { refusal } from '../common/errors.ts'
 import type { Attributes } from './attributes.ts'
 import { ConfigTable } from './config-table.ts'
 
-/** A row, in RocketMQ's own field names (SubscriptionGroupConfig). */
+/** A row, with RocketMQ's field names (SubscriptionGroupConfig). */
 export interface SubscriptionGroup {
   readonly groupName: string
   readonly consumeEnable: boolean
@@ -13,7 +13,7 @@ export interface SubscriptionGroup {
   readonly consumeMessageOrderly: boolean
   readonly retryQueueNums: number
   readonly retryMaxTimes: number
-  /** Kept and given back as it came (RocketMQ GroupRetryPolicy). */
+  /** Stored and returned unchanged (RocketMQ GroupRetryPolicy). */
   readonly groupRetryPolicy: {
     readonly type: string
     readonly customizedRetryPolicy: unknown
@@ -24,7 +24,7 @@ export interface SubscriptionGroup {
   readonly notifyConsumerIdsChangedEnable: boolean
   readonly groupSysFlag: number
   readonly consumeTimeoutMinute: number
-  /** Kept and given back as it came (RocketMQ SimpleSubscriptionData). */
+  /** Stored and returned unchanged (RocketMQ SimpleSubscriptionData). */
   readonly subscriptionDataSet: readonly GroupSubscription[] | null
   readonly attributes: Attributes
 }
@@ -39,8 +39,8 @@ export interface GroupSubscription {
 export type SubscriptionGroups = ConfigTable<SubscriptionGroup>
 
 /**
- * The table. `deleted` removes what other tables hold of a group, its offsets when `withOffsets`, within the entry that
- * deletes it: deterministic.
+ * Creates the table. `deleted` removes a group's rows from other tables, including its offsets if `withOffsets`. It
+ * runs during apply and must be deterministic.
  */
 export function createSubscriptionGroups(deps: {
   readonly deleted: (group: string, withOffsets: boolean) => void
@@ -52,7 +52,7 @@ export function createSubscriptionGroups(deps: {
   })
 }
 
-/** A group as RocketMQ makes one when nothing else is said. */
+/** A group with RocketMQ's defaults. */
 export function subscriptionGroup(
   groupName: string,
   given: Partial<Omit<SubscriptionGroup, 'groupName'>> = {},
@@ -77,17 +77,19 @@ export function subscriptionGroup(
   }
 }
 
-/** The groups that every broker group begins with (RocketMQ SubscriptionGroupManager.init). */
+/** The built-in subscription groups (RocketMQ SubscriptionGroupManager.init). */
 export function systemGroups(): SubscriptionGroup[] {
   return SYSTEM_GROUPS.map((group) => subscriptionGroup(group))
 }
 
-/** In RocketMQ's words. */
+/** Uses RocketMQ's error text. */
 export function groupNotThere(name: string): Error {
   return refusal('BROKER_GROUP_NOT_EXIST', `subscription group not exist, ${name} `)
 }
 
-/** Throws for a retry topic that no group can have: it would be made before its group is refused. */
+/**
+ * Throws if a retry topic's group name is invalid. Otherwise the topic would be created before the group is rejected.
+ */
 export function checkGroupOfRetries(retryTopic: string): void {
   const name = retryTopic.slice(RETRY_TOPIC_PREFIX.length)
   if (groupFault(name) !== undefined) throw groupNotThere(name)

@@ -1,6 +1,6 @@
 /**
- * The rows of a replicated table: by key, with what changed since the last snapshot. A table holds one and adds the
- * operations; what it hands out is never changed in place.
+ * Keyed row storage for a replicated table, which tracks changes since the last snapshot. Callers must not mutate the
+ * rows that a table returns.
  */
 import { createHash } from 'node:crypto'
 import { AssertionError } from '../../lib/assert.ts'
@@ -38,7 +38,7 @@ export class TableRows<Row> {
     this.#changed.add(key)
   }
 
-  /** Marks a row whose inside the table changed. */
+  /** Marks a row as changed after the table has mutated it. */
   touch(key: string): void {
     this.#changed.add(key)
   }
@@ -49,7 +49,7 @@ export class TableRows<Row> {
     return true
   }
 
-  /** The changed rows as `encode` writes them, `undefined` for deleted ones; forgets that they changed. */
+  /** Returns the encoded changed rows, with `undefined` for deleted ones, and clears the change set. */
   takeChanges(encode: (row: Row) => unknown): Map<string, unknown> {
     const changes = new Map<string, unknown>()
     for (const key of this.#changed) {
@@ -60,7 +60,7 @@ export class TableRows<Row> {
     return changes
   }
 
-  /** All rows in key order (UTF-16 units), the same on every replica. */
+  /** All rows in key order (UTF-16 code units), which is the same on every replica. */
   *sorted(encode: (row: Row) => unknown): Generator<readonly [key: string, value: unknown]> {
     for (const key of [...this.#rows.keys()].sort()) {
       const row = this.#rows.get(key)
@@ -68,7 +68,7 @@ export class TableRows<Row> {
     }
   }
 
-  /** Replaces everything. What was loaded is what the snapshot holds: nothing counts as changed. */
+  /** Replaces all rows with those of a snapshot and clears the change set. */
   load(rows: Iterable<readonly [key: string, value: unknown]>, decode: (value: unknown, key: string) => Row): void {
     this.#rows.clear()
     this.#changed.clear()
@@ -76,12 +76,12 @@ export class TableRows<Row> {
   }
 }
 
-/** For an operation that its table does not know: a build refuses commands of a later version, so this is our bug. */
+/** Commands of newer versions are rejected before apply, so an unknown operation is a bug. */
 export function unknownOperation(table: string, op: string): never {
-  throw new AssertionError(`table ${table} knows no operation ${op}`)
+  throw new AssertionError(`unknown operation ${op} for table ${table}`)
 }
 
-/** A digest of rows in key order, equal on replicas that applied the same entries. The order of fields does not count. */
+/** A digest of rows in key order, equal on replicas that applied the same entries. Field order is ignored. */
 export function digestRows(rows: Iterable<readonly [key: string, value: unknown]>): string {
   const hash = createHash('sha256')
   for (const [key, value] of rows) {

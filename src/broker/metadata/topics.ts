@@ -1,6 +1,6 @@
 /**
- * The topics of the group: a replicated table (RocketMQ TopicConfigManager). Changed by commands alone, so that a topic
- * whose creation was answered is there after every failover.
+ * The replicated table of topics (RocketMQ TopicConfigManager). Only commands change it, so an acknowledged topic
+ * creation survives any failover.
  */
 import { Perm } from '../../lib/topic-flags.ts'
 import type { RecordDraft } from '../../message/record.ts'
@@ -8,10 +8,10 @@ import { replyTopic, SystemTopic } from '../../message/topic-name.ts'
 import type { Attributes } from './attributes.ts'
 import { ConfigTable } from './config-table.ts'
 
-/** Most queues a topic may have. RocketMQ has no limit; each queue costs every replica memory and files. */
+/** Maximum number of queues per topic. RocketMQ has no limit, but each queue costs memory and disk on every replica. */
 export const TOPIC_QUEUES_MAX = 16_384
 
-/** A row, in RocketMQ's own field names (TopicConfig). */
+/** A row, with RocketMQ's field names (TopicConfig). */
 export interface TopicConfig {
   readonly topicName: string
   readonly readQueueNums: number
@@ -26,8 +26,8 @@ export interface TopicConfig {
 export type Topics = ConfigTable<TopicConfig>
 
 /**
- * The table. `deleted` removes what other tables hold of a topic, within the entry that deletes it: deterministic. `row`: as the
- * topic was, if there was one; `readers`: the groups that pulled from it, as the command names them.
+ * Creates the table. `deleted` removes a topic's rows from other tables; it runs during apply and must be
+ * deterministic. `row` is the deleted topic, if it existed, and `readers` are the groups that were pulling from it.
  */
 export function createTopics(deps: {
   readonly deleted: (topic: string, row: TopicConfig | undefined, readers: readonly string[]) => void
@@ -39,7 +39,7 @@ export function createTopics(deps: {
   })
 }
 
-/** A topic as RocketMQ makes one when nothing else is said. */
+/** A topic with RocketMQ's defaults. */
 export function topicConfig(topicName: string, given: Partial<Omit<TopicConfig, 'topicName'>> = {}): TopicConfig {
   return {
     topicName,
@@ -63,8 +63,8 @@ export function isWritable(topic: TopicConfig): boolean {
 }
 
 /**
- * A message that waited, for its topic as it is now; undefined where that was deleted, and took what waited with it. It may have
- * waited for months: where its queue is not read any more, it goes to one that is, with all others of that queue.
+ * Routes a pending message by its topic's current configuration. Returns undefined if the topic was deleted. If its
+ * queue is no longer readable, the message goes to a readable one, the same for all messages of that queue.
  */
 export function whereItIsRead(topics: Pick<Topics, 'get'>, message: RecordDraft): RecordDraft | undefined {
   const topic = topics.get(message.topic)
@@ -86,7 +86,7 @@ export interface SystemTopicOptions {
   readonly reviveQueueNum: number
 }
 
-/** The topics that every group begins with (RocketMQ TopicConfigManager.init): for one `form` command. */
+/** The built-in topics, for the initial `form` command (RocketMQ TopicConfigManager.init). */
 export function systemTopics(options: SystemTopicOptions): TopicConfig[] {
   const { clusterName, brokerName } = options
   const readWrite = Perm.read | Perm.write

@@ -1,21 +1,20 @@
 /**
- * Who may connect where access is controlled: a replicated table (RocketMQ AuthenticationMetadataManager). Row: the user's
- * name.
+ * The replicated table of users, keyed by name (RocketMQ AuthenticationMetadataManager).
  *
  * | op | arguments | effect |
  * | --- | --- | --- |
- * | `create` | user, by a super user? | adds the user unless the name is there |
- * | `update` | name, changes, by a super user? | replaces what the changes name |
- * | `delete` | name, by a super user? | removes the user, and in the same entry what it may do |
+ * | `create` | user, isBySuper | adds the user unless the name exists |
+ * | `update` | name, changes, isBySuper | replaces the given fields |
+ * | `delete` | name, isBySuper | removes the user and its ACL policies |
  *
- * What is done to a super user, or makes one, is done by a super user alone. Passwords are there as they are: a signature can
- * be checked with nothing less.
+ * Only a super user can create, change or delete a super user. Passwords are stored in plain text, because verifying a
+ * RocketMQ signature requires them.
  */
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import { TableRows, unknownOperation } from './table-rows.ts'
 
-/** In RocketMQ's words (UserType, UserStatus). */
+/** Uses RocketMQ's values (UserType, UserStatus). */
 export interface User {
   readonly username: string
   readonly password: string
@@ -25,7 +24,7 @@ export interface User {
 
 export type UserChanges = Partial<Omit<User, 'username'>>
 
-/** What became of a command. */
+/** The result of a command. */
 export type UserOutcome = 'done' | 'exists' | 'missing' | 'onlyBySuper'
 
 const TABLE = 'users'
@@ -35,7 +34,7 @@ export class Users implements ReplicatedTable {
   readonly #rows = new TableRows<User>()
   readonly #deleted: (username: string) => void
 
-  /** `deleted` removes what other tables hold of a user, within the entry that deletes it: deterministic. */
+  /** `deleted` removes a user's rows from other tables. It runs during apply and must be deterministic. */
   constructor(deleted: (username: string) => void) {
     this.#deleted = deleted
   }
@@ -81,10 +80,10 @@ export class Users implements ReplicatedTable {
     this.#rows.load(rows, decode)
   }
 
-  /** `mqadmin -c` tells each node of a group: the same user again is no other one. */
+  /** Creating an identical user succeeds, because `mqadmin -c` sends the request to every node of a group. */
   #create(user: User, isBySuper: boolean): UserOutcome {
     const known = this.get(user.username)
-    // First: otherwise the outcome would tell a normal user whether it guessed a super user's password.
+    // Check this first, or the outcome would reveal whether a normal user guessed a super user's password.
     if (user.userType === 'Super' && !isBySuper) return 'onlyBySuper'
     if (known !== undefined) return isSame(known, user) ? 'done' : 'exists'
     this.#rows.set(user.username, user)
@@ -127,15 +126,15 @@ function isSame(one: User, other: User): boolean {
 }
 
 function nameOf(value: unknown): string {
-  assert(typeof value === 'string', 'a command names its user')
+  assert(typeof value === 'string', 'user command must have a user name')
   return value
 }
 
-/** Log and snapshot hold what this table wrote: a wrong shape is our bug. */
+/** The log and snapshots contain only what this table wrote, so a wrong shape is a bug. */
 function decode(value: unknown): User {
-  assert(typeof value === 'object' && value !== null, 'a user is an object')
-  assert('username' in value && typeof value.username === 'string', 'a user has a name')
-  assert('password' in value && typeof value.password === 'string', 'a user has a password')
+  assert(typeof value === 'object' && value !== null, 'user must be an object')
+  assert('username' in value && typeof value.username === 'string', 'user must have a name')
+  assert('password' in value && typeof value.password === 'string', 'user must have a password')
   return {
     username: value.username,
     password: value.password,

@@ -1,12 +1,14 @@
 /**
- * Bounds the connections to the peer port that have not completed their handshake, TLS included: each takes a file descriptor
- * that the log may need.
+ * Limits the number and lifetime of peer connections that have not completed their handshake (including TLS), because
+ * each uses a file descriptor that the log may need.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 import type { StreamSocket } from '../../net/sockets.ts'
 
 const HANDSHAKE_MS = 10_000
-/** One more evicts the oldest of the host that has the most, so that a flood from one host cannot keep the others out. */
+/**
+ * Beyond this, the busiest host's oldest connection is evicted, so a flood from one host cannot lock out the others.
+ */
 const STRANGERS_MAX = 64
 
 interface Stranger {
@@ -17,14 +19,14 @@ interface Stranger {
 
 export class HandshakeTimeout {
   readonly #clock: Pick<Clock, 'after'>
-  /** By both ends, which a TLS socket shares with the TCP socket below it. */
+  /** By endpoint pair, which a TLS socket shares with its underlying TCP socket. */
   readonly #byEnds = new Map<string, Stranger>()
 
   constructor(clock: Pick<Clock, 'after'>) {
     this.#clock = clock
   }
 
-  /** Returns what to call once the connection has completed its handshake. */
+  /** Starts tracking `socket`. Returns the function to call when its handshake completes. */
   came(socket: StreamSocket): () => void {
     const { remoteAddress: host = '', remotePort, localAddress } = socket
     const ends = `${host} ${remotePort} ${localAddress}`

@@ -1,7 +1,4 @@
-/**
- * The connections over which peers call this node, from their greeting on: one for each lane of a peer. What this node asks
- * of them goes over its own links (`PeerLinks`).
- */
+/** Inbound peer connections, one per peer and lane, including their handshake. Outbound traffic uses `PeerLinks`. */
 import { errorCode } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { RateLimitedLogger } from '../../lib/rate-limited-logger.ts'
@@ -27,30 +24,30 @@ export interface IncomingPeersDeps {
   readonly auth: PeerAuth | undefined
   readonly log: Log
   readonly warnings: RateLimitedLogger
-  /** A peer is let in. Called before it is answered. */
+  /** Called when a peer is admitted, before the welcome is sent. */
   readonly greeted: (hello: Hello) => void
   readonly raftFrame: (from: string, frame: PeerFrame) => void
   readonly serviceFrame: (socket: PeerSocket, from: string, frame: PeerFrame) => void
-  /** The connection of this lane ended. */
+  /** Called when the connection of a lane closes. */
   readonly lost: (peer: string, lane: Lane) => void
-  /** The last connection of `peer` ended. */
+  /** Called when the last connection from `peer` closes. */
   readonly left: (peer: string) => void
 }
 
 interface Caller {
   readonly from: string
   readonly lane: Lane
-  /** Out of the group for good: its Raft is not heard any more. */
+  /** The peer was permanently removed, so its Raft messages are ignored. */
   isRemoved: boolean
 }
 
-/** Two lanes for each of twice the most members that a group has. Known members are admitted beyond it. */
+/** Two lanes each for twice the maximum group size. Known members are admitted even beyond this limit. */
 const CALLERS_MAX = 64
 
 export class IncomingPeers {
   readonly #deps: IncomingPeersDeps
   readonly #callers = new Map<PeerSocket, Caller>()
-  /** Connections that are not admitted, and what takes their next frame. */
+  /** Connections still in their handshake, with the handler for their next frame. */
   readonly #handshakes = new Map<PeerSocket, (frame: PeerFrame) => void>()
   #failures = 0
   #isMisreadTold = false
@@ -85,7 +82,7 @@ export class IncomingPeers {
     return [...this.#callers.values()].some((caller) => caller.from === peer)
   }
 
-  /** Tells who was removed. It ends its connections itself, once its clients have their answers. */
+  /** Notifies removed peers. They close their connections themselves, after responding to their clients. */
   membersChanged({ removed }: KnownMembers): void {
     for (const [socket, caller] of this.#callers) {
       if (!removed.has(caller.from)) continue
@@ -98,7 +95,7 @@ export class IncomingPeers {
     for (const socket of [...this.#callers.keys(), ...this.#handshakes.keys()]) socket.close()
   }
 
-  /** One attempt per connection: unless this step names a next one, any further frame closes it. */
+  /** One attempt per connection: unless this step installs the next one, any further frame closes the connection. */
   #handshake(socket: PeerSocket, frame: PeerFrame): void {
     const step = this.#handshakes.get(socket)
     if (step === undefined) return
@@ -106,7 +103,7 @@ export class IncomingPeers {
     step(frame)
   }
 
-  /** Nothing of a hello is acted on, and nothing about this node is told, before its sender is authenticated. */
+  /** Until the sender is authenticated, its hello is not acted on and nothing about this node is disclosed. */
   #greet(socket: PeerSocket, frame: PeerFrame): void {
     if (frame.kind !== PeerFrameKind.hello) return socket.close()
     const { auth } = this.#deps
@@ -118,14 +115,14 @@ export class IncomingPeers {
       return
     }
     if (auth === undefined || frame.payload.length !== NONCE_BYTES) {
-      if (auth?.isRequired === true) return this.#deny(socket, 'it presented no cluster secret')
+      if (auth?.isRequired === true) return this.#deny(socket, 'the peer presented no cluster secret')
       return this.#answer(socket, hello, undefined)
     }
     const acceptor = newNonce()
     const proofs = new PeerProofs(auth.secret, hello, { dialler: frame.payload, acceptor })
     this.#handshakes.set(socket, ({ kind, payload }) => {
       if (kind === PeerFrameKind.proof && proofs.isOfDialler(payload)) this.#answer(socket, hello, proofs)
-      else this.#deny(socket, 'its cluster secret is not accepted')
+      else this.#deny(socket, 'the cluster secret does not match')
     })
     socket.send(PeerFrameKind.challenge, null, [acceptor])
   }
@@ -158,9 +155,8 @@ export class IncomingPeers {
   }
 
   /**
-   * The peer calls anew: its connection before may be that of a process that is gone, and is lost whether its end was seen
-   * or not. What was asked over it is let go now, before anything is said over the new one; its end, seen later, would take
-   * that back.
+   * Closes the peer's previous connection on this lane, which may belong to a dead process. Its state is released now,
+   * before the new connection carries anything, because a late close event would discard the new state.
    */
   #endBefore(peer: string, lane: Lane): void {
     for (const [socket, caller] of this.#callers) {
@@ -171,11 +167,14 @@ export class IncomingPeers {
     }
   }
 
-  /** Once: such a node calls again twice a second, and hears nothing that it would understand. */
+  /** Logs once, because an incompatible node reconnects twice a second and cannot parse a rejection. */
   #tellMisread(error: Error | undefined): void {
     if (this.#isMisreadTold || errorCode(error) !== 'PEER_BAD_FRAME') return
     this.#isMisreadTold = true
-    const text = 'what called at the port for peers does not speak as this version does: is it a node of another one'
-    this.#deps.log.warn({ reason: error?.message }, `${text}, all nodes have to be stopped for that upgrade`)
+    const text = 'a connection to the peer port uses an incompatible protocol'
+    this.#deps.log.warn(
+      { reason: error?.message },
+      `${text}; if it is a node of another version, this upgrade requires stopping all nodes`,
+    )
   }
 }

@@ -1,4 +1,4 @@
-/** Where the members of a group reach each other: as this node's file says, until the log does. `Peers` dials by it. */
+/** Resolves peer addresses for `Peers`: from the configuration file at first, then from the membership in the log. */
 import { isRemoved, membersOf } from '../../raft/membership/memberships.ts'
 import type { MembershipEntry } from '../../raft/protocol/types.ts'
 import type { BrokerOptions } from '../config/options.ts'
@@ -10,9 +10,9 @@ type PlaceOptions = Pick<BrokerOptions, 'nodeId' | 'peers' | 'dialPeers'>
 
 export class PeerAddresses {
   readonly #options: PlaceOptions
-  /** Where peers are dialled, whatever file and log say. */
+  /** Addresses that override both the configuration file and the log. */
   readonly #elsewhere = new Map<string, PeerAddress>()
-  /** The membership known to be committed, and the one in force; none before the log says so. */
+  /** The committed and the latest membership. Empty until the log provides them. */
   #members: readonly MembershipEntry[] = []
   #own: string | undefined
 
@@ -21,12 +21,12 @@ export class PeerAddresses {
     this.#own = placesOfFile(options).get(options.nodeId)
   }
 
-  /** Where this node's peers are told to reach it, `host:port`. */
+  /** This node's advertised peer address, as `host:port`. */
   get own(): string | undefined {
     return this.#own
   }
 
-  /** Where those are dialled whom the file names. */
+  /** The addresses to connect to, according to the configuration file. */
   get ofFile(): ReadonlyMap<string, PeerAddress> {
     const { peers } = this.#options
     const dialled = this.#dialled
@@ -34,15 +34,15 @@ export class PeerAddresses {
   }
 
   /**
-   * The log says who takes part: returns whom to link, and where. Whoever takes part by the membership in force or by the one known to
-   * be committed is linked; who the committed one says is out is not.
+   * Returns the peers to connect to: the members of both the latest and the committed membership, except those that the
+   * committed one has removed.
    */
   membersChanged(current: MembershipEntry, committed: MembershipEntry): PeerMembers | undefined {
     this.#members = [committed, current]
     return this.#linked()
   }
 
-  /** From now on `peer` is dialled there: a slave is told where its master is. Undefined: that changes no link. */
+  /** Overrides the address of `peer`, as when a slave learns its master's. Returns undefined if no link changes. */
   dial(peer: string, address: PeerAddress): PeerMembers | undefined {
     const before = this.#elsewhere.get(peer)
     if (before?.host === address.host && before.port === address.port) return undefined
@@ -62,7 +62,8 @@ export class PeerAddresses {
         const address = this.#elsewhere.get(id) ?? (place === undefined ? undefined : parseAddress(place))
         if (address === undefined) continue
         const byFile = dialled.get(id)
-        // A file may know another way to a peer. Where the log says that the peer moved, that is old, or it has moved again since.
+        // The file may override the route to a peer. If the log has a different address, either may be stale, so try
+        // both.
         if (byFile === undefined) addresses.set(id, address)
         else addresses.set(id, place === ofFile.get(id) ? byFile : { ...address, otherwise: byFile })
         if (id === this.#options.nodeId) this.#own = place
@@ -71,13 +72,13 @@ export class PeerAddresses {
     return { addresses, removed: { has: (id) => isRemoved(committed.membership, id) } }
   }
 
-  /** Where this node dials the others whom its file names. */
+  /** The configured addresses of the other members, with raftPeerAddresses applied. */
   get #dialled(): ReadonlyMap<string, PeerAddress> {
     return new Map(this.#options.dialPeers.map((place) => [place.id, place]))
   }
 }
 
-/** The members' addresses for each other by this node's file, `host:port`. */
+/** The members' advertised peer addresses (`host:port`) from this node's configuration file. */
 export function placesOfFile({ peers }: Pick<BrokerOptions, 'peers'>): ReadonlyMap<string, string> {
   return new Map(peers.map((place) => [place.id, formatAddress(place)]))
 }

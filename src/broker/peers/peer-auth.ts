@@ -1,15 +1,16 @@
 /**
- * Mutual challenge-response on the cluster secret (docs/operations/security.md).
+ * Mutual challenge-response authentication with the cluster secret (docs/operations/security.md).
  *
  *   dialler                                   acceptor
  *   hello + nonce D                     →
  *                                       ←     challenge: nonce A
  *   proof: HMAC(dial, D, A, hello)      →
- *                                       ←     welcome or refusal + HMAC(accept, D, A, hello, that answer)
+ *                                       ←     welcome or rejection + HMAC(accept, D, A, hello, that response)
  *
- * Nonces and proofs travel as frame payloads. The nonces rule out replay, the two purposes reflection. The hello names both ids,
- * group, cluster and lane, so a proof is good for one connection only. The acceptor proves nothing before the dialler has:
- * dialling members yields no proof to relay or to guess the secret from.
+ * Nonces and proofs are frame payloads. The nonces prevent replay, and the distinct purposes prevent reflection. The
+ * hello contains both ids, the group, the cluster and the lane, so a proof is valid for one connection only. The
+ * acceptor sends its proof only after verifying the dialler's, so connecting to a member yields nothing to relay or
+ * brute-force.
  */
 import { randomBytes } from 'node:crypto'
 import type { ClusterSecret } from '../../lib/cluster-secret.ts'
@@ -17,7 +18,7 @@ import type { Hello, Refusal } from './peer-handshake.ts'
 
 export interface PeerAuth {
   readonly secret: ClusterSecret
-  /** False while a running group is being given its secret: peers without one are still accepted. */
+  /** False while a secret is being rolled out to a running group, when peers without one are still accepted. */
   readonly isRequired: boolean
 }
 

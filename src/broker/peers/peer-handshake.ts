@@ -1,6 +1,4 @@
-/**
- * What two nodes tell each other before anything else. Pure: the decision is a table of reasons to refuse.
- */
+/** The peer handshake messages, and the rules for rejecting a peer. Pure functions. */
 import { between, isCount, isNumber, isObject, isString, literal, maybe, struct } from '../../lib/guards.ts'
 import { isNodeId } from '../../raft/protocol/message-guards.ts'
 import { COMMAND_VERSION, PEER_FORMAT_VERSION } from './peer-wire.ts'
@@ -17,18 +15,18 @@ export interface Hello extends RouteNames {
   readonly formatVersion: number
   readonly commandVersion: number
   readonly group: string
-  /** Undefined for a node that belongs to no cluster yet. */
+  /** Undefined if the node has not joined a cluster yet. */
   readonly clusterId: string | undefined
   readonly from: string
   readonly to: string
-  /** New at every process start; by it a leader forgets what a restarted peer had matched. */
+  /** Changes at every process start, so that a leader resets the match index of a restarted peer. */
   readonly incarnation: string
   readonly lane: Lane
-  /** `host:port` where the sender's peers reach it; undefined where it listens for none. */
+  /** The sender's advertised peer address (`host:port`), or undefined if it does not listen for peers. */
   readonly place: string | undefined
-  /** What it may have written and not flushed in async flush, by its own file. */
+  /** The sender's configured limit on unflushed bytes with async flush. */
   readonly maxUnflushedBytes: number
-  /** Its wall clock. */
+  /** The sender's wall clock time. */
   readonly nowMs: number | undefined
 }
 
@@ -42,17 +40,17 @@ export interface Identity extends RouteNames {
   readonly nowMs: number
 }
 
-/** Who takes part, as far as a node knows. */
+/** The membership as known to a node. */
 export interface KnownMembers {
   readonly ids: ReadonlySet<string>
-  /** Out for good, by a membership that is committed. */
+  /** Nodes permanently removed by a committed membership change. */
   readonly removed: Pick<ReadonlySet<string>, 'has'>
 }
 
-/** Why a node is not talked to. */
+/** The reason for rejecting a peer. */
 export interface Refusal {
   readonly reason: string
-  /** Whether the sender was removed from the group: it need not try again, ever. */
+  /** Whether the peer was removed from the group and must not retry. */
   readonly isRemoved: boolean
 }
 
@@ -90,14 +88,15 @@ const isHello = struct<Hello>({
   nowMs: maybe(isNumber),
 })
 
-/** `value` as a Hello, or undefined if it is malformed. A field that is null counts as absent. */
+/** Validates a hello and returns undefined if it is malformed. Null fields count as absent. */
 export function readHello(value: unknown): Hello | undefined {
   if (!isObject(value)) return undefined
   const hello = Object.fromEntries(Object.entries(value).filter(([, field]) => field !== null))
   return isHello(hello) ? hello : undefined
 }
 
-const otherFormat = (version: number): string => `format version ${version}, here ${PEER_FORMAT_VERSION}`
+const otherFormat = (version: number): string =>
+  `format version mismatch: got ${version}, expected ${PEER_FORMAT_VERSION}`
 
 type Reason = readonly [
   refuses: (own: Identity, hello: Hello, members: KnownMembers) => boolean,
@@ -118,15 +117,21 @@ const reasons: readonly Reason[] = [
   // Before the group, whose name defaults to brokerName.
   differsIn('brokerName'),
   differsIn('brokerClusterName'),
-  [(own, hello) => hello.group !== own.group, (own, hello) => `group ${hello.group}, here ${own.group}`],
-  [(own, hello) => hello.to !== own.id, (own, hello) => `it looks for node ${hello.to}, this is ${own.id}`],
-  [(own, hello) => hello.from === own.id, (own) => `it has the id of this node, ${own.id}`],
+  [
+    (own, hello) => hello.group !== own.group,
+    (own, hello) => `group mismatch: got ${hello.group}, expected ${own.group}`,
+  ],
+  [
+    (own, hello) => hello.to !== own.id,
+    (own, hello) => `node id mismatch: expected to reach ${hello.to}, but reached ${own.id}`,
+  ],
+  [(own, hello) => hello.from === own.id, (own) => `duplicate node id ${own.id}`],
   [
     (own, hello) => own.clusterId !== undefined && hello.clusterId !== undefined && own.clusterId !== hello.clusterId,
-    (own, hello) => `cluster ${hello.clusterId ?? '?'}, here ${own.clusterId ?? '?'}`,
+    (own, hello) => `cluster mismatch: got ${hello.clusterId ?? '?'}, expected ${own.clusterId ?? '?'}`,
   ],
   [isRemoved, (own, hello) => removalOf(own, hello.from).reason],
-  [isStranger, (own, hello) => `node ${hello.from} is no member of ${own.group}`],
+  [isStranger, (own, hello) => `node ${hello.from} is not a member of ${own.group}`],
 ]
 
 function isRemoved(_own: Identity, hello: Hello, { removed }: KnownMembers): boolean {
@@ -134,19 +139,20 @@ function isRemoved(_own: Identity, hello: Hello, { removed }: KnownMembers): boo
 }
 
 /**
- * Belongs to no cluster and is not expected here. Who is of this cluster is heard whatever this node knows of the
- * members: it may be behind, and the sender its leader. A node of no cluster knows nothing better than its caller.
+ * Whether the sender has no cluster id and is not a known member. A node of the same cluster is always accepted,
+ * because this node's membership may be stale and the sender may be its leader. A node without a cluster id accepts any
+ * sender.
  */
 function isStranger(own: Identity, hello: Hello, { ids }: KnownMembers): boolean {
   return own.clusterId !== undefined && hello.clusterId === undefined && !ids.has(hello.from)
 }
 
-/** What `peer` hears once it is out of the group for good. */
+/** The rejection sent to a peer that was permanently removed from the group. */
 export function removalOf(own: Identity, peer: string): Refusal {
   return { reason: `node ${peer} was removed from ${own.group}`, isRemoved: true }
 }
 
-/** Why a greeting that is none here is refused: it says that it is of another format. Undefined for what no node says. */
+/** The rejection for an unparsable hello that declares another format version. Undefined for any other input. */
 export function formatRefusal(value: unknown): Refusal | undefined {
   if (typeof value !== 'object' || value === null || !('formatVersion' in value)) return undefined
   const { formatVersion } = value
@@ -154,13 +160,13 @@ export function formatRefusal(value: unknown): Refusal | undefined {
   return { reason: otherFormat(formatVersion), isRemoved: false }
 }
 
-/** Why `own` does not talk to `hello`'s sender, or undefined if it does. */
+/** The reason to reject the sender of `hello`, or undefined to accept it. */
 export function refusalOf(own: Identity, hello: Hello, members: KnownMembers): Refusal | undefined {
   const row = reasons.find(([refuses]) => refuses(own, hello, members))
   return row === undefined ? undefined : { reason: row[1](own, hello), isRemoved: row[0] === isRemoved }
 }
 
-/** `value` as a Refusal; whatever it is, it says no. */
+/** Parses a rejection leniently: a malformed value is still a rejection. */
 export function readRefusal(value: unknown): Refusal {
   const { reason, isRemoved: removed } = isObject(value) ? value : { reason: value, isRemoved: false }
   return { reason: isString(reason) ? reason : 'no reason given', isRemoved: removed === true }

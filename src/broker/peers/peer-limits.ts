@@ -1,4 +1,4 @@
-/** What the connections between two nodes may hold: as much as the options allow, and what lies beside that. */
+/** Limits for peer connections, derived from the options plus a margin for other traffic. */
 import type { BrokerOptions } from '../config/options.ts'
 import type { PeerSocketLimits } from './peer-socket.ts'
 
@@ -7,9 +7,9 @@ type Bounds = Pick<BrokerOptions, 'raftMaxInflightBytes' | 'forwardMaxInFlight' 
 const MIB = 1024 * 1024
 const FRAME_BYTES_MAX = 80 * MIB
 const WINDOW_BYTES_MIN = 16 * MIB
-/** The append that closed a leader's window, answers, what nodes ask each other, heartbeats. */
+/** Margin for the append that fills a leader's window, responses, peer RPCs and heartbeats. */
 const BESIDE_BYTES = 16 * MIB
-/** What nodes ask each other beside what they forward. */
+/** Margin for peer RPCs other than forwarded requests. */
 const BESIDE_REQUESTS = 6_384
 
 export function peerSocketLimits({ raftMaxInflightBytes, forwardMaxInFlightBytes }: Bounds): PeerSocketLimits {
@@ -19,5 +19,5 @@ export function peerSocketLimits({ raftMaxInflightBytes, forwardMaxInFlightBytes
   }
 }
 
-/** Requests in flight to one peer. */
+/** Maximum number of requests in flight to one peer. */
 export const peerRequestsMax = ({ forwardMaxInFlight }: Bounds): number => forwardMaxInFlight + BESIDE_REQUESTS

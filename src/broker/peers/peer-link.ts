@@ -1,6 +1,6 @@
 /**
- * This node's connection to one peer on one lane: dials, greets, dials again. What cannot leave now is dropped (raft)
- * or refused (service); nothing queues here.
+ * An outbound connection to one peer on one lane, with handshake and reconnection. Nothing is queued: a frame that
+ * cannot be sent now is dropped (raft lane) or fails (service lane).
  */
 import { Alarm } from '../../lib/alarm.ts'
 import { assert } from '../../lib/assert.ts'
@@ -26,13 +26,13 @@ import { PeerFrameKind, type PeerFrame } from './peer-wire.ts'
 export interface PeerAddress {
   readonly host: string
   readonly port: number
-  /** Where else the peer may be: looked for in turn with that, while it is not found there. */
+  /** A fallback address. Connection attempts alternate between the two until one reaches the peer. */
   readonly otherwise?: PeerAddress
 }
 
-/** What a peer is asked for over its service lane. */
+/** An RPC over a peer's service lane. */
 export interface ServiceRequest {
-  /** As whoever answers it there declared it (`Peers.handle`). */
+  /** The name that the peer registered with `Peers.handle`. */
   readonly method: string
   readonly meta?: unknown
   readonly payload?: readonly Uint8Array[]
@@ -56,19 +56,19 @@ export interface PeerLinkDeps {
   readonly clock: Clock
   readonly log: Log
   readonly options: PeerLinkOptions
-  /** The peer said who it is; called before `opened`. */
+  /** Called with the peer's welcome, before `opened`. */
   readonly greeted: (welcome: Hello) => void
   readonly opened: () => void
-  /** The peer says that this node was removed from the group. */
+  /** Called when the peer reports that this node was removed from the group. */
   readonly removed: () => void
 }
 
 export interface PeerLinkOptions {
-  /** For the connection, and once more for the greeting. */
+  /** Applies to connecting, and separately to the handshake. */
   readonly dialTimeoutMs: number
   readonly redialMinMs: number
   readonly redialMaxMs: number
-  /** Requests in flight on this link; more are refused with `PEER_BUSY`. */
+  /** Maximum number of requests in flight on this link. Further requests fail with `PEER_BUSY`. */
   readonly maxInFlight: number
 }
 
@@ -77,40 +77,40 @@ interface Waiting {
   readonly done: OnServiceAnswer
 }
 
-/** Requests that are late are looked for no more often than this, however many there are. */
+/** Minimum interval between scans for timed-out requests. */
 const SWEEP_PERIOD_MS = 50
-/** A link over which nothing came back for so many looks is dialled anew. */
+/** A link reconnects after this many consecutive liveness checks without a response. */
 const SILENT_LOOKS_MAX = 5
 
 export class PeerLink {
   readonly #deps: PeerLinkDeps
-  /** Rings when a request that waits may be late. */
+  /** Fires at the earliest request deadline. */
   readonly #late: Alarm
   readonly #waiting = new TransitMap<number, Waiting>()
   #socket: PeerSocket | undefined
   #open = false
-  /** Of the process that welcomed this link. */
+  /** The incarnation of the process that accepted this link. */
   #incarnation = ''
   #closed = false
   #isLeaving = false
   #redialMs: number
   #redial: Timer | undefined
-  /** The next one that is dialled is the other address. */
+  /** Whether the next attempt uses the fallback address. */
   #isElsewhere = false
-  /** A peer whose machine is gone answers nothing, and its system does not say so. */
+  /** The handshake timeout. If the peer's machine is down, the connection is never reset. */
   #greeting: Timer | undefined
-  /** Since something came back over it. Not in time: a process that stood still has not read yet what came meanwhile. */
+  /** Checks since the last response. Counting checks rather than time avoids false alarms after a process pause. */
   #silentLooks = 0
   #nextRequest = 1
   #lastRefusal = ''
-  /** What this connection began with, until it is challenged. */
+  /** The hello and nonce sent on this connection, kept until the challenge arrives. */
   #offer: { readonly hello: Hello; readonly nonce: Buffer } | undefined
   #proofs: PeerProofs | undefined
 
   constructor(deps: PeerLinkDeps) {
     this.#deps = deps
     this.#redialMs = deps.options.redialMinMs
-    // Timers ring before sockets are read: after this node stood still, answers that came in time wait there.
+    // Timers run before socket reads, so defer the scan: after a process pause, timely responses may still be unread.
     this.#late = new Alarm(deps.clock, () => deps.clock.endOfTurn(() => this.#sweep()))
   }
 
@@ -127,7 +127,7 @@ export class PeerLink {
     void this.#dial()
   }
 
-  /** Sends without an answer; false if it could not leave now. */
+  /** Sends a one-way frame. Returns false if it cannot be sent now. */
   send(kind: PeerFrameKind, meta: unknown, payload: readonly Uint8Array[], loan?: Loan): boolean {
     return this.#open && this.#socket !== undefined && this.#socket.send(kind, meta, payload, loan)
   }
@@ -149,22 +149,22 @@ export class PeerLink {
   }
 
   /**
-   * The peer runs as `incarnation`: what was connected to a process before it is gone, whoever still believes in it. Where
-   * its machine lost power, the system hears so only when it sends again what was never taken, by then up to minutes later.
+   * Closes the connection if it leads to an earlier process than `incarnation`. After a power loss on the peer, TCP
+   * would only notice at its next retransmission, up to minutes later.
    */
   restarted(incarnation: string): void {
     if (this.#open && this.#incarnation !== incarnation) this.#socket?.close()
   }
 
-  /** The peer answered what it was sent over this link, be it over another. */
+  /** Records a response to traffic on this link, which may have arrived over another connection. */
   heard(): void {
     this.#silentLooks = 0
   }
 
   /**
-   * Now and then, for connections that pass nothing and do not end. Where packets were dropped for a time, the system sends
-   * again what was not taken, but ever less often: two minutes may pass after the way is free. Where whoever forwards them
-   * has forgotten the connection, it takes a quarter of an hour to give up. A new connection works at once.
+   * Periodic liveness check for connections that are open but pass no data. After packet loss, TCP backoff can delay
+   * recovery by two minutes; if a middlebox has dropped the connection, TCP takes 15 minutes to time out. Reconnecting
+   * recovers immediately.
    */
   look(): void {
     if (!this.#open) return
@@ -173,7 +173,9 @@ export class PeerLink {
     this.#silentLooks++
   }
 
-  /** Goes on while it is connected, and dials no more: two links to one peer would take the connection from each other. */
+  /**
+   * Keeps the current connection but stops reconnecting, since two links to one peer would keep evicting each other.
+   */
   leave(): void {
     this.#isLeaving = true
     this.#redial?.cancel()
@@ -187,7 +189,7 @@ export class PeerLink {
     this.#socket?.close()
   }
 
-  /** Fails requests whose time is over. */
+  /** Fails the requests whose deadline has passed. */
   #sweep(): void {
     const nowMs = this.#deps.clock.monotonicMs()
     let nextMs = Number.POSITIVE_INFINITY
@@ -195,7 +197,7 @@ export class PeerLink {
       if (deadlineMs > nowMs) nextMs = Math.min(nextMs, deadlineMs)
       else {
         this.#waiting.take(id)
-        done(peerErrors.create('PEER_TIMEOUT', `${this.#deps.peer} did not answer in time`), undefined)
+        done(peerErrors.create('PEER_TIMEOUT', `the request to ${this.#deps.peer} timed out`), undefined)
       }
     }
     this.#late.before(Math.max(nextMs, nowMs + SWEEP_PERIOD_MS))
@@ -212,7 +214,7 @@ export class PeerLink {
       return this.#later()
     }
     if (this.#closed || this.#isLeaving) return socket.close()
-    assert(this.#socket === undefined, 'one socket a link')
+    assert(this.#socket === undefined, 'a link has at most one socket')
     this.#socket = socket
     socket.listen({ frame: (frame) => this.#frame(frame), closed: () => this.#lost() })
     const { identity, peer, lane, clock, auth } = this.#deps
@@ -247,7 +249,7 @@ export class PeerLink {
     this.#socket?.send(PeerFrameKind.proof, null, [this.#proofs.ofDialler()])
   }
 
-  /** Whether the answer to this link's hello may be believed. */
+  /** Whether the response to this link's hello can be trusted. */
   #isAuthentic(answer: Hello | Refusal, { payload }: PeerFrame): boolean {
     return this.#proofs?.isOfAcceptor(payload, answer) ?? this.#deps.auth?.isRequired !== true
   }
@@ -259,7 +261,7 @@ export class PeerLink {
       return
     }
     if (!this.#isAuthentic(welcome, frame)) {
-      const reason = 'it did not prove that it has the cluster secret (clusterSecretFile)'
+      const reason = 'the peer did not prove that it has the cluster secret (clusterSecretFile)'
       return this.#failed(reason, 'a peer failed authentication')
     }
     this.#socket?.admit()
@@ -274,15 +276,15 @@ export class PeerLink {
 
   #refused(frame: PeerFrame): void {
     const refusal = readRefusal(frame.meta)
-    // Removal stops this node, so it is believed from an authenticated peer only. The node logs it itself, once.
+    // Removal stops this node, so accept it only from an authenticated peer. The node logs it once elsewhere.
     if (!refusal.isRemoved || !(this.#open || this.#isAuthentic(refusal, frame))) {
-      return this.#failed(refusal.reason, 'a peer refuses this node')
+      return this.#failed(refusal.reason, 'a peer rejected this node')
     }
     this.#deps.removed()
     this.#backOff()
   }
 
-  /** One line for each new reason, however often the peer is dialled again. */
+  /** Logs each new reason once, regardless of how often the link reconnects. */
   #failed(reason: string, message: string): void {
     if (reason !== this.#lastRefusal) this.#deps.log.warn({ peer: this.#deps.peer, reason }, message)
     this.#lastRefusal = reason
@@ -291,7 +293,7 @@ export class PeerLink {
 
   #backOff(): void {
     this.#redialMs = this.#deps.options.redialMaxMs
-    // What was asked over a link that was open is still answered.
+    // An open link stays open, so that its in-flight requests can complete.
     if (!this.#open) this.#socket?.close()
   }
 
@@ -305,7 +307,7 @@ export class PeerLink {
 
   #lost(): void {
     this.#socket = undefined
-    // Whoever took the connection was not the peer.
+    // The handshake failed, so another process may be listening at this address.
     if (!this.#open) this.#isElsewhere = !this.#isElsewhere
     this.#open = false
     this.#greeting?.cancel()

@@ -1,4 +1,4 @@
-/** This node's links to its peers, two to each (raft and service), made and ended as the members change. */
+/** This node's outbound links, two per peer (raft and service), opened and closed as the membership changes. */
 import type { Clock, Timer } from '../../lib/clock.ts'
 import type { KnownMembers, Lane } from './peer-handshake.ts'
 import type { PeerAddress, PeerLink } from './peer-link.ts'
@@ -13,13 +13,13 @@ interface Pair {
   readonly address: PeerAddress
   readonly raft: PeerLink
   readonly service: PeerLink
-  /** It is no member as far as this node knows, which may be behind: kept while it is connected. */
+  /** Not in this node's membership, which may be stale. The links are kept while the peer is connected. */
   isGuest: boolean
 }
 
-/** What is asked of a peer that leaves is still answered. */
+/** Time for in-flight requests to a departing peer to complete. */
 const LINGER_MS = 5_000
-/** How often links are looked at that pass nothing. */
+/** Interval between liveness checks. */
 const LOOK_PERIOD_MS = 2_000
 
 export class PeerLinks {
@@ -46,7 +46,7 @@ export class PeerLinks {
     return this.#pairs.get(peer)?.service
   }
 
-  /** From now on links dial. */
+  /** Starts connecting. */
   start(): void {
     this.#isStarted = true
     for (const pair of this.#pairs.values()) dial(pair)
@@ -59,8 +59,8 @@ export class PeerLinks {
   }
 
   /**
-   * The members are these, at these addresses. Who is none of them and connected stays as a guest, unless it is `gone`
-   * for good: a node that is being filled reads old memberships before it comes to its leader's.
+   * Reconciles the links with the given members. A connected non-member keeps its links unless it is in `removed`,
+   * because a node in initial sync replays old memberships before reaching one that contains its leader.
    */
   keep(
     places: ReadonlyMap<string, PeerAddress>,
@@ -80,19 +80,19 @@ export class PeerLinks {
     }
   }
 
-  /** `peer` belongs to the cluster and connected from `address`, and this node has not heard of it yet. */
+  /** Adds temporary links to a connected peer of this cluster that is not in this node's membership yet. */
   welcome(peer: string, address: PeerAddress): void {
     if (!this.#pairs.has(peer) && peer !== this.#deps.ownId) this.#begin(peer, address, true)
   }
 
-  /** `peer` runs as a new process. */
+  /** Called when `peer` has restarted. */
   restarted(peer: string, incarnation: string): void {
     const pair = this.#pairs.get(peer)
     pair?.raft.restarted(incarnation)
     pair?.service.restarted(incarnation)
   }
 
-  /** The last connection of `peer` ended. */
+  /** Called when the last connection from `peer` closes. */
   left(peer: string): void {
     const pair = this.#pairs.get(peer)
     if (pair?.isGuest === true) this.#end(peer, pair)

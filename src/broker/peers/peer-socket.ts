@@ -1,4 +1,4 @@
-/** One socket between two nodes: frames in, frames out. */
+/** A framed socket between two nodes. */
 import { nextTick } from 'node:process'
 import { BufferPool, type Loan } from '../../lib/buffer-pool.ts'
 import type { Clock } from '../../lib/clock.ts'
@@ -8,19 +8,19 @@ import { encodePeerFrame, type PeerFrame, PeerFrameKind, PeerFrameSplitter } fro
 import { HandshakeTimeout } from './handshake-timeout.ts'
 
 export interface PeerSocketEvents {
-  /** Of one that is `laidOut`, nothing is kept beyond the call: its memory takes the next. */
+  /** The memory of a `fixedLayout` frame is reused after this call returns. */
   frame(frame: PeerFrame): void
-  /** Once, whatever the reason. `error` is undefined for an orderly end. */
+  /** Called once. `error` is undefined for a clean close. */
   closed(error: Error | undefined): void
 }
 
 export interface PeerSocket {
-  /** Sends now or never: false, and nothing sent, when closed or when more than the limit waits to leave. `loan` is that of the payload. */
+  /** Sends a frame, or returns false if the socket is closed or its send buffer is full. `lease` covers the payload. */
   send(kind: PeerFrameKind, meta: unknown, payload: readonly Uint8Array[], loan?: Loan): boolean
   listen(events: PeerSocketEvents): void
-  /** The handshake succeeded: lifts its deadline and its limit on the size of frames. */
+  /** Marks the handshake as complete, which lifts its deadline and frame size limit. */
   admit(): void
-  /** Address of the other end, for the log. */
+  /** The remote address, for logging. */
   readonly remoteHost: string
   close(): void
 }
@@ -38,7 +38,7 @@ export interface PeerNetwork {
 /** Limits of one socket, in bytes. */
 export interface PeerSocketLimits {
   readonly maxFrameBytes: number
-  /** What may wait to leave; more is dropped, and Raft repeats what matters. */
+  /** Send buffer limit. Further frames are dropped, and Raft retransmits as needed. */
   readonly maxOutgoingBytes: number
 }
 
@@ -48,7 +48,7 @@ export interface PeerNetworkDeps {
   readonly limits: PeerSocketLimits
 }
 
-/** Memory of appends that is kept for the next ones, which come one at a time and in all sizes. */
+/** Size of the buffer pool for received appends, which arrive one at a time and vary in size. */
 const SPARE_BYTES = 4 * 1024 * 1024
 
 export function streamPeerNetwork({ sockets, clock, limits }: PeerNetworkDeps): PeerNetwork {
@@ -95,15 +95,15 @@ export function streamPeerNetwork({ sockets, clock, limits }: PeerNetworkDeps): 
   }
 }
 
-/** Up to so many bytes, what a turn sends is copied into one piece: dearer are the ways of several pieces to the system. */
+/** Up to this size, a tick's frames are concatenated, because the copy is cheaper than a vectored write. */
 const JOINED_BYTES = 4_096
 
-/** Frames of the handshake are a few hundred bytes. */
+/** Handshake frames are a few hundred bytes. */
 const HANDSHAKE_FRAME_BYTES = 4_096
 
 function wrap(socket: StreamSocket, limits: PeerSocketLimits, blocks: BufferPool, admitted?: () => void): PeerSocket {
   const splitter = new PeerFrameSplitter(HANDSHAKE_FRAME_BYTES, blocks)
-  /** What this turn sends: all of it leaves in one call of the system. */
+  /** The frames queued in this tick, written with one system call. */
   let leaving: Uint8Array[] = []
   let leavingBytes = 0
   let loans: Loan[] = []

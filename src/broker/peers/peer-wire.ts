@@ -1,15 +1,17 @@
 /**
- * Frames between the nodes of a group (RocketMQ prescribes no format here).
+ * The frame format between the nodes of a group. It is specific to RaftMQ.
  *
  *   4          1      4            metaLength      rest
  *   +----------+------+------------+---------------+---------------------+
  *   | length   | kind | metaLength | meta          | payload, opaque     |
  *   +----------+------+------------+---------------+---------------------+
- *   length counts everything after itself; integers are big-endian. meta is in msgpack, but for kind 8 (`raft-layout.ts`).
- *   It may be as long as a client makes it: the header of a request that is forwarded, all that a consumer subscribes to.
- *   In every version to come a greeting, and its refusal, are framed so, and say their `formatVersion` and `reason`.
  *
- * The payload of a Raft append is whole log frames, each with its own checksum; it is never copied to be sent.
+ * `length` counts everything after itself, and integers are big-endian. `meta` is MessagePack, except in kind 8
+ * (`raft-layout.ts`). It can be large, since it may carry a forwarded request header or a consumer's subscriptions. All
+ * future versions must keep this framing for the hello and its rejection, with their `formatVersion` and `reason`
+ * fields.
+ *
+ * The payload of a Raft append consists of whole log frames, each with its own checksum, and is sent without copying.
  */
 import { pack } from 'msgpackr'
 import type { Block, BufferPool } from '../../lib/buffer-pool.ts'
@@ -20,9 +22,9 @@ import { isBadFrame } from '../../net/errors.ts'
 import { FrameSplitter, type OnFrame } from '../../net/frame.ts'
 import { peerErrors } from './peer-errors.ts'
 
-/** Version of this framing and of the log's frames; nodes that differ do not talk. */
+/** Version of this framing and of the log frame format. Nodes with different versions reject each other. */
 export const PEER_FORMAT_VERSION = 3
-/** Highest version of table commands that this build understands (see `docs/operations/membership.md`, An upgrade). */
+/** The highest table command version that this build supports (see upgrades in `docs/operations/membership.md`). */
 export const COMMAND_VERSION = 2
 
 export const PeerFrameKind = {
@@ -33,12 +35,12 @@ export const PeerFrameKind = {
   response: 5,
   oneway: 6,
   refusal: 7,
-  /** A message of Raft whose meta is bytes, as `layOut` made them. */
+  /** A Raft message whose meta uses the binary layout in `raft-layout.ts`. */
   laidOut: 8,
-  /** Is anything passed on over this connection? Answered at once, on either lane. */
+  /** A liveness probe, answered immediately on either lane. */
   ping: 9,
   pong: 10,
-  /** Steps of the authentication (`peer-auth.ts`). */
+  /** Authentication steps (`peer-auth.ts`). */
   challenge: 11,
   proof: 12,
 } as const
@@ -48,15 +50,15 @@ export interface PeerFrame {
   readonly kind: PeerFrameKind
   readonly meta: unknown
   readonly payload: Buffer
-  /** Where a large one lies; it is held for whoever got the frame. */
+  /** The pooled block that holds a large frame. The receiver must release it. */
   readonly block?: Block | undefined
 }
 
 const LENGTH_BYTES = 4
 const HEAD_BYTES = 9
-/** Of the head, what `length` counts. */
+/** The header bytes included in `length`. */
 const HEAD_BYTES_COUNTED = 5
-/** Room for the largest header or heartbeat of a client; decoding this much does not outlast an election timeout. */
+/** Fits the largest client header or heartbeat, and decodes well within an election timeout. */
 const META_BYTES_MAX = 32 * 1024 * 1024
 export const META_VALUES_MAX = 500_000
 const kinds: ReadonlySet<number> = new Set(Object.values(PeerFrameKind))
@@ -65,7 +67,7 @@ function isKind(kind: number): kind is PeerFrameKind {
   return kinds.has(kind)
 }
 
-/** The buffers of one frame, payload untouched, ready for a corked socket. */
+/** Encodes a frame as a list of buffers for a corked socket, without copying the payload. */
 export function encodePeerFrame(kind: PeerFrameKind, meta: unknown, payload: readonly Uint8Array[]): Uint8Array[] {
   const packed = kind === PeerFrameKind.laidOut && Buffer.isBuffer(meta) ? meta : pack(meta)
   let payloadBytes = 0
@@ -78,13 +80,13 @@ export function encodePeerFrame(kind: PeerFrameKind, meta: unknown, payload: rea
   return payloadBytes === 0 ? [head] : [head, ...payload]
 }
 
-/** What a peer sent, once `guard` has checked it. Throws `PEER_BAD_FRAME`, which names it as `what`. */
+/** Validates a value from a peer with `guard`. Throws `PEER_BAD_FRAME`, describing the value as `label`. */
 export function fromPeer<T>(guard: Guard<T>, value: unknown, what: string): T {
   if (guard(value)) return value
   throw peerErrors.create('PEER_BAD_FRAME', `a peer sent a malformed ${what}`)
 }
 
-/** Cuts a stream of bytes into frames. Pure: bytes in, frames out; throws `PEER_BAD_FRAME` on what no peer sends. */
+/** Splits a byte stream into frames. Throws `PEER_BAD_FRAME` on malformed input. */
 export class PeerFrameSplitter {
   readonly #splitter: FrameSplitter
   #frames: PeerFrame[] = []
@@ -105,20 +107,22 @@ export class PeerFrameSplitter {
     })
   }
 
-  /** Nothing of `chunk` is kept. */
+  /** Does not retain `chunk`. */
   push(chunk: Buffer): PeerFrame[] {
     try {
       this.#splitter.push(chunk)
       return this.#frames
     } catch (error) {
-      throw isBadFrame(error) ? peerErrors.create('PEER_BAD_FRAME', `from a peer: ${errorMessage(error)}`) : error
+      throw isBadFrame(error)
+        ? peerErrors.create('PEER_BAD_FRAME', `invalid frame from a peer: ${errorMessage(error)}`)
+        : error
     } finally {
       this.#frames = []
     }
   }
 }
 
-/** `frame`: without its length. */
+/** `frame` excludes the length prefix. */
 function parse(frame: Buffer, block: Block | undefined): PeerFrame {
   const kind = frame.readUInt8(0)
   const metaLength = frame.length < HEAD_BYTES_COUNTED ? 0 : frame.readUInt32BE(1)

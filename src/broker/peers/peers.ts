@@ -1,6 +1,6 @@
 /**
- * What goes between this node and its peers: a raft lane (one way, at most once) and a service lane (requests and answers:
- * forwarding, client registry, repair) to each, and theirs to this node.
+ * Transport between this node and its peers. Each direction has a raft lane (one-way, at most once) and a service lane
+ * (request/response, for forwarding, the client registry and repair).
  */
 import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
@@ -27,17 +27,19 @@ import { PeerFrameKind, type PeerFrame } from './peer-wire.ts'
 import { layOut, readLaidOut } from './raft-layout.ts'
 import { type ServiceHandler, ServiceHandlers } from './service-handlers.ts'
 
-/** The Raft driver, as the peers see it. Attached once recovery is done; before that, raft frames are dropped. */
+/** The Raft driver as seen by the transport. It is attached after recovery; until then, Raft frames are dropped. */
 export interface RaftEnd {
   receive(from: string, envelope: Envelope): void
   peerStarted(peer: string, incarnation: string): void
-  /** A connection of the peer ended. Each tells of it: what a node said last over one may be read after the other has ended. */
+  /**
+   * Called for every closed connection, because a peer's last message on one lane may arrive after the other closes.
+   */
   peerLost(peer: string): void
 }
 
 export interface PeersDeps {
   readonly identity: () => Identity
-  /** The members until the log says who they are, this node included. */
+  /** The members, including this node, to use until the log provides the membership. */
   readonly addresses: ReadonlyMap<string, PeerAddress>
   readonly listen: PeerAddress
   /** Undefined without a cluster secret. */
@@ -48,20 +50,20 @@ export interface PeersDeps {
   readonly link: PeerLinkOptions
 }
 
-/** Everybody who takes part by the log, at the addresses to dial, and who is out for good. */
+/** The members from the log with their connection addresses, and the permanently removed nodes. */
 export interface PeerMembers {
   readonly addresses: ReadonlyMap<string, PeerAddress>
   readonly removed: KnownMembers['removed']
 }
 
 const nobody: ReadonlySet<string> = new Set()
-/** A greeting may be read late: by a node that is busy with its start. */
+/** Generous, because a node that is starting up may read a hello late. */
 const CLOCKS_APART_MS = 5_000
 
 /** Beyond this many, the hello of a non-member is forgotten when it disconnects. */
 const HELLOS_MAX = 256
 
-/** What one part of a node asks the same part of the others. */
+/** The RPC interface that a service uses to call its counterpart on other nodes. */
 export type PeerServices = Pick<Peers, 'handle' | 'ask'>
 
 export class Peers {
@@ -70,7 +72,7 @@ export class Peers {
   readonly #links: PeerLinks
   readonly #incoming: IncomingPeers
   readonly #handlers = new ServiceHandlers()
-  /** What each peer said last of itself. */
+  /** The latest hello from each peer. */
   readonly #hellos = new Map<string, Hello>()
   readonly #removedListeners: (() => void)[] = []
   readonly #openedListeners: ((peer: string) => void)[] = []
@@ -115,7 +117,7 @@ export class Peers {
     })
   }
 
-  /** Listens, then dials. Rejects when the port cannot be had. */
+  /** Starts listening, then connects to peers. Rejects if the port cannot be bound. */
   async start(): Promise<void> {
     const { network, listen } = this.#deps
     this.#listener = await network.listen(listen.host, listen.port, (socket) => this.#incoming.accept(socket))
@@ -135,24 +137,24 @@ export class Peers {
   }
 
   /**
-   * The log says who takes part. Links to who is new are made, links to who left end: raft at once, services once what
-   * is in flight has had its time. Who was removed is told.
+   * Applies a membership from the log. Opens links to new members and notifies removed ones. A former member's raft
+   * link closes immediately, and its service link after a grace period for in-flight requests.
    */
   setMembers({ addresses, removed }: PeerMembers): void {
     this.#members = { ids: new Set(addresses.keys()), removed }
     this.#links.keep(addresses, removed, (peer) => this.isConnected(peer))
-    // Slaves come under ever new ids, for years.
+    // Slaves keep joining under new ids, so this map would grow without bound.
     for (const gone of [...this.#hellos.keys()].filter((peer) => removed.has(peer))) this.#hellos.delete(gone)
     this.#incoming.membersChanged(this.#members)
   }
 
-  /** Calls `listener` when a peer says that this node was removed from the group, at once where one has: it is not said again. */
+  /** Calls `listener` when a peer reports this node's removal, or immediately if that has already happened. */
   onRemoved(listener: () => void): void {
     this.#removedListeners.push(listener)
     if (this.#isRemoved) listener()
   }
 
-  /** Declares who answers `method`. */
+  /** Registers the handler for `method`. */
   handle(method: string, handler: ServiceHandler): void {
     this.#handlers.declare(method, handler)
   }
@@ -162,12 +164,12 @@ export class Peers {
     this.#openedListeners.push(listener)
   }
 
-  /** Called whenever the connection ends over which a peer asks this node for services. */
+  /** Called whenever a peer's inbound service connection closes. */
   onLost(listener: (peer: string) => void): void {
     this.#lostListeners.push(listener)
   }
 
-  /** From now on raft frames go to `raft`; it hears of every incarnation known so far first. */
+  /** Routes Raft frames to `raft`, after passing it all known peer incarnations. */
   attachRaft(raft: RaftEnd): void {
     this.#raft = raft
     for (const [peer, { incarnation }] of this.#hellos) raft.peerStarted(peer, incarnation)
@@ -181,44 +183,44 @@ export class Peers {
     else this.#links.raft(to)?.send(PeerFrameKind.laidOut, laidOut, payload, loan)
   }
 
-  /** Whether `peer` has a connection to this node. */
+  /** Whether `peer` has an inbound connection to this node. */
   isConnected(peer: string): boolean {
     return this.#incoming.isConnected(peer)
   }
 
-  /** Whether this node has a service connection to `peer`. */
+  /** Whether this node's service link to `peer` is open. */
   isReachable(peer: string): boolean {
     return this.#links.service(peer)?.isOpen ?? false
   }
 
-  /** One request to `peer`; `done` is called exactly once, with an answer or a `PEER_*` error. */
+  /** Sends a request to `peer`. `done` is called exactly once, with a response or a `PEER_*` error. */
   request(peer: string, request: ServiceRequest, done: OnServiceAnswer): void {
     const link = this.#links.service(peer)
-    if (link === undefined) return done(peerErrors.create('PEER_UNREACHABLE', `no peer ${peer}`), undefined)
+    if (link === undefined) return done(peerErrors.create('PEER_UNREACHABLE', `unknown peer ${peer}`), undefined)
     link.request(request, done)
   }
 
-  /** As `request`, with a promise. */
+  /** The promise form of `request`. */
   ask(peer: string, request: ServiceRequest): Promise<ServiceAnswer> {
     return new Promise((resolve, reject) => {
       this.request(peer, request, (error, answer) => {
-        if (answer === undefined) reject(error ?? peerErrors.create('PEER_FAILED', 'no answer'))
+        if (answer === undefined) reject(error ?? peerErrors.create('PEER_FAILED', 'no response'))
         else resolve(answer)
       })
     })
   }
 
-  /** Sends and forgets: lost if there is no connection. */
+  /** Sends a one-way message, which is dropped if there is no connection. */
   tell(peer: string, method: string, meta: unknown, payload: readonly Uint8Array[] = []): void {
     this.#links.service(peer)?.send(PeerFrameKind.oneway, { method, meta }, payload)
   }
 
-  /** The lowest command version that every one of `members` understands; peers never met count as `own`. */
+  /** The highest command version that all `members` support. Peers that never connected count as `own`. */
   commandVersionOf(members: readonly string[], own: number): number {
     return Math.min(own, ...members.map((member) => this.#hellos.get(member)?.commandVersion ?? own))
   }
 
-  /** The most that any of `members` may have written and not flushed; peers never met count as `own`. */
+  /** The largest maxUnflushedBytes among `members`. Peers that never connected count as `own`. */
   maxUnflushedBytesOf(members: readonly string[], own: number): number {
     return Math.max(own, ...members.map((member) => this.#hellos.get(member)?.maxUnflushedBytes ?? own))
   }
@@ -262,19 +264,19 @@ export class Peers {
     this.#raft?.peerStarted(peer, incarnation)
   }
 
-  /** Nothing in a group depends on it, but what is to be delivered at a time: that is when the leader's clock says so. */
+  /** Clock skew affects only scheduled messages, which are delivered by the leader's clock. */
   #tellClocksApart(member: string, { nowMs }: Hello): void {
     const { clock, log } = this.#deps
     const aheadMs = nowMs === undefined ? 0 : nowMs - clock.nowMs()
     if (Math.abs(aheadMs) < CLOCKS_APART_MS) return
     log.warn(
       { member, aheadMs },
-      'the clock of a member is not that of this node: once another leads, what waits for its time comes that much early or late. ' +
-        'Have both set by NTP',
+      'clock skew detected between this node and a member; after a leader change, scheduled messages may be delivered early or late. ' +
+        'Synchronize both clocks with NTP',
     )
   }
 
-  /** A node that is behind, or new, answers who it does not know yet. */
+  /** Links back to an unknown peer, so that a new or lagging node can respond to it. */
   #welcome({ from, place }: Hello): void {
     const address = place === undefined ? undefined : parseAddress(place)
     if (address !== undefined && !this.#members.ids.has(from)) this.#links.welcome(from, address)
@@ -286,7 +288,7 @@ export class Peers {
     if (!isLaidOut && kind !== PeerFrameKind.raft) return
     const message = isLaidOut ? readLaidOut(meta, from, this.#ownId) : meta
     if (!isMessage(message) || message.from !== from) {
-      return this.#warnings.warn({ peer: from }, 'a malformed Raft message was dropped')
+      return this.#warnings.warn({ peer: from }, 'dropped a malformed Raft message')
     }
     if (isAnswer(message)) this.#links.raft(from)?.heard()
     this.#raft?.receive(from, { message, payload: frame.payload.byteLength === 0 ? [] : [frame.payload] })

@@ -1,11 +1,11 @@
 /**
- * The two messages of Raft that go with every write, laid out by hand: to pack their names and to read them again took a
- * twentieth of a node's processor time where writes are few. Who sends, and to whom, the connection says.
+ * A fixed binary layout for the two Raft messages that accompany every write. Encoding them as MessagePack maps took
+ * about 5% of a node's CPU time at low write rates. The sender and receiver are implied by the connection.
  *
  *   append        1 | term | session | prevIndex | prevTerm | commit | durable | term, first, last of each run …
  *   appendReply   2 | term | session | match     | end      | durable | filling
  *
- * The first is a byte, all others are 8 bytes, big-endian.
+ * The first field is one byte; all others are 8 bytes, big-endian.
  */
 import { readInt64, writeInt64 } from '../../message/int64.ts'
 import type { Append, AppendReply, Message } from '../../raft/protocol/message.ts'
@@ -19,7 +19,7 @@ const RUNS_AT = 1 + 6 * INT
 const RUN_BYTES = 3 * INT
 const REPLY_BYTES = 1 + 6 * INT
 
-/** The message without its two ends; undefined for one that has no layout, which is packed. */
+/** Encodes a message without `from` and `to`. Returns undefined if it has no fixed layout and needs MessagePack. */
 export function layOut(message: Message): Buffer | undefined {
   if (message.type === 'appendReply') return layOutReply(message)
   return message.type === 'append' && message.memberships.length === 0 ? layOutAppend(message) : undefined
@@ -56,7 +56,7 @@ function layOutReply({ term, session, match, end, durable, filling }: AppendRepl
   return bytes
 }
 
-/** What `layOut` wrote, from `from` to `to`. Throws `PEER_BAD_FRAME` for what it never writes. */
+/** Decodes the output of `encodeFixed`. Throws `PEER_BAD_FRAME` on malformed input. */
 export function readLaidOut(bytes: Uint8Array, from: string, to: string): Message {
   const [kind] = bytes
   const runBytes = bytes.length - RUNS_AT

@@ -1,11 +1,11 @@
-/** What peers ask this node for over their service connections: each method has one who answers it. */
+/** Dispatches requests on inbound service connections to one handler per method. */
 import { errorMessage } from '../../lib/errors.ts'
 import { isCount, isObject, isString } from '../../lib/guards.ts'
 import { peerErrors } from './peer-errors.ts'
 import type { PeerSocket } from './peer-socket.ts'
 import { PeerFrameKind, type PeerFrame } from './peer-wire.ts'
 
-/** Answers one service request of a peer. A rejection reaches the peer as `PEER_FAILED` with its message. */
+/** Handles a peer's service request. A rejection reaches the peer as `PEER_FAILED` with the same message. */
 export type ServiceHandler = (
   from: string,
   meta: unknown,
@@ -19,18 +19,18 @@ export class ServiceHandlers {
     this.#handlers.set(method, handler)
   }
 
-  /** Answers what `from` asked over `socket`. Never rejects. */
+  /** Handles a request from `from` and responds over `socket`. Never rejects. */
   async answer(socket: PeerSocket, from: string, frame: PeerFrame): Promise<void> {
     const { id, method, meta } = isObject(frame.meta) ? frame.meta : {}
     const isOneway = frame.kind === PeerFrameKind.oneway
     if (!isString(method) || !(isOneway || (frame.kind === PeerFrameKind.request && isCount(id)))) return socket.close()
     try {
       const handler = this.#handlers.get(method)
-      if (handler === undefined) throw peerErrors.create('PEER_FAILED', `this node does not answer ${method}`)
+      if (handler === undefined) throw peerErrors.create('PEER_FAILED', `unknown peer method ${method}`)
       const answer = await handler(from, meta, frame.payload)
       if (!isOneway) socket.send(PeerFrameKind.response, { id, meta: answer.meta }, answer.payload ?? [])
     } catch (error) {
-      // A one-way has nobody to tell of its failure; what it carried is repeated or was optional.
+      // A one-way message has no error response. Its content is either resent later or optional.
       if (!isOneway) socket.send(PeerFrameKind.response, { id, error: errorMessage(error) }, [])
     }
   }

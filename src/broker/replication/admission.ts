@@ -1,4 +1,4 @@
-/** A bound on requests that wait for the log: what does not fit is refused at the door. */
+/** Limits the number of requests waiting for the log, and rejects the excess. */
 import { assert } from '../../lib/assert.ts'
 import { refusal } from '../common/errors.ts'
 import { diskFull } from './proposal-outcomes.ts'
@@ -9,7 +9,7 @@ export class Admission {
   readonly #isClosed: () => boolean
   #count = 0
 
-  /** `what` is counted, for the message: `sends`. While it `isClosed` nothing enters: the disk has no room for that. */
+  /** `label` names the counted requests in errors, such as `sends`. `isClosed` returns true while the disk is full. */
   constructor(options: { readonly max: number; readonly what: string; readonly isClosed?: () => boolean }) {
     this.#max = options.max
     this.#what = options.what
@@ -24,15 +24,15 @@ export class Admission {
     return this.#max
   }
 
-  /** Throws BROKER_BUSY when full, BROKER_DISK_FULL when closed; otherwise `leave` must be called once. */
+  /** Throws `BROKER_BUSY` at the limit and `BROKER_DISK_FULL` when closed. On success, call `leave` exactly once. */
   enter(): void {
     if (this.#isClosed()) throw diskFull()
-    if (this.#count >= this.#max) throw refusal('BROKER_BUSY', `${this.#count} ${this.#what} wait for the log`)
+    if (this.#count >= this.#max) throw refusal('BROKER_BUSY', `${this.#count} ${this.#what} are waiting for the log`)
     this.#count++
   }
 
   leave(): void {
-    assert(this.#count > 0, 'who leaves has entered')
+    assert(this.#count > 0, 'leave called without enter')
     this.#count--
   }
 }

@@ -1,4 +1,4 @@
-/** Committed entries, read from the log and taken apart for the state machine. */
+/** Reads committed entries from the log and decodes them for the state machine. */
 import { assert } from '../../lib/assert.ts'
 import type { Loan } from '../../lib/buffer-pool.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
@@ -31,10 +31,10 @@ interface DamagedLog extends EntryLog {
   termAt(index: number): number | undefined
 }
 
-/** How long to wait for a peer's bytes in the place of damaged ones before looking again. */
+/** How long to wait for a repair from a peer before rereading corrupt entries. */
 const ROT_WAIT_MS = 200
 
-/** `log` as it is applied: with empty entries in the place of those that are given up. */
+/** Wraps `log` so that unrecoverable entries are read as empty entries. */
 export function withGivenUp(log: DamagedLog, givenUp: Pick<UnrecoverableEntries, 'ranges' | 'entriesFrom'>): EntryLog {
   if (givenUp.ranges.length === 0) return log
   return {
@@ -51,7 +51,7 @@ export function withGivenUp(log: DamagedLog, givenUp: Pick<UnrecoverableEntries,
   }
 }
 
-/** Gives what `log` has to the state machine. Waits where bytes have rotted: peers have them. */
+/** Reads entries for the state machine. On corruption, retries until the entries are repaired from a peer. */
 export function entryReader(log: EntryLog, clock: Clock): StateMachineDeps['readEntries'] {
   const read: StateMachineDeps['readEntries'] = (first, last, maxBytes, loan) => {
     const found = log.read(first, last, maxBytes, loan)
@@ -75,7 +75,7 @@ function split(entries: { readonly bytes: readonly Uint8Array[] } | undefined, f
     const buffer = Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
     for (let at = 0; at < buffer.length; ) {
       const length = frameLength(buffer, at)
-      assert(length > 0 && at + length <= buffer.length, 'frames are whole')
+      assert(length > 0 && at + length <= buffer.length, 'frame must be complete')
       applied.push(entryAt(buffer.subarray(at, at + length)))
       at += length
     }
@@ -88,7 +88,7 @@ function entryAt(frame: Buffer): AppliedEntry {
   return {
     id: { index: frameIndex(frame, 0), term: frameTerm(frame, 0) },
     timestampMs: frameTimestampMs(frame, 0),
-    // A copy: what a table keeps of a command may be a view of it.
+    // Copy it, because a table may retain a view of the command's bytes.
     command: command === undefined ? undefined : Buffer.from(command),
     recordCount: frameRecordCount(frame, 0),
     frame,

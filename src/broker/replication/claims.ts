@@ -1,7 +1,7 @@
 /**
- * Things that a leader has proposed something about, and does not know the outcome yet: until it does, it proposes nothing
- * else about them. If the outcome stays unknown, the claim lasts as long as the term: whoever leads the next one finds
- * everything of earlier terms decided.
+ * Tracks the keys for which a leader has a proposal in flight, so that it proposes nothing else for them until the
+ * outcome is known. If the outcome stays unknown, the claim lasts until the end of the term: for the next leader, all
+ * earlier entries are either committed or discarded.
  */
 import type { Leadership } from './leadership.ts'
 
@@ -18,7 +18,7 @@ export class Claims<Key> {
     return this.#now().has(key)
   }
 
-  /** Claims `keys`; what is returned gives them back, and does nothing in another term. */
+  /** Claims `keys` and returns a function that releases them. It has no effect in a later term. */
   take(keys: Iterable<Key>): () => void {
     const claimed = [...keys]
     const held = this.#now()

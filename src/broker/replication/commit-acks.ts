@@ -1,25 +1,25 @@
 /**
- * Acknowledgements at the commit. Records are stored by that: who sent them need not wait until this node has put them into
- * their queues, as long as it does so before it reads what they ask next (the end of a transaction, say). So nothing is
- * answered here while the state machine is behind, or while so much is in flight that it may take more than this turn. An
- * entry with a command is answered once it is applied, for only that tells its result.
+ * Acknowledges records at commit, without waiting for them to be applied to their queues. This is safe as long as they
+ * are applied before the sender's next request (such as END_TRANSACTION) is read. It is therefore skipped while the
+ * state machine lags, or while too much is in flight to apply in this event loop turn. Entries with a command are
+ * acknowledged only after apply, which produces their result.
  */
 import type { TransitMap } from '../../lib/transit-map.ts'
 import type { Leadership } from './leadership.ts'
 import type { Flight } from './proposal-flight.ts'
 
 export interface CommitAcksDeps {
-  /** By index: what is proposed and not applied. */
+  /** Entries proposed but not yet applied, by index. */
   readonly flights: Pick<TransitMap<number, Flight>, 'get' | 'first'>
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
 }
 
-/** What is applied in one turn: less than a batch of the state machine, and all of it in the tail cache. */
+/** The amount applied within one turn: less than a state machine batch, and fully in the tail cache. */
 const IN_FLIGHT_MOST_BYTES = 512 * 1024
 
 export class CommitAcks {
   readonly #deps: CommitAcksDeps
-  /** Flights below were looked at. */
+  /** The first index not yet examined. */
   #next = 0
 
   constructor(deps: CommitAcksDeps) {
@@ -27,12 +27,12 @@ export class CommitAcks {
   }
 
   /**
-   * Calls `answer` for every flight that the commit of `index` decides. `flightBytes`: of all of them together. False: somebody
-   * waits until it is applied.
+   * Calls `acknowledge` for every in-flight entry committed up to `index`. `flightBytes` is the total in flight.
+   * Returns false if a proposer still waits for apply.
    */
   look(index: number, flightBytes: number, answer: (flight: Flight) => void): boolean {
     const { flights, leadership } = this.#deps
-    // What a leader that is ready proposed in its term is what its log holds: nobody else has written there since.
+    // A ready leader's log still holds the entries it proposed in this term, since no other leader has written to it.
     if (!leadership.isReady || flightBytes > IN_FLIGHT_MOST_BYTES) return flightBytes === 0
     let isAll = true
     for (let at = Math.max(this.#next, flights.first()?.[0] ?? Infinity); at <= index; at++) {
@@ -44,7 +44,7 @@ export class CommitAcks {
     return isAll
   }
 
-  /** Indexes may be given again. */
+  /** Indexes may be reused after a role change. */
   roleChanged(): void {
     this.#next = 0
   }

@@ -1,6 +1,6 @@
 import type { Command } from '../common/ports.ts'
 
-/** The topic whose queues end with this command. */
+/** The topic that `command` deletes, if any. */
 export function deletedTopic(command: Command | undefined): string | undefined {
   if (command?.table !== 'topics' || command.op !== 'delete') return undefined
   const topic = command.args[0]

@@ -1,17 +1,16 @@
 /**
- * How fast the log takes what waits for it: the bytes that left, over the last half second in which something waited. They
- * leave in lumps, as one flush carries all that came before it. So the time is taken from one lump to the next, and never
- * within one.
+ * Measures the log's throughput over the last half second in which it had a backlog. Bytes drain in bursts, because one
+ * flush completes everything before it, so time is measured between bursts and never within one.
  */
 
-/** Long enough for several lumps, short enough to follow a disk that changes. */
+/** Long enough to span several bursts, and short enough to track changes in disk speed. */
 const SPAN_MS = 500
-/** Marks closer than this are one. */
+/** Marks closer together than this belong to one burst. */
 const LUMP_MS = 5
 
 interface Mark {
   atMs: number
-  /** Bytes drained up to and with this lump. */
+  /** Total bytes drained up to and including this burst. */
   totalBytes: number
 }
 
@@ -19,12 +18,12 @@ export class DrainRate {
   #marks: Mark[] = []
   #totalBytes = 0
 
-  /** Forgets what was measured; something waits from now on. */
+  /** Discards all measurements and starts a new backlog period. */
   begin(nowMs: number): void {
     this.#marks = [{ atMs: nowMs, totalBytes: this.#totalBytes }]
   }
 
-  /** Nothing waited for the last `idleMs`: they do not count. */
+  /** Excludes the last `idleMs`, during which there was no backlog. */
   skip(idleMs: number): void {
     for (const mark of this.#marks) mark.atMs += idleMs
   }
@@ -32,13 +31,15 @@ export class DrainRate {
   drained(bytes: number, nowMs: number): void {
     this.#totalBytes += bytes
     const last = this.#marks.at(-1)
-    // What drains in the moment of the beginning was not waited for.
+    // Bytes that drain right at the start were not waited for, so they do not count toward the rate.
     if (last !== undefined && nowMs - last.atMs < LUMP_MS) last.totalBytes = this.#totalBytes
     else this.#marks.push({ atMs: nowMs, totalBytes: this.#totalBytes })
     while (this.#marks.length > 2 && (this.#marks[1]?.atMs ?? nowMs) <= nowMs - SPAN_MS) this.#marks.shift()
   }
 
-  /** Bytes a millisecond; undefined before anything drained. A silence longer than what was measured counts. */
+  /**
+   * Bytes per millisecond, or undefined before the first burst. A gap longer than the measured span lowers the rate.
+   */
   perMs(nowMs: number): number | undefined {
     const first = this.#marks[0]
     const last = this.#marks.at(-1)

@@ -1,10 +1,11 @@
 /**
- * Acknowledgements that do not wait for the commit: all sends in async replication but halves of transactions, and in every
- * mode the messages whose producer does not wait for the store (RocketMQ `WAIT`, `setWaitStoreMsgOK(false)`). Given once the
- * entry is stable on this leader, and only while what is acknowledged and not committed stays within `maxUnreplicatedBytes`,
- * and the oldest entry that is not committed is no older than `maxUnreplicatedMs`. What does not fit waits for its commit, and
- * so does what lies behind a change to sync replication: who leads next may have the change and not the rest, and declares no
- * loss.
+ * Early acknowledgements, which are sent before the commit. They apply to all sends except half messages under async
+ * replication, and in every mode to messages sent with `setWaitStoreMsgOK(false)` (RocketMQ `WAIT`).
+ *
+ * An entry is acknowledged early once it is stable on the leader, provided that acknowledged uncommitted bytes stay
+ * within `maxUnreplicatedBytes` and the oldest uncommitted entry is within `maxUnreplicatedMs`. Other entries wait for
+ * the commit. So do entries after a switch to sync replication, because the next leader might have the switch but not
+ * those entries, and would declare no loss.
  */
 import type { Clock } from '../../lib/clock.ts'
 import type { TransitMap } from '../../lib/transit-map.ts'
@@ -13,13 +14,13 @@ import type { Leadership } from './leadership.ts'
 import type { Flight, Item } from './proposal-flight.ts'
 
 export interface EarlyAcksDeps {
-  /** By index, ascending: what is proposed and not decided. */
+  /** Entries proposed but not yet resolved, in index order. */
   readonly flights: Pick<TransitMap<number, Flight>, 'get' | 'first'>
   readonly leadership: Pick<Leadership, 'isReady' | 'term'>
   readonly replication: () => 'sync' | 'async'
   /**
-   * Whether it is known on disk that this node acknowledges early in this term (`early-ack-file.ts`): all messages, or those
-   * that do not wait. Where it is not, it will be soon.
+   * Whether this node has durably recorded that it acknowledges early in this term (`early-ack-file.ts`), for all
+   * messages or only for those sent without waiting. If not, the call starts recording it.
    */
   readonly mayBegin: (term: number, all: boolean) => boolean
   readonly clock: Clock
@@ -28,24 +29,24 @@ export interface EarlyAcksDeps {
 
 export class EarlyAcks {
   readonly #deps: EarlyAcksDeps
-  /** Of items answered before their commit, which is not known yet. */
+  /** Bytes acknowledged early whose commit is still pending. */
   #bytes = 0
-  /** Flights below were looked at. */
+  /** The first index not yet examined. */
   #next = 0
 
   constructor(deps: EarlyAcksDeps) {
     this.#deps = deps
   }
 
-  /** Bytes of records that are acknowledged and not known to be committed: what a failover may lose at this moment. */
+  /** Bytes of records acknowledged but not known to be committed: the most that a failover could lose right now. */
   get bytes(): number {
     return this.#bytes
   }
 
-  /** Calls `answer` for what may be acknowledged now; `from` is the place of the item's first record in its entry. */
+  /** Calls `acknowledge` for each item that qualifies now. `from` is the position of its first record in the entry. */
   look(stableIndex: number, answer: (flight: Flight, item: Item, from: number) => void): void {
     const { flights, leadership, replication, mayBegin, clock, bounds } = this.#deps
-    // A deposed leader's indexes may hold another leader's entries by now: stable, and not these.
+    // On a deposed leader, these indexes may by now hold another leader's entries.
     if (!leadership.isReady) return
     const first = flights.first()
     if (first === undefined) return
@@ -54,7 +55,7 @@ export class EarlyAcks {
     const isAsync = replication() === 'async'
     for (let index = Math.max(this.#next, firstIndex); index <= stableIndex; index++) {
       const flight = flights.get(index)
-      // It is in flight until it is applied, or will never be: then the mode says what holds.
+      // Stop at a pending switch to sync replication. Once it is resolved, the mode decides.
       if (asksForReplication(flight?.items[0]?.command)) return
       // Commands wait for their commit in every mode.
       if (flight?.term === leadership.term && flight.items[0]?.command === undefined) {
@@ -73,12 +74,12 @@ export class EarlyAcks {
     }
   }
 
-  /** What became of the flight is known. */
+  /** Called when the outcome of an in-flight entry is known. */
   landed(flight: Flight): void {
     this.#bytes -= flight.earlyBytes
   }
 
-  /** Indexes may be given again. */
+  /** Indexes may be reused after a role change. */
   roleChanged(): void {
     this.#next = 0
   }

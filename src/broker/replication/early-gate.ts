@@ -1,9 +1,10 @@
 /**
- * Early acknowledgements are given by a leader before a quorum has the message. If it dies, such messages may be lost, and
- * whoever leads next has to tell so. It can only if it knows of them: so a leader gives none before its term is named by a
- * file on its disk, and by a committed entry to the whole group.
- * Both name one term. That of an older leader is replaced only once what was lost of it is known or declared
- * (`LossReport`): of a term that is named no longer it would never be told.
+ * Gates early acknowledgements, which a leader sends before a quorum has the message. If the leader crashes, those
+ * messages may be lost, and the next leader must be able to report that. A leader therefore sends none until its term
+ * is recorded both in a local file and in a committed entry.
+ *
+ * Each record holds a single term. An older leader's term is replaced only after its loss has been reported or declared
+ * (`LossReport`); otherwise that loss would never be reported.
  */
 import { toError } from '../../lib/errors.ts'
 import type { Early } from '../../store/directory/early-ack-file.ts'
@@ -11,12 +12,12 @@ import type { Early } from '../../store/directory/early-ack-file.ts'
 export interface EarlyGateDeps {
   readonly file: { readonly value: Early; save(value: Early): Promise<void> }
   readonly group: {
-    /** Whose early acknowledgements are neither accounted for nor declared; 0: nobody's (`Losses`). */
+    /** The term whose early acknowledgements are neither accounted for nor declared, or 0 (`Losses`). */
     readonly earlyTerm: () => number
-    /** Rejects when it could not be told, or the term is over; it is asked for again. */
+    /** Commits the entry that records `term`. Rejects if that fails or the term ends; a later `isOpen` retries. */
     readonly tell: (term: number) => Promise<unknown>
   }
-  /** Early acknowledgements may be given from now on. */
+  /** Called when early acknowledgements become allowed. */
   readonly opened: () => void
   readonly fatal: (error: Error) => void
 }
@@ -30,8 +31,8 @@ export class EarlyGate {
   }
 
   /**
-   * Whether the leader of `term` may acknowledge early now. If not, it is seen to, and `opened` is called. `all`: every
-   * message, as the replication mode says, and not only those whose senders wait for nobody.
+   * Whether the leader of `term` may acknowledge early now. If not, starts recording the term and later calls `opened`.
+   * `all` covers every message (async replication), not only those sent without waiting.
    */
   isOpen(term: number, all: boolean): boolean {
     const { file, group } = this.#deps

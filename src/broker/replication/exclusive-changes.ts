@@ -1,4 +1,4 @@
-/** Commands that keep others out while they are queued or in flight. */
+/** Tracks commands that exclude other proposals while they are queued or in flight. */
 import { changesFlush } from './flush-changes.ts'
 import type { Command } from '../common/ports.ts'
 import { deletedTopic } from './deleted-topic.ts'
@@ -6,19 +6,19 @@ import { busy } from './proposal-outcomes.ts'
 
 export class ExclusiveChanges {
   /**
-   * Deletions of topics that are queued or in flight, also once whoever asked was told that they are undecided. A record
-   * proposed behind one would outlive its queue, and the next would not follow it: both have places of queues that are gone.
+   * Topic deletions that are queued or in flight, even after their caller has timed out. A record proposed after one
+   * would carry a queueOffset from the deleted queue and break the sequence of the recreated queue.
    */
   readonly #deletions = new Map<Command, string>()
-  /** The command that is queued or in flight and committed under a flush rule of its own. */
+  /** The queued or in-flight command that overrides the flush mode. */
   #flushChange: Command | undefined
 
-  /** Why records of these topics, or the command, cannot be taken now. */
+  /** The error with which these records or this command must be rejected now, if any. */
   refusal(records: readonly { readonly topic: string }[], command: Command | undefined): Error | undefined {
     const closing = this.#deletions.size > 0 ? this.#closingOf(records) : undefined
     if (closing !== undefined) return busy(`topic ${closing.topic} is being deleted`)
     if (!changesFlush(command) || this.#flushChange === undefined) return undefined
-    return busy('the mode is being changed, or a node tells what it may lose, or lost')
+    return busy('a mode change or a loss report is in progress')
   }
 
   began(command: Command | undefined): void {
@@ -27,7 +27,7 @@ export class ExclusiveChanges {
     if (changesFlush(command)) this.#flushChange = command
   }
 
-  /** Its fate is known, or it never came into the log. */
+  /** Called when the command's outcome is known, or when it is dropped without being proposed. */
   ended(command: Command | undefined): void {
     if (command === undefined) return
     this.#deletions.delete(command)

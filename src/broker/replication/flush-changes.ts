@@ -1,20 +1,23 @@
 /**
- * Commands that a leader commits under a flush rule of their own, whatever the mode: it asks for durability from them on when
- * it proposes them, and goes back to the mode's rule when it has applied them (`ModeSwitch`).
+ * Commands that override the flush mode. The leader requires sync flush from the moment it proposes one, and returns to
+ * the group's mode after applying it (`ModeSwitch`).
  */
 import type { Command } from '../common/ports.ts'
 import { isEarlyWord } from '../metadata/losses.ts'
 import { isModeCommand } from '../metadata/group-mode.ts'
 
-/** Whether `command` begins or ends such a rule. One at a time: the first to be applied would end what another began. */
+/**
+ * Whether `command` starts or ends an override. Only one may be in flight, or the first applied would end the other's.
+ */
 export function changesFlush(command: Command | undefined): boolean {
   return isModeCommand(command) || isEarlyWord(command)
 }
 
 /**
- * Whether `command` counts only once everything up to it is on the media of a quorum: a change to sync flush; a leader's word
- * that it acknowledges early, which is all that the next one knows of it; and a node's word on what it set aside, for the
- * node forgets then that it has something to tell.
+ * Whether `command` must be durable on a quorum, along with everything before it, to commit:
+ * - a switch to sync flush;
+ * - an announcement of early acknowledgements, which is the next leader's only record of them;
+ * - a loss report, after which the node discards its own record that a report is pending.
  */
 export function asksForFlush(command: Command): boolean {
   return isEarlyWord(command) || (isModeCommand(command) && command.args[0] === 'sync')

@@ -1,6 +1,6 @@
 /**
- * Turns sync and async flush of this node's log as Raft's leader says. Before the first answer that stands on unsynced
- * bytes the trust file says so, durably; once everything is durable again it says that.
+ * Switches this node's log between sync and async flush as the Raft leader directs. The trust file durably records the
+ * switch before any response depends on unsynced bytes, and is cleared once everything is durable again.
  */
 import { toError } from '../../lib/errors.ts'
 
@@ -22,19 +22,19 @@ export class FlushSwitch {
     this.#deps = deps
   }
 
-  /** Sync flush counts at once; async flush once the trust file knows. */
+  /** Sync flush takes effect immediately, and async flush once the trust file is written. */
   set(durable: boolean): void {
     this.#isDurable = durable
     if (durable) this.#deps.log.setFlushMode('sync')
     this.#working ??= this.#work()
   }
 
-  /** Resolves when nothing of it touches the disk any more. */
+  /** Resolves when the switch has no disk operation in progress. */
   async settled(): Promise<void> {
     await this.#working
   }
 
-  /** Until what is done is what is wanted. */
+  /** Loops until the applied mode matches the requested one. */
   async #work(): Promise<void> {
     const { log, trust, fatal } = this.#deps
     try {
@@ -51,7 +51,7 @@ export class FlushSwitch {
     } catch (error) {
       fatal(toError(error))
     }
-    // In the turn of the last look at what is wanted: whoever says something else from now on begins anew.
+    // Runs in the same turn as the last loop check, so any later `set` starts a new loop.
     this.#working = undefined
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Who leads, as this node knows it, and whether this leader may answer yet. A leader is *ready* once an entry of its own
- * term is applied here: only then does it know every queue's end, every offset and every lock (Raft §8, thesis §6.4).
+ * This node's view of the leader, and whether it may serve as one. A leader is *ready* once it has applied an entry of
+ * its own term, because only then does it know every queue end, offset and lock (Raft §8, thesis §6.4).
  */
 import { brokerErrors } from '../common/errors.ts'
 
@@ -11,11 +11,11 @@ export interface LeaderView {
 }
 
 export interface LeadershipDeps {
-  /** Raft's read index; rejects when this node does not lead or loses its quorum. */
+  /** Raft's ReadIndex. Rejects if this node is not the leader or loses its quorum. */
   readonly readIndex: () => Promise<number>
-  /** Resolves once everything up to the index is applied here. */
+  /** Resolves once this node has applied everything up to `index`. */
   readonly whenApplied: (index: number) => Promise<void>
-  /** A slave never leads, and has nobody to ask while its master is away. */
+  /** A slave never leads, and has no node to forward to while its master is down. */
   readonly isSlave: boolean
 }
 
@@ -30,25 +30,25 @@ export class Leadership {
     this.#deps = deps
   }
 
-  /** True only after an entry of this leader's own term was applied, and while it leads. */
+  /** Whether this node is the leader and has applied an entry of its own term. */
   get isReady(): boolean {
     return this.#view.role === 'leader' && this.#appliedTerm === this.#view.term
   }
 
-  /** This node leads, and no quorum has disk space for a write. */
+  /** Whether this node is the leader and no quorum has disk space for a write. */
   get isReadOnly(): boolean {
     return this.#view.role === 'leader' && this.#isReadOnly
   }
 
   /**
-   * Clients and peers are directed here. A leader elected on full disks cannot become ready, yet serves what it has applied:
-   * that is all committed, but may lag behind what was acknowledged.
+   * Whether clients and peers are directed to this node. A leader elected on full disks cannot become ready, but serves
+   * its applied state, which is committed but may lag behind what was acknowledged.
    */
   get isServing(): boolean {
     return this.isReady || this.isReadOnly
   }
 
-  /** A slave whose master is away: what it has is all there is to be read. */
+  /** Whether this is a slave without a master, whose local data is the best available for reads. */
   get isAlone(): boolean {
     return this.#deps.isSlave && this.#view.leader === null
   }
@@ -76,7 +76,7 @@ export class Leadership {
     this.#tell()
   }
 
-  /** The state machine applied an entry of `term`. */
+  /** Called after the state machine applies an entry of `term`. */
   applied(term: number): void {
     if (term === this.#appliedTerm) return
     this.#appliedTerm = term
@@ -84,18 +84,18 @@ export class Leadership {
   }
 
   /**
-   * Resolves when everything that was committed anywhere before this call is applied here (Raft thesis §6.4, read
-   * index). Rejects with `BROKER_NOT_LEADER` or `BROKER_BUSY`. Where no barrier can be had (`isAlone`, `isServing`) it resolves
-   * at once: the front door then admits only requests that tolerate a stale answer.
+   * Resolves once this node has applied everything committed before the call (ReadIndex, Raft thesis §6.4). Rejects
+   * with `BROKER_NOT_LEADER` or `BROKER_BUSY`. If no barrier is possible (a slave without a master, or a read-only
+   * leader), it resolves immediately; the request dispatcher then admits only requests that tolerate stale data.
    */
   async readBarrier(): Promise<void> {
     if (this.isAlone || (this.isReadOnly && !this.isReady)) return
-    if (!this.isReady) throw brokerErrors.create('BROKER_NOT_LEADER', 'this node does not lead')
+    if (!this.isReady) throw brokerErrors.create('BROKER_NOT_LEADER', 'this node is not the leader')
     let index: number
     try {
       index = await this.#deps.readIndex()
     } catch (error) {
-      throw brokerErrors.create('BROKER_NOT_LEADER', 'no quorum confirms that this node leads', error)
+      throw brokerErrors.create('BROKER_NOT_LEADER', 'no quorum confirmed that this node is the leader', error)
     }
     await this.#deps.whenApplied(index)
   }

@@ -1,39 +1,40 @@
 /**
- * What waits for the log, and what may join it: by the time it will take, not by its size (docs/internals/decisions/0008, "A send is
- * refused by the time it would wait"). A log that keeps up takes everything. Once something waited in it for longer than
- * `LOG_MS` it is *behind*, and from then on
+ * Admission control for the log, based on expected wait time rather than size (docs/internals/decisions/0008). A log
+ * that keeps up admits everything. Once an entry stays unresolved for longer than `LOG_MS`, the log is *backlogged*:
  *
- *     ahead of a newcomer:   | queue: a quarter of waitMs of draining | log: LOG_MS of draining | disk, followers
- *     refused at the door:     what would make it longer
- *     refused in the queue:    who waited for longer than that quarter all the same: the log drains in lumps
+ *     ahead of a new request:  | queue: waitMs / 4 of throughput | log: LOG_MS of throughput | disk, followers
+ *     rejected on arrival:     requests that would exceed these limits
+ *     rejected in the queue:   requests that still wait longer than waitMs / 4, as the log drains in bursts
  *
- * so that what is admitted is stored well before anybody gives up on it, and what is not hears so at once. A log that took
- * nothing for a while though something waited for it is behind, too: what its first flush holds says how slow it is only
- * once it ends. It is behind until the backlog stayed short for a while: a queue that empties between two flushes is no
- * reason to let everybody in.
+ * Admitted requests are thus stored well within the client timeout, and the others fail fast. A log that accepts
+ * nothing for a while despite a queue is also backlogged, because a slow flush can only be measured when it ends. The
+ * state lasts until the backlog has stayed short for a while, since a queue that empties between two flushes does not
+ * mean that the overload is over.
  *
- * Knows no clock and no requests: times and bytes are handed in, milliseconds are monotonic.
+ * Callers pass in byte counts and monotonic times in milliseconds.
  */
 import { assert } from '../../lib/assert.ts'
 import { DrainRate } from './drain-rate.ts'
 
-/** What the log may hold that is not decided, as time. Several flushes and round trips, a fraction of a client's patience. */
+/** Limit on unresolved entries, as drain time. Covers several flushes and round trips, well below a client timeout. */
 const LOG_MS = 300
-/** The same in bytes for a log that keeps up: nothing is known of how it takes more. */
+/** The minimum limit in bytes for a log that keeps up, whose real capacity is unknown. */
 const UNTRIED_BYTES = 2 * 1024 * 1024
-/** Taken however slow the log is: without anything in it nothing is measured. */
+/** Admitted however slow the log is, because an empty log cannot be measured. */
 const FLOOR_BYTES = 64 * 1024
-/** How much faster than it drains a log that is behind is filled. */
+/** The rate at which a backlogged log is fed, relative to its drain rate. */
 const PACE = 1.25
-/** Shares of `waitMs`: what waits in the queue of a log that is behind, and how long one that is not may take nothing. */
+/**
+ * Fractions of `waitMs`: the queue timeout while backlogged, and how long the log may stall before it counts as such.
+ */
 const BEHIND_SHARE = 1 / 4
 const STUCK_SHARE = 3 / 8
-/** A backlog of no more than this is short, and the log keeps up again once it was short for so long. */
+/** The log stops being backlogged once its backlog has stayed below the first value for the second. */
 const SHORT_MS = LOG_MS / 4
 const CALM_MS = 1_000
-/** Not looked at for so long though something waits: the process stood still, and the log with it. */
+/** A gap this long between checks means that the process was paused. */
 const STILL_MS = 1_000
-/** How often those that wait for the log are looked at. */
+/** Interval between timeout checks of pending proposals. */
 export const SWEEP_PERIOD_MS = 20
 
 export class LogBacklog {
@@ -43,23 +44,23 @@ export class LogBacklog {
   #loggedBytes = 0
   #isBehind = false
   #calmSinceMs: number | undefined
-  /** When something left last: where nothing waits, since when. */
+  /** When bytes last left the backlog. If the backlog is empty, the start of the idle period. */
   #emptySinceMs = 0
-  /** What the pace allows the log to be given, as of `#pacedMs`. What it had no room for is not made up for later. */
+  /** The pacing budget as of `#pacedMs`. It is capped by the window, so unused budget does not accumulate. */
   #paceBytes = 0
   #pacedMs = 0
-  /** When the log took something last, or what waits began to. */
+  /** When the log last accepted bytes, or when the queue became non-empty. */
   #movedMs = 0
   #lookedMs = 0
-  /** When it was begun to be measured anew. */
+  /** When measurement was last restarted. */
   #restartMs = 0
 
-  /** `waitMs`: how long anything may wait in the queue before the log takes it. Infinity: any time. */
+  /** `waitMs` is the maximum time in the queue, or Infinity for no limit. */
   constructor(waitMs: number) {
     this.#waitMs = waitMs
   }
 
-  /** In the queue and in the log, not decided. */
+  /** Unresolved bytes in the queue and in the log. */
   get bytes(): number {
     return this.#queuedBytes + this.#loggedBytes
   }
@@ -72,20 +73,20 @@ export class LogBacklog {
     return this.#isBehind
   }
 
-  /** How long what came may wait in the queue now. */
+  /** The current queue timeout. */
   get patienceMs(): number {
     return this.#isBehind ? this.#waitMs * BEHIND_SHARE : this.#waitMs
   }
 
-  /** Whether `bytes` that came now can expect to be stored in time. */
+  /** Whether `bytes` arriving now are expected to be stored in time. */
   admits(bytes: number, nowMs: number): boolean {
     if (!this.#isBehind || this.bytes === 0 || this.#waitMs === Infinity) return true
     return this.bytes + bytes <= this.#takesIn(LOG_MS + this.patienceMs, nowMs)
   }
 
   /**
-   * How many bytes the log may be given now. One that is behind gets them little faster than it drains: all at once they
-   * would share one long flush, and the queue would stand still meanwhile.
+   * The number of bytes that may be appended now. A backlogged log is fed only slightly faster than it drains, because
+   * one large batch would share a single long flush and stall the queue.
    */
   room(nowMs: number): number {
     const window = this.#takesIn(LOG_MS, nowMs) - this.#loggedBytes
@@ -102,14 +103,14 @@ export class LogBacklog {
     this.#queuedBytes += bytes
   }
 
-  /** It left the queue and is not in the log. */
+  /** Records bytes that left the queue without being appended. */
   withdrawn(bytes: number, nowMs: number): void {
     this.#queuedBytes -= bytes
-    assert(this.#queuedBytes >= 0, 'what is withdrawn was queued')
+    assert(this.#queuedBytes >= 0, 'withdrew more bytes than were queued')
     this.#emptySinceMs = nowMs
   }
 
-  /** It left the queue for the log. */
+  /** Records bytes that moved from the queue to the log. */
   logged(bytes: number, nowMs: number): void {
     this.withdrawn(bytes, nowMs)
     this.#movedMs = nowMs
@@ -117,29 +118,29 @@ export class LogBacklog {
     this.#paceBytes = Math.max(0, this.#paceBytes - bytes)
   }
 
-  /** It was decided, having been in the log since `sinceMs`. */
+  /** Records bytes that were resolved after being in the log since `sinceMs`. */
   drained(bytes: number, sinceMs: number, nowMs: number): void {
     this.#loggedBytes -= bytes
-    assert(this.#loggedBytes >= 0, 'what drains was in the log')
+    assert(this.#loggedBytes >= 0, 'drained more bytes than were appended')
     this.#emptySinceMs = nowMs
     this.#rate.drained(bytes, nowMs)
     this.waited(sinceMs, nowMs)
     this.#calm(nowMs)
   }
 
-  /** Something is in the log since `sinceMs`. */
+  /** Records that an entry has been unresolved since `sinceMs`. */
   waited(sinceMs: number, nowMs: number): void {
     if (nowMs - Math.max(sinceMs, this.#restartMs) > LOG_MS) this.#fallBehind()
   }
 
-  /** Asked every now and then: whether the log takes something of what waits. */
+  /** Periodic check of whether the log is accepting queued bytes. */
   look(nowMs: number): void {
     if (nowMs - this.#lookedMs > STILL_MS) this.restart(nowMs)
     this.#lookedMs = nowMs
     if (this.#queuedBytes > 0 && nowMs - this.#movedMs >= this.#waitMs * STUCK_SHARE) this.#fallBehind()
   }
 
-  /** The log stands still or changes hands for a reason of its own: what was measured says nothing of what comes. */
+  /** Discards the measurements after a pause or leadership change, because they no longer predict throughput. */
   restart(nowMs: number): void {
     this.#isBehind = false
     this.#calmSinceMs = undefined
@@ -154,7 +155,7 @@ export class LogBacklog {
     this.#calmSinceMs = undefined
   }
 
-  /** Something waits after nothing did. */
+  /** Called when the backlog becomes non-empty. */
   #resume(nowMs: number): void {
     const idleMs = nowMs - this.#emptySinceMs
     if (this.#isBehind && idleMs < CALM_MS) this.#rate.skip(idleMs)

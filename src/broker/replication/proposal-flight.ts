@@ -1,4 +1,4 @@
-/** What a proposal is on its way: the draft that the log encodes, and who waits for its fate. */
+/** Data structures for in-flight proposals: the draft that the log encodes and the callers waiting for its outcome. */
 import { assert } from '../../lib/assert.ts'
 import type { MessagesDraft } from '../../message/batch-draft.ts'
 import type { EntryDraft } from '../../message/entry-frame.ts'
@@ -6,7 +6,7 @@ import type { EntryId } from '../../raft/protocol/types.ts'
 import type { Appended } from '../../store/commitlog/commit-log.ts'
 import type { AckWhen, Command, Stored } from '../common/ports.ts'
 
-/** What `Replica.propose` gets: the adapter to the log fills `placed` when it encodes the entry. */
+/** The argument of `Replica.propose`. The log adapter sets `placed` when it encodes the entry. */
 export interface Draft {
   readonly entry: EntryDraft
   placed: Appended | undefined
@@ -15,17 +15,17 @@ export interface Draft {
 export type Done = (error: Error | undefined, stored: readonly Stored[] | undefined, result: unknown) => void
 
 export interface Item {
-  /** None once they are encoded in an entry: there are many, and they would wait for its fate. */
+  /** Cleared once encoded, so that the drafts are not retained while the entry is in flight. */
   drafts: readonly MessagesDraft[]
-  /** How many records it has. */
+  /** The number of records. */
   readonly records: number
   readonly command: Command | undefined
   readonly bytes: number
   readonly queuedMs: number
-  /** Not decided by then, it is answered as undecided; not proposed by then, it is refused. */
+  /** At this time a queued item is rejected, and a proposed one fails with `BROKER_OUTCOME_UNKNOWN`. */
   readonly deadlineMs: number
   readonly when: AckWhen
-  /** Undefined once answered. */
+  /** Undefined once called. */
   done: Done | undefined
 }
 
@@ -33,18 +33,18 @@ export interface Flight {
   readonly index: number
   readonly term: number
   readonly items: readonly Item[]
-  /** Of each record. */
+  /** One per record. */
   readonly queueOffsets: readonly number[]
   readonly placed: Appended
   readonly bytes: number
   readonly proposedMs: number
-  /** Whether it stopped keeping others waiting. */
+  /** Whether the entry has been removed from the backlog. */
   isDrained: boolean
-  /** Of its items, what was acknowledged before the commit. */
+  /** Bytes of its items that were acknowledged before the commit. */
   earlyBytes: number
 }
 
-/** The drafts of all, in one list. By hand: `flatMap` defines each as a property, and takes 70 to 110 ns for it. */
+/** Concatenates the items' drafts. Uses a loop because `flatMap` costs 70 to 110 ns per element. */
 export function draftsOf(items: readonly Item[]): readonly MessagesDraft[] {
   const [first] = items
   if (items.length === 1 && first !== undefined) return first.drafts
@@ -63,17 +63,17 @@ export function flightOf(
     proposedMs,
   }: Pick<Flight, 'items' | 'queueOffsets' | 'placed' | 'bytes' | 'proposedMs'>,
 ): Flight {
-  // Not spread: each property behind that would be a call into the runtime.
+  // Avoid spread syntax: each property after a spread is a slow call into the V8 runtime.
   return { index, term, items, queueOffsets, placed, bytes, proposedMs, isDrained: false, earlyBytes: 0 }
 }
 
-/** What the senders of records `from` to `to` (not included) of the entry are told. */
+/** The send results for the entry's records in the range [`from`, `to`). */
 export function storedOf(flight: Flight, from: number, to: number): Stored[] {
   const stored: Stored[] = []
   for (let at = from; at < to; at++) {
     const queueOffset = flight.queueOffsets[at]
     const offset = flight.placed.offsets[at]
-    assert(queueOffset !== undefined && offset !== undefined, 'every record of an entry was placed')
+    assert(queueOffset !== undefined && offset !== undefined, 'every record of an entry must have an offset')
     stored.push({ queueOffset, offset, storeTimestampMs: flight.placed.timestampMs, index: flight.index })
   }
   return stored

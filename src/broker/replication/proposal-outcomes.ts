@@ -1,4 +1,4 @@
-/** How a proposal fails. Only `undecided` leaves open whether it is stored. */
+/** Proposal errors. Only `outcomeUnknown` leaves open whether the proposal was stored. */
 import { withoutStack } from '../../lib/errors.ts'
 import { brokerErrors } from '../common/errors.ts'
 

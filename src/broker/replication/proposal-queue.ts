@@ -1,4 +1,4 @@
-/** What was admitted and is not proposed yet, in its order; and how it becomes entries. */
+/** The FIFO queue of admitted items that are not yet proposed. Batches them into entries. */
 import type { Item } from './proposal-flight.ts'
 
 export interface ProposalQueueOptions {
@@ -6,13 +6,13 @@ export interface ProposalQueueOptions {
 }
 
 const MAX_ENTRY_RECORDS = 4096
-/** Taken items at the front that are kept before the rest moves up. */
+/** The array is compacted once this many items have been dequeued. */
 const MAX_TAKEN = 1024
 
 export class ProposalQueue {
   readonly #options: ProposalQueueOptions
   #items: Item[] = []
-  /** Items before this place were taken. */
+  /** Items before this position have been dequeued. */
   #head = 0
   #bytes = 0
   #heldUntilMs = -Infinity
@@ -35,8 +35,8 @@ export class ProposalQueue {
   }
 
   /**
-   * The items of the next entry, of at most `room` bytes together; `atLeastOne`, whatever its size. One command (with its
-   * records) is one entry.
+   * Dequeues the items of the next entry, up to `capacity` bytes in total. With `atLeastOne`, the first item is taken
+   * regardless of its size. A command and its records always form an entry by themselves.
    */
   take(room: number, atLeastOne: boolean): readonly Item[] {
     const first = this.#items[this.#head]
@@ -68,8 +68,8 @@ export class ProposalQueue {
   }
 
   /**
-   * Those that waited too long: records for `patienceMs`, commands for as long as their requests do. `isHeld`: leadership is
-   * on its way to another node, and until that is decided records wait like commands.
+   * Dequeues expired items: records after `queueTimeoutMs`, and commands at their deadline. During a leadership
+   * transfer (`isHeld`), records also wait until their deadline.
    */
   takeExpired(nowMs: number, patienceMs: number, isHeld: boolean): readonly Item[] {
     if (isHeld) this.#heldUntilMs = nowMs

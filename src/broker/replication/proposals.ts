@@ -1,15 +1,16 @@
 /**
- * Admission to the Raft log. What arrives in one turn of the event loop leaves as few entries at the turn's end; what
- * waits for its commit is found again by its index.
+ * Admits proposals to the Raft log. Requests that arrive in one event loop turn are batched into as few entries as
+ * possible at the end of the turn, and in-flight entries are tracked by index.
  *
- * Every request ends exactly once:
- *   stored                      its entry is committed (sync replication) or stable here (async replication, in bounds); of
- *                               one with a command, applied
- *   BROKER_NOT_LEADER / _BUSY   it was never proposed, or a committed entry of another term holds its index: not stored
- *   BROKER_DISK_FULL            it was never proposed: no quorum has room
- *   BROKER_UNDECIDED            it was proposed, and its fate was not known in time
+ * Every request completes exactly once, with one of these outcomes:
+ * - Stored: its entry is committed (sync replication) or stable on this node (async replication, within the bounds). An
+ *   entry with a command is also applied.
+ * - `BROKER_NOT_LEADER` or `BROKER_BUSY`: not stored. It was never proposed, or a committed entry of another term has
+ *   its index.
+ * - `BROKER_DISK_FULL`: never proposed, because no quorum has disk space.
+ * - `BROKER_OUTCOME_UNKNOWN`: proposed, but the outcome was not known before the deadline.
  *
- * Losing leadership decides nothing: the next leader may hold the entry and commit it, so the flight waits on.
+ * Losing leadership does not fail in-flight entries, because the next leader may still commit them.
  */
 import { assert, present } from '../../lib/assert.ts'
 import { type Clock, oncePerTurn, type Timer } from '../../lib/clock.ts'
@@ -32,14 +33,18 @@ import type { QueueCounters } from './queue-counters.ts'
 import { everyUnlessStalled } from './stall.ts'
 
 export interface ProposalOptions {
-  /** Records and commands admitted and not yet decided; more is answered BROKER_BUSY, but for one that is larger by itself. */
+  /**
+   * Limit on admitted, unresolved bytes; the excess gets `BROKER_BUSY`. A single larger request is admitted when idle.
+   */
   readonly maxInFlightBytes: number
   readonly maxEntryBytes: number
-  /** How long records may wait for the log, see `LogBacklog` (RocketMQ waitTimeMillsInSendQueue). Infinity: any time. */
+  /** Queue timeout for records, or Infinity (see `LogBacklog`; RocketMQ waitTimeMillsInSendQueue). */
   readonly queueWaitMs: number
-  /** After this long a request is answered, decided or not. Below the stock client's 3 s. */
+  /** Time after which a request completes even if its outcome is unknown. Below the stock client's 3 s timeout. */
   readonly decideWithinMs: number
-  /** Async replication: what may be acknowledged and not yet committed. Beyond either, acknowledgements wait for the commit. */
+  /**
+   * Limits on acknowledged, uncommitted data in async replication. Beyond either, acknowledgements wait for the commit.
+   */
   readonly maxUnreplicatedBytes: number
   readonly maxUnreplicatedMs: number
 }
@@ -48,22 +53,22 @@ export interface ProposalsDeps {
   readonly log: {
     propose(draft: Draft): EntryId | undefined
     proposeRefusal(): ProposeRefusal | undefined
-    /** Sends and writes what was proposed in this turn, now. */
+    /** Immediately replicates and writes the entries proposed in this turn. */
     flush(): void
   }
   readonly leadership: Pick<Leadership, 'isReady' | 'isReadOnly' | 'term'>
   readonly counters: QueueCounters
   readonly replication: () => 'sync' | 'async'
   readonly mayBegin: EarlyAcksDeps['mayBegin']
-  /** A command is about to be proposed: what it wants to be true from its own place in the log on begins now. */
+  /** Called just before a command is proposed, to start any requirement that applies from its log position on. */
   readonly proposing: (command: Command) => void
-  /** The highest version of table commands that every voter understands. */
+  /** The highest table command version that every voter supports. */
   readonly commandVersion: () => number
   readonly clock: Clock
   readonly options: ProposalOptions
 }
 
-/** What a command without records is taken to weigh. */
+/** The estimated size of a command, excluding its records. */
 const COMMAND_BYTES = 256
 
 export class LocalProposals implements Proposals {
@@ -74,7 +79,7 @@ export class LocalProposals implements Proposals {
   readonly #backlog: LogBacklog
   readonly #proposeAtEndOfTurn: () => void
   #flightBytes = 0
-  /** Runs while something waits: a node that nobody sends to has nothing to look at. */
+  /** The timeout check, which runs only while proposals are pending. */
   #sweep: Timer | undefined
   #stableIndex = 0
   readonly #early: EarlyAcks
@@ -89,7 +94,7 @@ export class LocalProposals implements Proposals {
     this.#proposeAtEndOfTurn = oncePerTurn(deps.clock, () => this.#propose())
   }
 
-  /** As `EarlyAcks.bytes`. */
+  /** See `EarlyAcks.bytes`. */
   get unreplicatedBytes(): number {
     return this.#early.bytes
   }
@@ -123,36 +128,38 @@ export class LocalProposals implements Proposals {
     })
   }
 
-  /** Entries up to `index` are committed, and are about to be applied. False: somebody waits for that. */
+  /**
+   * Called when entries up to `index` are committed but not yet applied. Returns false if a proposer waits for apply.
+   */
   committed(index: number): boolean {
     return this.#atCommit.look(index, this.#flightBytes, (flight) => this.#answer(flight, undefined))
   }
 
-  /** The state machine applied the entry `id`; `result` is what its command returned. */
+  /** Called after entry `id` is applied. `result` is the return value of its command. */
   applied(id: EntryId, result: unknown): void {
     const flight = this.#flights.get(id.index)
     if (flight === undefined) return
     this.#land(id.index, flight)
     if (flight.term === id.term) this.#answer(flight, result)
-    else for (const item of flight.items) this.#fail(item, notLeader('another leader took its place in the log'))
+    else for (const item of flight.items) this.#fail(item, notLeader('the entry was overwritten by another leader'))
   }
 
-  /** Everything up to `index` is stable here: in async replication that is the acknowledgement, within the bounds. */
+  /** Called when entries up to `index` are stable on this node, which may allow early acknowledgements. */
   stable(index: number): void {
     this.#stableIndex = index
     this.#acknowledgeEarly()
   }
 
-  /** A reset skipped entries: what became of flights up to `index` cannot be known. */
+  /** Called when a snapshot skips entries up to `index`, whose outcomes can no longer be determined. */
   skippedTo(index: number): void {
     for (const [at, flight] of this.#flights) {
       if (at > index) continue
       this.#land(at, flight)
-      for (const item of flight.items) this.#fail(item, undecided('this node was reset'))
+      for (const item of flight.items) this.#fail(item, undecided('a snapshot replaced the log on this node'))
     }
   }
 
-  /** Leadership came or went: what was queued and not proposed is settled now. */
+  /** Called on a leadership change, to resolve or reschedule pending proposals. */
   roleChanged(): void {
     if (this.#deps.leadership.isReady) this.#giveUpOlder(this.#deps.leadership.term)
     if (this.#deps.leadership.isReadOnly) this.#failSendsInFlight()
@@ -164,10 +171,10 @@ export class LocalProposals implements Proposals {
 
   close(): void {
     this.#rest()
-    for (const item of this.#queue.takeAll()) this.#drop(item, notLeader('this node stops'))
+    for (const item of this.#queue.takeAll()) this.#drop(item, notLeader('this node is shutting down'))
     for (const [index, flight] of this.#flights) {
       this.#land(index, flight)
-      for (const item of flight.items) this.#fail(item, undecided('this node stops'))
+      for (const item of flight.items) this.#fail(item, undecided('this node is shutting down'))
     }
   }
 
@@ -178,7 +185,7 @@ export class LocalProposals implements Proposals {
     const refusal =
       this.#refusal(bytes, command !== undefined) ??
       (command !== undefined && versionOf(command) > commandVersion()
-        ? busy('not every node of the group understands it yet')
+        ? busy('not all nodes of the group support this command yet; complete the upgrade first')
         : this.#exclusive.refusal(drafts, command))
     if (refusal !== undefined) return done(refusal, undefined, undefined)
     this.#exclusive.began(command)
@@ -191,39 +198,40 @@ export class LocalProposals implements Proposals {
     this.#schedule()
   }
 
-  /** Why so many bytes of records, or a command, would not be taken now. */
+  /** The error with which `bytes` of records, or a command, would be rejected now. */
   #refusal(bytes: number, isCommand: boolean): Error | undefined {
     const { leadership, log, options, clock } = this.#deps
     if (leadership.isReadOnly) return diskFull()
-    if (!leadership.isReady) return notLeader('this node does not lead')
-    // One always goes: with all that it brings a message may be larger than its body.
+    if (!leadership.isReady) return notLeader('this node is not the leader')
+    // Always admit one request, since a message with its properties may exceed the limit.
     if (this.inFlightBytes > 0 && this.inFlightBytes + bytes > options.maxInFlightBytes)
       return busy(`${this.inFlightBytes} bytes are in flight`)
-    // Commands are few, and others wait for them.
+    // Commands are rare and other requests depend on them, so they bypass the backlog limit.
     if (isCommand || this.#backlog.admits(bytes, clock.monotonicMs())) return undefined
     if (log.proposeRefusal() === 'transferring') return undefined
-    return busy(`${this.#backlog.bytes} bytes wait for the log, which is behind`)
+    return busy(`the log is backlogged with ${this.#backlog.bytes} bytes`)
   }
 
   #schedule(): void {
     if (!this.#queue.isEmpty) this.#proposeAtEndOfTurn()
   }
 
-  /** Turns the queue into entries until it is empty or the log takes no more now. */
+  /** Proposes queued items until the queue is empty or the log has no capacity. */
   #propose(): void {
     const { log, leadership, clock } = this.#deps
     const nowMs = clock.monotonicMs()
     let isProposed = false
     while (!this.#queue.isEmpty) {
       const refusal = leadership.isReady ? log.proposeRefusal() : 'notLeader'
-      // A window that is full opens with the next commit; a transfer ends with a change of role. Both schedule again.
+      // The next commit reopens a full window, and a transfer ends with a role change. Both reschedule this.
       if (refusal === 'busy' || refusal === 'transferring') break
       if (refusal === 'diskFull') {
         for (const item of this.#queue.takeAll()) this.#drop(item, diskFull())
         break
       }
       if (refusal === 'notLeader') {
-        for (const item of this.#queue.takeAll()) this.#drop(item, notLeader('leadership moved before it was proposed'))
+        for (const item of this.#queue.takeAll())
+          this.#drop(item, notLeader('leadership changed before the request was proposed'))
         return
       }
       const items = this.#queue.take(this.#backlog.room(nowMs), this.#backlog.isLogEmpty)
@@ -236,7 +244,7 @@ export class LocalProposals implements Proposals {
 
   #launch(items: readonly Item[]): void {
     const { counters, log, clock } = this.#deps
-    const first = present(items[0], 'an entry has an item')
+    const first = present(items[0], 'entry must have an item')
     const records = draftsOf(items)
     const queueOffsets = counters.take(records)
     let bytes = 0
@@ -245,29 +253,31 @@ export class LocalProposals implements Proposals {
     if (first.command !== undefined) this.#deps.proposing(first.command)
     const draft: Draft = { entry: { records, queueOffsets, command }, placed: undefined }
     const id = log.propose(draft)
-    // `proposeRefusal` was asked in this same turn of the code: nothing can have changed since.
-    assert(id !== undefined && draft.placed !== undefined, 'the log takes what it did not refuse')
+    // `proposeRejection` was checked synchronously above, so nothing can have changed.
+    assert(id !== undefined && draft.placed !== undefined, 'the log must accept a proposal that it did not reject')
     for (const item of items) item.drafts = []
     this.#flightBytes += bytes
     this.#backlog.logged(bytes, clock.monotonicMs())
-    assert(!this.#flights.has(id.index), 'an index is in flight once')
+    assert(!this.#flights.has(id.index), 'index is already in flight')
     const { placed } = draft
     this.#flights.set(id.index, flightOf(id, { items, queueOffsets, placed, bytes, proposedMs: clock.monotonicMs() }))
   }
 
   /**
-   * A leader that is ready has applied an entry of its own term and all before it. What it had proposed in an older term
-   * and did not apply was cut off by another leader: nothing tells of it any more, and it would fill the log for ever.
+   * Fails in-flight entries from older terms. A ready leader has applied everything before its own term, so any that
+   * remain were truncated by another leader. They would otherwise count against the backlog forever.
    */
   #giveUpOlder(term: number): void {
     for (const [index, flight] of this.#flights) {
       if (flight.term === term) continue
       this.#land(index, flight)
-      for (const item of flight.items) this.#fail(item, undecided('another leader cut it off'))
+      for (const item of flight.items) this.#fail(item, undecided('the entry was truncated by another leader'))
     }
   }
 
-  /** Their entries stay in the log and are written once there is room. Producers are told why now, not at the deadline. */
+  /**
+   * Fails sends now rather than at their deadline. Their entries stay in the log and are written once there is space.
+   */
   #failSendsInFlight(): void {
     for (const [, { items }] of this.#flights) {
       for (const item of items) if (item.command === undefined) this.#fail(item, undecided('disk full'))
@@ -306,16 +316,16 @@ export class LocalProposals implements Proposals {
     this.#schedule()
   }
 
-  /** Nobody behind it waits for it any more: it is acknowledged, or its fate is known. */
+  /** Removes an entry from the backlog once it is acknowledged or resolved. */
   #drain(flight: Flight): void {
     if (flight.isDrained) return
     flight.isDrained = true
     this.#backlog.drained(flight.bytes, flight.proposedMs, this.#deps.clock.monotonicMs())
-    // There is room in the log now.
+    // The log has capacity again.
     this.#schedule()
   }
 
-  /** Answers what waited too long: queued items were certainly not stored, flights may or may not be. */
+  /** Fails expired items. Queued items were definitely not stored; in-flight ones may have been. */
   #expire(): void {
     if (this.#queue.isEmpty && this.#flights.size === 0) return this.#rest()
     const { log, clock } = this.#deps
@@ -324,14 +334,14 @@ export class LocalProposals implements Proposals {
     if (isTransferring) this.#backlog.restart(nowMs)
     else this.#backlog.look(nowMs)
     for (const item of this.#queue.takeExpired(nowMs, this.#backlog.patienceMs, isTransferring)) {
-      this.#drop(item, busy('the log did not take it in time'))
+      this.#drop(item, busy('timed out waiting for the log'))
     }
-    const late = this.#deps.leadership.isReadOnly ? 'disk full' : 'no quorum confirmed it in time'
+    const late = this.#deps.leadership.isReadOnly ? 'disk full' : 'timed out waiting for a quorum'
     const oldest = this.#flights.first()?.[1]
     if (oldest?.isDrained === false && !isTransferring) this.#backlog.waited(oldest.proposedMs, nowMs)
     for (const [, flight] of this.#flights) {
       if ((flight.items[0]?.deadlineMs ?? Infinity) > nowMs) break
-      // The flight itself stays: its bytes are in the log until it is decided.
+      // Keep the entry itself, because its bytes remain in the log until it is resolved.
       for (const item of flight.items) {
         if (item.deadlineMs <= nowMs) this.#fail(item, undecided(late))
       }
@@ -345,7 +355,7 @@ export class LocalProposals implements Proposals {
     this.#sweep = undefined
   }
 
-  /** An item that left the queue and was never proposed. */
+  /** Fails an item that was dequeued without being proposed. */
   #drop(item: Item, error: Error): void {
     this.#backlog.withdrawn(item.bytes, this.#deps.clock.monotonicMs())
     this.#exclusive.ended(item.command)

@@ -1,12 +1,12 @@
 /**
- * The next queueOffset of every queue on a leader. Derived from the *end* of its log: when a leader becomes ready, every
- * entry before its own empty one is applied, so what the store knows then is the end; from there the leader counts what
- * it proposes itself. Forgotten whenever leadership or a topic ends.
+ * Assigns queueOffsets on the leader. When a leader becomes ready, all entries before its no-op entry are applied, so
+ * the store knows the end of every queue. From there the leader counts its own proposals. The counters are reset when
+ * leadership changes or a topic is deleted.
  */
 import { draftMessages, type MessagesDraft } from '../../message/batch-draft.ts'
 
 export interface AppliedQueues {
-  /** The queueOffset after the last applied record of the queue; 0 for a queue without any. */
+  /** The queueOffset after the queue's last applied record, or 0 if it has none. */
   nextQueueOffset(topic: string, queueId: number): number
 }
 
@@ -18,7 +18,7 @@ export class QueueCounters {
     this.#applied = applied
   }
 
-  /** Takes for each record of the drafts the next queueOffset of its queue. */
+  /** Assigns the next queueOffset of its queue to each record of the drafts. */
   take(drafts: readonly MessagesDraft[]): number[] {
     const queueOffsets: number[] = []
     for (const draft of drafts) {
@@ -32,7 +32,7 @@ export class QueueCounters {
     return queueOffsets
   }
 
-  /** What `take` would give, without taking it: the end of the queue as this leader knows it. */
+  /** The next queueOffset of a queue, including proposed records, without assigning it. */
   peek(topic: string, queueId: number): number {
     return this.#next.get(topic)?.[queueId] ?? this.#applied.nextQueueOffset(topic, queueId)
   }

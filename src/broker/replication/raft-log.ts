@@ -1,4 +1,4 @@
-/** The CommitLog as Raft's log store: memberships become bytes, drafts learn where their records lie. */
+/** Adapts the CommitLog to Raft's log store interface: encodes memberships and reports record offsets to drafts. */
 import { pack, unpack } from 'msgpackr'
 import { assert } from '../../lib/assert.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
@@ -10,12 +10,12 @@ import type { Membership, MembershipEntry, RemovedIds } from '../../raft/protoco
 import type { CommitLog } from '../../store/commitlog/commit-log.ts'
 import type { Draft } from './proposal-flight.ts'
 
-/** What the log alone does not do: how a state travels to a follower that is behind the log's start, and takes the place of what it had. */
+/** Operations beyond the CommitLog itself, such as sending and installing snapshots. */
 export interface RaftLogPorts {
-  /** Whether the room that the disk has is for letting go of segments: entries of a leader come again. */
+  /** Whether the remaining disk space is reserved for deleting segments. Rejected entries are resent by the leader. */
   isRoomTaken(this: void): boolean
   setDurable(this: void, durable: boolean): void
-  /** Asked before everything behind `index` is cut off; throws where that must not be. */
+  /** Called before the log is truncated after `index`. Throws if that is not allowed. */
   mayCut(this: void, index: number): void
   /** Throws `RAFT_BAD_ENTRIES` for frames whose contents must not be appended. */
   checkReceived(this: void, frames: readonly Buffer[], announced: readonly MembershipEntry[]): void
@@ -40,7 +40,7 @@ export function raftLog(log: CommitLog, ports: RaftLogPorts): LogStore<Draft> {
     appendEmpty: (id) => log.appendEmpty(id),
     appendMembership: (id, membership) => log.appendMembership(id, encodeMembership(membership)),
     appendFrames(entries, runs, memberships) {
-      // One append waits for room. More would take at once what is made, before segments can go.
+      // Only one append may wait for space. More would consume freed space before segments can be deleted.
       if (ports.isRoomTaken() || (log.isDiskFull && log.pendingBytes > 0))
         throw raftErrors.create('RAFT_LOG_FULL', 'the disk is full')
       log.appendFrames(entries, runs, (frames) => ports.checkReceived(frames, memberships))
@@ -48,7 +48,7 @@ export function raftLog(log: CommitLog, ports: RaftLogPorts): LogStore<Draft> {
     framesFault(entries, runs, memberships) {
       try {
         const frames = log.verifyFrames(entries, runs)
-        if (frames === undefined) return 'the entry before them is corrupt here and awaits repair'
+        if (frames === undefined) return 'the preceding entry is corrupt on this node and awaiting repair'
         ports.checkReceived(frames, memberships)
         return undefined
       } catch (error) {
@@ -77,27 +77,28 @@ export function raftLog(log: CommitLog, ports: RaftLogPorts): LogStore<Draft> {
 
 export function encodeMembership(membership: Membership): Buffer {
   const { voters, outgoing, learners, clusterId, learnersNext = [], removed = [], places = {} } = membership
-  // An older leader names those who left one by one, and the file of the log's start has 4 KiB for all of it.
+  // Compact the ids: older leaders list removed members individually, and the log start file is limited to 4 KiB.
   const gone = withIds(removed, [])
   return pack([voters, outgoing, learners, clusterId ?? null, learnersNext, gone, Object.entries(places)])
 }
 
-/** What is left for it of the 4 KiB that record the start of the log. */
+/** The space available for a membership in the 4 KiB log start file. */
 const MEMBERSHIP_BYTES_MAX = 3_900
 
-/** Throws `RAFT_BAD_ENTRIES` for a membership from a peer that could not be stored once the log starts behind it. */
+/** Throws `RAFT_BAD_ENTRIES` if a membership from a peer would not fit in the log start file. */
 export function checkMembershipSize(membership: Membership): void {
   const bytes = encodeMembership(membership).length
-  if (bytes > MEMBERSHIP_BYTES_MAX) throw raftErrors.create('RAFT_BAD_ENTRIES', `a membership of ${bytes} bytes`)
+  if (bytes > MEMBERSHIP_BYTES_MAX)
+    throw raftErrors.create('RAFT_BAD_ENTRIES', `membership is too large: ${bytes} bytes`)
 }
 
-/** A membership of the log; its bytes passed the frame's checksum, so a bad shape is our bug. */
+/** Decodes a membership from the log. The bytes passed the frame checksum, so a wrong shape is a bug. */
 export function decodeMembership(bytes: Uint8Array): Membership {
   const fields: unknown = unpack(bytes)
-  assert(Array.isArray(fields), 'a membership is an array')
+  assert(Array.isArray(fields), 'membership must be an array')
   const [voters, outgoing, learners, clusterId, learnersNext, removed, places] = fields as unknown[]
-  assert(isIds(voters) && isIds(outgoing) && isIds(learners), 'a membership names nodes')
-  assert(isIds(learnersNext) && isRemovedIds(removed) && isPairs(places), 'a membership names nodes and their places')
+  assert(isIds(voters) && isIds(outgoing) && isIds(learners), 'membership must list node ids')
+  assert(isIds(learnersNext) && isRemovedIds(removed) && isPairs(places), 'membership must list node ids and addresses')
   const named = typeof clusterId === 'string' ? { clusterId } : {}
   return withoutEmpty({
     voters,

@@ -1,6 +1,6 @@
 /**
- * Checks the contents of entries from a peer before they are appended. A checksum only shows that they arrived as sent, and an
- * entry that cannot be decoded would stop this node at every start.
+ * Validates entries from a peer before they are appended. A checksum only proves that they arrived intact, and an entry
+ * that cannot be decoded would stop this node at every start.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { unpackBounded } from '../../lib/bounded-msgpack.ts'
@@ -55,7 +55,7 @@ function checkData(frame: Buffer): void {
   for (let at = frameRecordsStart(frame, 0); at < frame.length; at += recordSize(frame, at), records++) {
     const fault = recordFault(frame, at, frame.length)
     if (fault !== undefined) throw new Error(fault)
-    if (recordOffset(frame, at) !== offset + at) throw new Error('a record is not at the offset that it names')
+    if (recordOffset(frame, at) !== offset + at) throw new Error("a record's offset field does not match its position")
   }
   if (records !== frameRecordCount(frame, 0)) throw new Error('the number of records is wrong')
 }

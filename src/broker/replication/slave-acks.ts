@@ -1,11 +1,10 @@
 /**
- * SYNC_MASTER: a send that the master holds waits until slaves hold it too (RocketMQ CommitLog.handleHA and
- * GroupTransferService; `isSlaveOK` as in 4.9). Whatever comes of it, the message is stored and delivered: the answer says
- * only how many hold it.
- *
- *   held         enough slaves hold it, as the flush mode of the group understands that
- *   unavailable  too few are connected, or near enough to be waited for; also when one of them goes meanwhile
- *   late         they did not say so in time
+ * On a SYNC_MASTER, delays the response to a send until slaves have replicated it (RocketMQ CommitLog.handleHA and
+ * GroupTransferService; `isSlaveOK` as in 4.9). The message is stored and delivered in any case. The result only
+ * describes its replication:
+ * - `replicated`: enough slaves have stored it, according to the group's flush mode.
+ * - `unavailable`: too few slaves are connected and in sync, or one disconnected during the wait.
+ * - `timeout`: the slaves did not acknowledge it in time.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 import type { ReplicaStatus } from '../../raft/core/status.ts'
@@ -14,22 +13,22 @@ export type SlaveAnswer = 'held' | 'unavailable' | 'late'
 
 export interface SlaveAcksDeps {
   readonly replica: { status(): Pick<ReplicaStatus, 'members' | 'progress'> }
-  /** Bytes of the entries `first` to `last` of the log. */
+  /** The size of log entries `first` to `last`. */
   readonly byteLength: (first: number, last: number) => number
   readonly clock: Clock
   readonly options: {
-    /** Slaves that must hold a send, from 1. */
+    /** The number of slaves that must store a send. At least 1. */
     readonly needed: number
     readonly timeoutMs: number
-    /** A slave that lacks more is not waited for. */
+    /** A slave that lags by more than this is not waited for. */
     readonly maxGapBytes: number
-    /** A slave that was silent for longer counts as not connected. */
+    /** A slave with no contact for longer than this counts as disconnected. */
     readonly silentMs: number
   }
 }
 
 interface Slave {
-  /** The highest index that it holds. */
+  /** The highest index that the slave has stored. */
   readonly match: number
   readonly isConnected: boolean
 }
@@ -46,7 +45,7 @@ export class SlaveAcks {
   readonly #deps: SlaveAcksDeps
   readonly #sweep: Timer
   #slaves: readonly Slave[] = []
-  /** In the order of their deadlines, and nearly in that of their indexes. */
+  /** In deadline order, which is approximately index order. */
   #waiters: Waiter[] = []
 
   constructor(deps: SlaveAcksDeps) {
@@ -54,7 +53,7 @@ export class SlaveAcks {
     this.#sweep = deps.clock.every(SWEEP_PERIOD_MS, () => this.look())
   }
 
-  /** Calls `done` once it is known what slaves hold of the entry `index`, which the master has applied. */
+  /** Calls `done` with the replication result for entry `index`, which the master has applied. */
   confirm(index: number, done: (answer: SlaveAnswer) => void): void {
     const { clock, options } = this.#deps
     if (index <= this.#held) return done('held')
@@ -62,13 +61,13 @@ export class SlaveAcks {
     this.#waiters.push({ index, deadlineMs: clock.monotonicMs() + options.timeoutMs, done })
   }
 
-  /** Slaves hold more, came or went; or time has passed. */
+  /** Re-evaluates the waiters. Called periodically, and when slaves advance, connect or disconnect. */
   look(): void {
     const { replica, clock, options } = this.#deps
     const { members, progress } = replica.status()
     this.#slaves = members.learners.map((id) => {
       const { match = 0, isLost = true, lastContactMs = Infinity } = progress[id] ?? {}
-      // Of one that was not heard in this term nothing is known.
+      // The state of a slave that has not responded in this term is unknown.
       return { match, isConnected: match > 0 && !isLost && lastContactMs <= options.silentMs }
     })
     const held = this.#held
@@ -86,7 +85,7 @@ export class SlaveAcks {
     this.#settle(() => 'unavailable')
   }
 
-  /** Answers from the front on, up to the first that still waits. */
+  /** Completes waiters in order, stopping at the first that must keep waiting. */
   #settle(answerOf: (waiter: Waiter) => SlaveAnswer | undefined): void {
     const answers: SlaveAnswer[] = []
     for (const waiter of this.#waiters) {
@@ -100,7 +99,7 @@ export class SlaveAcks {
     for (const [at, { done }] of answered.entries()) done(answers[at] ?? 'unavailable')
   }
 
-  /** The highest index that enough slaves hold. */
+  /** The highest index that enough slaves have stored. */
   get #held(): number {
     const matches = this.#slaves.map(({ match }) => match).sort((a, b) => b - a)
     return matches[this.#deps.options.needed - 1] ?? 0

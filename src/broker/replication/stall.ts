@@ -1,12 +1,12 @@
-/** Looking at what is late, in a process that now and then stands still. */
+/** A periodic timer for timeout checks that tolerates process pauses. */
 import type { Clock, Timer } from '../../lib/clock.ts'
 
-/** Calls so many periods apart: the process stood still between them. */
+/** A gap of this many periods between ticks means that the process was paused. */
 const STALL_PERIODS = 3
 
 /**
- * As `clock.every`, but for the first call after the process stood still: what ended meanwhile has not been read yet, and
- * nothing counts as late before it is. Two such calls in a row are a busy process, and the second one is made.
+ * Like `clock.every`, but skips the first tick after a pause, so that I/O completed in the meantime is processed before
+ * anything times out. Two late ticks in a row indicate a busy process, so the second one runs.
  */
 export function everyUnlessStalled(clock: Clock, periodMs: number, run: () => void): Timer {
   let lastMs = clock.monotonicMs()

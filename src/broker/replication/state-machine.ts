@@ -1,6 +1,6 @@
 /**
- * Applies committed entries in order: table commands first, then the queues that an entry's records belong to. The same
- * code on leader and follower, and nothing but the entry decides what it does (Raft §2, replicated state machines).
+ * Applies committed entries in order: first the table command, then the records to their queues. Leader and followers
+ * run the same code, and the result depends only on the entry (Raft §2, replicated state machines).
  */
 import { assert } from '../../lib/assert.ts'
 import { Loan } from '../../lib/buffer-pool.ts'
@@ -10,19 +10,22 @@ import type { EntryId } from '../../raft/protocol/types.ts'
 import { decodeCommand } from '../metadata/command-codec.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 
-/** One committed entry, as the log gives it. */
+/** A committed entry as read from the log. */
 export interface AppliedEntry {
   readonly id: EntryId
   readonly timestampMs: number
-  /** Undefined when the entry carries none. */
+  /** Undefined if the entry has no command. */
   readonly command: Uint8Array | undefined
   readonly recordCount: number
-  /** The whole frame, for as long as the entry is being applied. */
+  /** The whole frame. Valid only while the entry is being applied. */
   readonly frame: Buffer
 }
 
 export interface StateMachineDeps {
-  /** Committed entries from `first` on, at most about `maxBytes`; waits for the disk where it must. Their frames are lent. */
+  /**
+   * Reads committed entries from `first`, up to about `maxBytes`. Async only if it needs the disk. The frames are
+   * leased.
+   */
   readonly readEntries: (
     first: number,
     last: number,
@@ -30,26 +33,31 @@ export interface StateMachineDeps {
     loan: Loan,
   ) => readonly AppliedEntry[] | Promise<readonly AppliedEntry[]>
   readonly tables: ReadonlyMap<string, ReplicatedTable>
-  /** An entry is about to be applied. */
+  /** Called before an entry is applied. */
   readonly begin: (entry: AppliedEntry) => void
-  /** Adds the records of the entry to their queues and indexes; every entry, for it says how far those go. */
+  /**
+   * Adds the entry's records to their queues and indexes. Called for every entry, since it also advances their
+   * position.
+   */
   readonly dispatch: (entry: AppliedEntry) => void
   /**
-   * The tables came with what this command did; the queues may not have: after a reset they are derived from the log's
-   * start while the tables are of a later entry. A deleted topic must end its queues here too.
+   * Called for a command that the tables already reflect. After a snapshot is installed, queues are rebuilt from the
+   * log start while the tables are at a later entry, so a topic deletion must still remove its queues.
    */
   readonly passedOver: (entry: AppliedEntry, command: Command) => void
-  /** The entry was applied; `result` is what its command returned. */
+  /** Called after an entry is applied. `result` is the return value of its command. */
   readonly applied: (entry: AppliedEntry, command: Command | undefined, result: unknown) => void
-  /** A batch of entries was applied: the time to wake who waits for messages. */
+  /** Called after each batch, to wake held requests. */
   readonly settled: (index: number) => void
-  /** When more is in memory than should be (a long log is applied again): resolves when there is room. */
+  /**
+   * Backpressure while replaying a long log: returns a promise if memory use is too high, resolved when it has dropped.
+   */
   readonly ease: () => Promise<void> | undefined
   readonly fatal: (error: Error) => void
   readonly clock: Clock
 }
 
-/** Bytes applied before the event loop gets a turn. */
+/** Bytes applied before yielding to the event loop. */
 const BATCH_BYTES = 1 << 20
 
 interface Waiter {
@@ -60,12 +68,14 @@ interface Waiter {
 export class StateMachine {
   readonly #deps: StateMachineDeps
   #appliedIndex: number
-  /** Table commands up to here came with the snapshot and are not applied again. */
+  /** Table commands up to this index are covered by the snapshot and are not applied again. */
   #tablesIndex: number
   #commitIndex = 0
   #running = false
   #stopped = false
-  /** Of the run under way: one that was stopped may still wait for the disk, and changes nothing when it goes on. */
+  /**
+   * Identifies the current run. A stopped run may still be waiting for the disk, and must do nothing when it resumes.
+   */
   #generation = 0
   #waiters: Waiter[] = []
 
@@ -79,19 +89,19 @@ export class StateMachine {
     return this.#appliedIndex
   }
 
-  /** What this node knows to be committed, by what it has applied or was told. */
+  /** The highest index that this node knows to be committed. */
   get committedIndex(): number {
     return Math.max(this.#appliedIndex, this.#commitIndex)
   }
 
-  /** Whether everything that was told to be committed is applied. */
+  /** Whether all entries known to be committed are applied. */
   get isCaughtUp(): boolean {
     return !this.#running && !this.#stopped
   }
 
   /**
-   * Entries up to `index` are committed. Unless somebody waits for it, they are applied once this turn has said what it has
-   * to say.
+   * Advances the commit index. Entries are applied immediately if `isAwaited`, and otherwise at the end of the turn,
+   * after pending responses have been sent.
    */
   committed(index: number, isAwaited = false): void {
     if (index <= this.#commitIndex) return
@@ -111,16 +121,16 @@ export class StateMachine {
     return new Promise((wake) => this.#waiters.push({ index, wake }))
   }
 
-  /** Stops between two entries, at once: what it waits for (a damaged entry that no peer brings) may never come. */
+  /** Stops between two entries without waiting, because the run may be blocked forever on an unrepairable entry. */
   stop(): void {
     this.#stopped = true
     this.#running = false
     this.#generation++
   }
 
-  /** After a reset: what is applied is what the new tables and queues stand for. */
+  /** Resumes from the positions of a newly installed snapshot. */
   restart(start: { readonly appliedIndex: number; readonly tablesIndex: number }): void {
-    assert(!this.#running, 'a reset finds the state machine stopped')
+    assert(!this.#running, 'the state machine must be stopped before a restart')
     this.#appliedIndex = start.appliedIndex
     this.#tablesIndex = start.tablesIndex
     this.#stopped = false
@@ -141,10 +151,10 @@ export class StateMachine {
     while (this.#appliedIndex < this.#commitIndex) {
       const loan = new Loan()
       const found = this.#deps.readEntries(this.#appliedIndex + 1, this.#commitIndex, BATCH_BYTES, loan)
-      // What lies in the tail cache is applied in this very turn; only the disk is waited for.
+      // Entries in the tail cache are applied synchronously. Only disk reads are awaited.
       const entries = found instanceof Promise ? await found : found
       if (generation !== this.#generation) return
-      assert(entries.length > 0, 'committed entries can be read')
+      assert(entries.length > 0, 'committed entries must be readable')
       for (const entry of entries) {
         this.#apply(entry)
         if (generation !== this.#generation) return
@@ -162,7 +172,7 @@ export class StateMachine {
 
   #apply(entry: AppliedEntry): void {
     assert(entry.id.index === this.#appliedIndex + 1, 'entry % follows %', entry.id.index, this.#appliedIndex)
-    assert(entry.id.index <= this.#commitIndex, 'only committed entries are applied')
+    assert(entry.id.index <= this.#commitIndex, 'cannot apply an uncommitted entry')
     this.#deps.begin(entry)
     let command: Command | undefined
     let result: unknown
@@ -171,7 +181,7 @@ export class StateMachine {
     } else if (entry.command !== undefined) {
       command = decodeCommand(entry.command)
       const table = this.#deps.tables.get(command.table)
-      assert(table !== undefined, 'no table %', command.table)
+      assert(table !== undefined, 'unknown table %', command.table)
       result = table.apply(command.op, command.args, { timestampMs: entry.timestampMs })
     }
     this.#deps.dispatch(entry)

@@ -1,38 +1,41 @@
-/** Delay levels (RocketMQ messageDelayLevel) and how a message waits: under another topic, its own in properties. */
+/**
+ * Delay levels (RocketMQ messageDelayLevel). A delayed message is stored in a system topic, with its destination in
+ * properties.
+ */
 import { checkPropertiesBytes } from '../../message/properties.ts'
 import { draftFrom, realPlace, withRealPlace } from '../../message/real-destination.ts'
 import type { RecordDraft } from '../../message/record.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
 
-/** What a message gets that is stored again while it waits: when it is due. */
+/** Space reserved for the due time property, which is added if a pending message is rewritten. */
 const GROWTH_BYTES = 32
 
 export interface DelayLevels {
   /** Levels are 1 to `max`. */
   readonly max: number
-  /** How long a message of the level waits. */
+  /** The delay of a level. */
   delayMs(level: number): number
 }
 
 /** `delaysMs[0]` is the delay of level 1. */
 export function delayLevels(delaysMs: readonly number[]): DelayLevels {
-  // RocketMQ ScheduleMessageService.computeDeliverTimestamp: a second for a level that is not configured any more.
+  // As in RocketMQ ScheduleMessageService.computeDeliverTimestamp, a level that is no longer configured delays by 1 s.
   return { max: delaysMs.length, delayMs: (level) => delaysMs[level - 1] ?? 1_000 }
 }
 
-/** The highest level in which messages may wait: of those that are configured, and that were when messages came. */
+/** The highest level that may have pending messages, including levels that are no longer configured. */
 export function highestLevel(levels: DelayLevels, store: { queueIds(topic: string): readonly number[] }): number {
   return Math.max(levels.max, ...store.queueIds(SystemTopic.schedule).map((queueId) => queueId + 1))
 }
 
-/** The queue of SCHEDULE_TOPIC_XXXX in which messages of the level wait. */
+/** The SCHEDULE_TOPIC_XXXX queue of a level. */
 export function delayQueueId(level: number): number {
   return level - 1
 }
 
 /**
- * `draft` as it waits (RocketMQ HookUtils.transformDelayLevelMessage): its topic and queue become properties. Throws
- * MESSAGE_BAD_PROPERTIES when they do not fit in.
+ * Converts `draft` to a delayed message, moving its topic and queue into properties (RocketMQ
+ * HookUtils.transformDelayLevelMessage). Throws `MESSAGE_BAD_PROPERTIES` if they do not fit.
  */
 export function delayedDraft(draft: RecordDraft, level: number): RecordDraft {
   const properties = withRealPlace(draft.properties, draft)
@@ -41,8 +44,8 @@ export function delayedDraft(draft: RecordDraft, level: number): RecordDraft {
 }
 
 /**
- * What is delivered when `waiting` is due (RocketMQ messageTimeUp); undefined when it does not say where to. Its level
- * stays among its properties: RocketMQ takes it off too late for the record.
+ * The message to deliver when `pending` is due (RocketMQ messageTimeUp), or undefined if it has no destination. The
+ * delay level property is kept, because RocketMQ removes it only after encoding the properties.
  */
 export function deliveredDraft(waiting: RecordDraft): RecordDraft | undefined {
   const place = realPlace(waiting)

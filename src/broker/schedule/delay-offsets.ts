@@ -1,6 +1,6 @@
 /**
- * How far the messages of each delay level are delivered: a replicated table (RocketMQ delayOffset.json). Its one
- * operation, `advance`, lies in the same entry as the messages that it delivers: `[level, next queueOffset]`.
+ * The replicated table of delivery progress per delay level (RocketMQ delayOffset.json). Its only operation, `advance`
+ * with `[level, next queueOffset]`, is in the same entry as the messages that it delivers.
  */
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
@@ -10,12 +10,12 @@ export class DelayOffsets implements ReplicatedTable {
   readonly name = 'delayOffsets'
   readonly #rows = new TableRows<number>()
 
-  /** The queueOffset in the level's queue that is delivered next. */
+  /** The next queueOffset to deliver in the level's queue. */
   get(level: number): number {
     return this.#rows.get(String(level)) ?? 0
   }
 
-  /** All levels that delivered anything: level → queueOffset. */
+  /** The next queueOffset of every level that has delivered a message. */
   all(): Map<number, number> {
     return new Map([...this.#rows.entries()].map(([level, next]) => [Number(level), next]))
   }
@@ -25,10 +25,10 @@ export class DelayOffsets implements ReplicatedTable {
   }
 
   apply(op: string, args: readonly unknown[]): undefined {
-    assert(op === 'advance', 'no operation %', op)
+    assert(op === 'advance', 'unknown operation %', op)
     const [level, next] = args
-    assert(typeof level === 'number' && typeof next === 'number', 'a level advances to a queueOffset')
-    assert(next > this.get(level), 'a level advances')
+    assert(typeof level === 'number' && typeof next === 'number', 'advance must have a level and a queueOffset')
+    assert(next > this.get(level), 'a delay offset must increase')
     this.#rows.set(String(level), next)
     return undefined
   }
@@ -43,7 +43,7 @@ export class DelayOffsets implements ReplicatedTable {
 
   load(rows: Iterable<readonly [key: string, value: unknown]>): void {
     this.#rows.load(rows, (value) => {
-      assert(typeof value === 'number', 'a delay row is a queueOffset')
+      assert(typeof value === 'number', 'delay row must be a queueOffset')
       return value
     })
   }

@@ -1,6 +1,6 @@
 /**
- * Delivers delayed messages when they are due (RocketMQ ScheduleMessageService). The leader decides; what it delivers and
- * how far it got are one entry, so that after a failover nothing is delivered again and nothing is left out.
+ * Delivers delayed messages when they are due (RocketMQ ScheduleMessageService). Runs on the leader. The delivered
+ * messages and the new offset share one entry, so a failover neither repeats nor skips a delivery.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
@@ -37,21 +37,21 @@ export interface DelayScheduleDeps {
 interface Level {
   readonly level: number
   isBusy: boolean
-  /** The first message that is not due: its queueOffset, and when it is due on the monotonic clock. */
+  /** The first message that is not yet due, with its due time on the monotonic clock. */
   head: { readonly queueOffset: number; readonly dueMs: number } | undefined
   seen: MessageAgeTracker
-  /** A delivery whose fate is not known: nothing more is delivered until it is, or another term began. */
+  /** A delivery with an unknown outcome. It blocks the level until it is applied or the term changes. */
   undecided: { readonly term: number; readonly next: number } | undefined
 }
 
-/** Of messages that wait those that do so no longer, from the first on. */
+/** Selects the prefix of the pending messages to process. */
 type Choose = (waiting: readonly StoredMessage[]) => readonly StoredMessage[]
-/** What is stored in place of each; undefined: nothing. */
+/** Returns the record that replaces a pending message, or undefined to drop it. */
 type Make = (message: StoredMessage) => RecordDraft | undefined
 
 /** RocketMQ's DELAY_FOR_A_WHILE. */
 const TICK_MS = 100
-/** Delivered in one entry. */
+/** Limits for one entry. */
 const BATCH_MESSAGES = 64
 const BATCH_BYTES = 256 * 1024
 
@@ -73,14 +73,14 @@ export class DelaySchedule {
     this.#timer.cancel()
   }
 
-  /** What `keepBefore` has stored so far. */
+  /** Total bytes rewritten by `rewriteBefore`. */
   get storedAgainBytes(): number {
     return this.#storedAgainBytes
   }
 
   /**
-   * What waits in records before `offset` goes on waiting at the log's end, as messages for a time of their own: in the queue of its
-   * level it would wait behind all that came since. A level that delivers just now, or whose last delivery is undecided, is left alone.
+   * Rewrites the pending messages before `offset` to the end of the log. They become timer messages, since in their
+   * level's queue they would wait behind newer messages. Skips levels with a delivery in progress or unresolved.
    */
   async keepBefore(offset: number): Promise<void> {
     const choose: Choose = (waiting) => waiting.filter((message) => message.offset < offset)
@@ -118,7 +118,7 @@ export class DelaySchedule {
           if (errorCode(error) === 'RMQ_ASSERTION') throw error
           this.#warnings.warn(
             { level: level.level, error: errorMessage(error) },
-            'delayed messages are delivered later',
+            'failed to deliver delayed messages; will retry',
           )
         })
         .finally(() => {
@@ -127,7 +127,7 @@ export class DelaySchedule {
     }
   }
 
-  /** Whether it is worth reading the level's queue now. */
+  /** Whether the level's queue may have a due message. */
   #mayBeDue(level: Level): boolean {
     if (this.#isUndecided(level)) return false
     const from = this.#nextOf(level)
@@ -141,7 +141,7 @@ export class DelaySchedule {
     return level.undecided !== undefined
   }
 
-  /** The queueOffset to deliver next; undefined when nothing waits. */
+  /** The next queueOffset to deliver, or undefined if no message is pending. */
   #nextOf(level: Level): number | undefined {
     const { store, offsets, clock } = this.#deps
     const bounds = store.queueBounds(SystemTopic.schedule, delayQueueId(level.level))
@@ -151,7 +151,7 @@ export class DelaySchedule {
     return from < bounds.max ? from : undefined
   }
 
-  /** Ends the waiting of the first messages of the level, as long as any are chosen. */
+  /** Processes messages from the head of the level's queue until `select` returns none. */
   async #take(level: Level, choose: Choose, make: Make): Promise<void> {
     const { leadership } = this.#deps
     const { term } = leadership
@@ -179,7 +179,7 @@ export class DelaySchedule {
     }
   }
 
-  /** Undefined: the first message is lost. */
+  /** Returns undefined if the first message is unrecoverable. */
   async #read(place: Pick<PullRequest, 'topic' | 'queueId' | 'queueOffset'>): Promise<PullResult | undefined> {
     try {
       return await this.#deps.store.pull({ ...place, maxCount: BATCH_MESSAGES, maxBytes: BATCH_BYTES })
@@ -189,7 +189,7 @@ export class DelaySchedule {
     }
   }
 
-  /** Those of `waiting`, from its first on, whose time has come; notes when the next one's will. */
+  /** Returns the prefix of `pending` that is due, and records the due time of the next message. */
   #due(level: Level, waiting: readonly StoredMessage[]): StoredMessage[] {
     const { clock } = this.#deps
     const due: StoredMessage[] = []
@@ -205,7 +205,7 @@ export class DelaySchedule {
     return due
   }
 
-  /** The age by the wall clock counts only within the bounds that the monotonic clock has observed. */
+  /** The remaining delay. The wall clock age is clamped to the bounds observed on the monotonic clock. */
   #leftMs({ level, seen }: Level, { queueOffset, storeTimestampMs }: StoredMessage): number {
     const { clock, levels } = this.#deps
     const delayMs = levels.delayMs(level)
@@ -214,13 +214,13 @@ export class DelaySchedule {
     return delayMs - Math.max(ageMs, seen.ageMs(queueOffset, monotonicMs))
   }
 
-  /** The message for its topic; undefined when that was deleted meanwhile. */
+  /** The record for the destination topic, or undefined if that topic was deleted. */
   #delivered(message: StoredMessage): RecordDraft | undefined {
     const draft = deliveredDraft(message)
     return draft === undefined ? undefined : whereItIsRead(this.#deps.topics, draft)
   }
 
-  /** `waiting` as a message for the time at which it is due; undefined when it does not say where to. */
+  /** Converts `pending` to a timer message with the same due time. Undefined if it has no destination. */
   #rolled(level: Level, waiting: StoredMessage): RecordDraft | undefined {
     const delivered = deliveredDraft(waiting)
     if (delivered === undefined) return undefined
@@ -229,7 +229,7 @@ export class DelaySchedule {
     return draft
   }
 
-  /** Nothing before `next` waits any more: `drafts` came of it. Returns whether it is done; false when that is not known. */
+  /** Atomically stores `drafts` and advances the level to `next`. Returns false if the outcome is unknown. */
   async #advance(level: Level, drafts: readonly RecordDraft[], next: number): Promise<boolean> {
     const { offsets, proposals, leadership, stats } = this.#deps
     const command = offsets.advance(level.level, next)

@@ -1,6 +1,6 @@
 /**
- * How far back the log is still needed by messages that wait: those of the delay levels, and halves of transactions. Before retention
- * drops them they are stored again.
+ * Finds the oldest CommitLog offset still needed by pending delayed or half messages. These are rewritten before
+ * retention deletes them.
  */
 import { recordOffset } from '../../message/record.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
@@ -23,7 +23,7 @@ export class PinnedOffsets {
     this.#deps = deps
   }
 
-  /** The offset of the first record in the CommitLog that somebody waits for; Infinity when nobody does. */
+  /** The CommitLog offset of the oldest pending message, or Infinity if there is none. */
   async lowest(): Promise<number> {
     const { store, delayLevels, delayOffsets, halves } = this.#deps
     let lowest = await this.#offsetAt(SystemTopic.transactionHalf, 0, halves.from)

@@ -1,10 +1,13 @@
-/** What a producer takes a waiting message back by (RocketMQ RecallMessageHandle): `v1 topic broker time uniqueKey`. */
+/**
+ * The handle with which a producer recalls a timer message (RocketMQ RecallMessageHandle): `v1 topic broker time
+ * uniqueKey`.
+ */
 import { refusal } from '../common/errors.ts'
 
 export interface RecallHandle {
   readonly topic: string
   readonly brokerName: string
-  /** One above the time at which the message is due, as RocketMQ writes it. */
+  /** The due time plus one, as RocketMQ encodes it. */
   readonly timestampMs: number
   readonly uniqueKey: string
 }
@@ -17,7 +20,7 @@ export function encodeRecallHandle({ topic, brokerName, timestampMs, uniqueKey }
   return text.padEnd(Math.ceil(text.length / 4) * 4, '=')
 }
 
-/** Throws BROKER_ILLEGAL_OPERATION in RocketMQ's words. */
+/** Throws `BROKER_ILLEGAL_OPERATION` with RocketMQ's error text. */
 export function decodeRecallHandle(handle: string): RecallHandle {
   const isBase64 = handle.length > 0 && /^[A-Za-z0-9_-]*={0,2}$/.test(handle)
   const [version, topic, brokerName, timestamp, uniqueKey] = isBase64

@@ -1,4 +1,4 @@
-/** What a leader does by the clock: delivers what is due, and asks after transactions that nobody ended. */
+/** The leader's time-driven services: delayed and timer message delivery, and transaction status checks. */
 import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
 import type { BrokerIdentity } from '../common/identity.ts'
@@ -20,11 +20,11 @@ import { PinnedOffsets } from './pinned-offsets.ts'
 import { ScheduledMessages, type ScheduledMessagesDeps } from './scheduled-messages.ts'
 import { TimerSchedule, type TimerScheduleDeps } from './timer-schedule.ts'
 
-/** Looks after messages that wait, by the clock. */
+/** A periodic service that manages pending messages. */
 interface Keeper {
-  /** What `keepBefore` has stored so far. */
+  /** Total bytes rewritten by `rewriteBefore`. */
   readonly storedAgainBytes: number
-  /** Stores again what waits in records before `offset`, but for what an entry in flight is about. */
+  /** Rewrites the pending messages before `offset`, except those affected by an in-flight entry. */
   keepBefore(offset: number): Promise<unknown>
   close(): void
 }
@@ -56,7 +56,7 @@ export class ScheduleServices {
   readonly transactions: Transactions
   readonly timers: TimerSchedule
   readonly levels: ReturnType<typeof delayLevels>
-  /** Halves that an entry in flight ends or moves. */
+  /** Half messages that an in-flight entry resolves or rewrites. */
   readonly claims: Claims<number>
   readonly #offsets: PinnedOffsets
   readonly #begin: () => readonly Keeper[]
@@ -86,30 +86,30 @@ export class ScheduleServices {
     })
   }
 
-  /** From now on delayed messages are delivered, and producers asked what became of their transactions. */
+  /** Starts delayed message delivery and transaction status checks. */
   start(): void {
     this.#begun = this.#begin()
   }
 
-  /** Bytes of messages that `keepBefore` has stored so far. */
+  /** Total bytes rewritten by `rewriteBefore`. */
   get storedAgainBytes(): number {
     return [this.timers, ...this.#begun].reduce((bytes, { storedAgainBytes }) => bytes + storedAgainBytes, 0)
   }
 
-  /** Whether anybody waits for a message that lies before `offset`. */
+  /** Whether any message before `offset` is pending. */
   async waitsBefore(offset: number): Promise<boolean> {
     return (await this.#offsets.lowest()) < offset || this.timers.waitsBefore(offset)
   }
 
   /**
-   * Retention would drop what lies before `offset`: stores again what it can of the messages that wait there. Resolves
-   * with the first offset that is still waited for.
+   * Rewrites as many pending messages before `offset` as possible, ahead of their deletion by retention. Resolves with
+   * the offset of the oldest message that is still pending.
    */
   async keepBefore(offset: number): Promise<number> {
-    // Mostly there are none, and to look for the first costs less than to read what waits.
+    // Usually there are none, and finding the oldest is cheaper than reading the pending messages.
     if ((await this.#offsets.lowest()) < offset) for (const keeper of this.#begun) await keeper.keepBefore(offset)
     const lowest = await this.#offsets.lowest()
-    // What stays for that need not be stored again for anything else.
+    // If those messages still pin the segment, rewriting its timer messages would gain nothing.
     return lowest < offset ? lowest : this.timers.keepBefore(offset)
   }
 

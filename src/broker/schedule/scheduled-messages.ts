@@ -1,4 +1,4 @@
-/** Messages that wait for their time before they are delivered (RocketMQ HookUtils.handleScheduleMessage). */
+/** Redirects delayed and timer messages to their system topics (RocketMQ HookUtils.handleScheduleMessage). */
 import { decodeProperties, PropertyName, removeProperty, replaceProperty } from '../../message/properties.ts'
 import type { RecordDraft } from '../../message/record.ts'
 import { SysFlag, transactionType } from '../../message/sys-flag.ts'
@@ -22,9 +22,9 @@ export class ScheduledMessages {
   }
 
   /**
-   * `draft` as it is stored: itself, or where it waits when its properties ask for a delay. Throws BROKER_MESSAGE_ILLEGAL,
-   * BROKER_REFUSED and BROKER_UNSUPPORTED for what cannot be waited for, MESSAGE_BAD_PROPERTIES when its own place does
-   * not fit in.
+   * Returns the record to store: `draft` itself, or its scheduled form if its properties request a delay. Throws
+   * `BROKER_MESSAGE_ILLEGAL`, `BROKER_REJECTED` or `BROKER_UNSUPPORTED` for an invalid delay, and
+   * `MESSAGE_BAD_PROPERTIES` if the destination does not fit in the properties.
    */
   placed(draft: RecordDraft): RecordDraft {
     const type = transactionType(draft.sysFlag)
@@ -45,7 +45,10 @@ export class ScheduledMessages {
       throw refusal('BROKER_UNSUPPORTED', 'accurate timer message is not enabled, timerWheelEnable is false')
     }
     if (properties.has(PropertyName.TIMER_DEL_UNIQKEY)) {
-      throw refusal('BROKER_UNSUPPORTED', 'a waiting message is taken back by its recall handle (request code 370)')
+      throw refusal(
+        'BROKER_UNSUPPORTED',
+        'TIMER_DEL_UNIQKEY is not supported; recall the message with its recall handle (RECALL_MESSAGE)',
+      )
     }
     const nowMs = clock.nowMs()
     const deliverMs = deliverMsOf(properties, nowMs)
@@ -60,7 +63,7 @@ export class ScheduledMessages {
     return deliverMs > nowMs ? timerDraft(draft, deliverMs) : draft
   }
 
-  /** A level wins over a time. */
+  /** A delay level takes precedence over timer properties. */
   #atLevel(draft: RecordDraft, level: number): RecordDraft {
     let { properties } = draft
     for (const name of TIMER_PROPERTIES) properties = removeProperty(properties, name)
@@ -69,7 +72,7 @@ export class ScheduledMessages {
   }
 }
 
-/** A delay in seconds counts before one in milliseconds, and that before a time. Undefined for what is no number. */
+/** Precedence: delay in seconds, delay in milliseconds, delivery time. Undefined if the value is not an integer. */
 function deliverMsOf(properties: ReadonlyMap<string, string>, nowMs: number): number | undefined {
   const seconds = properties.get(PropertyName.TIMER_DELAY_SEC)
   if (seconds !== undefined) return whole(seconds, (value) => nowMs + value * 1_000)
@@ -85,7 +88,7 @@ function whole(text: string, use: (value: number) => number): number | undefined
 function levelOf(text: string | undefined): number {
   if (text === undefined) return 0
   const level = /^[+-]?\d{1,10}$/.test(text) ? Number(text) : Number.NaN
-  // Java's Integer.parseInt is what RocketMQ reads it with.
+  // RocketMQ parses the level with Integer.parseInt.
   if (level >= -2_147_483_648 && level <= 2_147_483_647) return level
   throw refusal('BROKER_REFUSED', `For input string: "${text}" as the delay level`)
 }

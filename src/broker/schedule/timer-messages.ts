@@ -1,18 +1,20 @@
-/** The forms of a message that waits for a time of its own (RocketMQ HookUtils, TimerMessageStore). Pure. */
+/** Conversions between the stored and delivered forms of a timer message (RocketMQ HookUtils, TimerMessageStore). */
 import { findProperty, noteProperty, PropertyName, replaceProperty } from '../../message/properties.ts'
 import { draftFrom, realPlace, withRealPlace } from '../../message/real-destination.ts'
 import type { RecordDraft, StoredMessage } from '../../message/record.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
 
-/** `draft` as it waits until `dueMs`. Throws MESSAGE_BAD_PROPERTIES when its own place does not fit in. */
+/**
+ * Converts `draft` to a timer message due at `dueMs`. Throws `MESSAGE_BAD_PROPERTIES` if its destination does not fit.
+ */
 export function timerDraft(draft: RecordDraft, dueMs: number): RecordDraft {
   const properties = withRealPlace(replaceProperty(draft.properties, PropertyName.TIMER_OUT_MS, String(dueMs)), draft)
   return { ...draft, topic: SystemTopic.timer, queueId: 0, properties }
 }
 
 /**
- * What is delivered when `waiting` is due, as a stock broker's record; undefined when it does not say where to. Its times are
- * noted where there is room: a message that could not be delivered would keep all others waiting.
+ * The record to deliver when `pending` is due, matching a stock broker's, or undefined if it has no destination. The
+ * enqueue and dequeue times are added only if they fit, because an undeliverable message would block all others.
  */
 export function deliveredTimer(waiting: StoredMessage, nowMs: number): RecordDraft | undefined {
   const place = realPlace(waiting)
@@ -25,7 +27,7 @@ export function deliveredTimer(waiting: StoredMessage, nowMs: number): RecordDra
   })
 }
 
-/** `waiting` once more, for the end of the log. */
+/** A copy of `pending` to rewrite at the end of the log, with its roll count incremented. */
 export function rolledTimer(waiting: RecordDraft): RecordDraft {
   const times = Number.parseInt(findProperty(waiting.properties, PropertyName.TIMER_ROLL_TIMES) ?? '0', 10)
   const properties = noteProperty(waiting.properties, PropertyName.TIMER_ROLL_TIMES, String((times || 0) + 1))

@@ -1,10 +1,10 @@
 /**
- * The replicated side of messages that wait for a time of their own. Which wait is derived from the log (`TimerIndex`);
- * its one operation lies in the entry that delivers them, takes them back, or stores them again.
+ * The replicated part of timer messages. The set of pending timers is derived from the log (`TimerIndex`). The only
+ * operation is part of the entry that delivers, recalls or rewrites them.
  *
  * | op | arguments | effect |
  * | --- | --- | --- |
- * | `remove` | list of `[dueMs, offset, keyHash]` | the records at these offsets wait no more |
+ * | `remove` | list of `[dueMs, offset, keyHash]` | the records at these offsets are no longer pending |
  */
 import { assert } from '../../lib/assert.ts'
 import type { TimerIndex } from '../../store/indexes/timer-index.ts'
@@ -17,23 +17,23 @@ export class TimerRemovals implements ReplicatedTable {
   readonly name = TABLE
   readonly #index: () => Pick<TimerIndex, 'remove'> | undefined
 
-  /** `index` is there once entries are applied. */
+  /** `index` returns the timer index, which exists by the time entries are applied. */
   constructor(index: () => Pick<TimerIndex, 'remove'> | undefined) {
     this.#index = index
   }
 
   apply(op: string, args: readonly unknown[]): undefined {
-    assert(op === 'remove', 'no operation %', op)
+    assert(op === 'remove', 'unknown operation %', op)
     const [list] = args
-    assert(Array.isArray(list), 'timers are removed as a list')
+    assert(Array.isArray(list), 'timers must be an array')
     const timers: readonly unknown[] = list
     const index = this.#index()
     for (const timer of timers) {
-      assert(Array.isArray(timer), 'a timer is a list')
+      assert(Array.isArray(timer), 'timer must be an array')
       const [dueMs, offset, keyHash]: readonly unknown[] = timer
       assert(
         typeof dueMs === 'number' && typeof offset === 'number' && typeof keyHash === 'number',
-        'a timer is its time, its offset, and the hash of its key',
+        'timer must have a due time, an offset and a key hash',
       )
       index?.remove({ dueMs, offset, keyHash })
     }
@@ -49,7 +49,7 @@ export class TimerRemovals implements ReplicatedTable {
   }
 
   load(): void {
-    // What waits is derived from the log, not from a snapshot.
+    // Pending timers are derived from the log, not loaded from a snapshot.
   }
 }
 
@@ -57,7 +57,9 @@ export function removeTimers(timers: readonly PendingTimer[]): Command {
   return { table: TABLE, op: 'remove', args: [timers.map(({ dueMs, offset, keyHash }) => [dueMs, offset, keyHash])] }
 }
 
-/** Whether the command is about timers: it counts even where tables have its entry already, for they hold none. */
+/**
+ * Whether `command` removes timers. It must be applied even if a snapshot covers its entry, as snapshots omit timers.
+ */
 export function isTimerRemoval(command: Command): boolean {
   return command.table === TABLE
 }

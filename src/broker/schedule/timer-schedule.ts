@@ -1,7 +1,7 @@
 /**
- * Messages that wait for a time of their own (RocketMQ TimerMessageStore): delivered when they are due, taken back, and
- * stored again before retention would drop them. The leader decides; what it does and that they wait no more are one
- * entry, so that after a failover nothing is delivered again and nothing is left out.
+ * Delivers timer messages when they are due, recalls them, and rewrites them before retention would delete them
+ * (RocketMQ TimerMessageStore). Runs on the leader. Each action shares one entry with the removal of its timers, so a
+ * failover neither repeats nor skips a delivery.
  */
 import { type Clock, sleep, type Timer } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
@@ -39,7 +39,7 @@ export interface TimerScheduleDeps {
 
 interface Waiting {
   readonly timer: PendingTimer
-  /** Undefined: nothing that can be read lies there. */
+  /** Undefined if there is no readable record at the timer's offset. */
   readonly message: StoredMessage | undefined
 }
 
@@ -51,7 +51,7 @@ export interface WantedTimer {
 
 interface Entry {
   readonly timers: readonly PendingTimer[]
-  /** Those of them that cannot be read. */
+  /** The timers whose records are unreadable. */
   readonly lost: readonly PendingTimer[]
   readonly drafts: readonly RecordDraft[]
   readonly until: number
@@ -60,21 +60,21 @@ interface Entry {
 type Make = (message: StoredMessage) => RecordDraft | undefined
 
 const TICK_MS = 100
-/** Read ahead from the index. */
+/** Number of timers read from the index at a time. */
 const LIST_TIMERS = 4_096
-/** Stored again before the index is asked anew. */
+/** Number of messages rewritten per index query. */
 const BATCH_MESSAGES = 1_024
-/** Records of one entry; a single one may be larger. */
+/** Limit on the records of one entry. A single record may exceed it. */
 const BATCH_BYTES = 512 * 1024
-/** Records in memory at once. */
+/** Number of records read concurrently. */
 const READ_AT_ONCE = 64
-/** A message about which an entry is in flight is looked at again after so long, so often. */
+/** Retry interval and retry count for recalling a message that is claimed by an in-flight entry. */
 const CLAIMED_WAIT_MS = 20
 const CLAIMED_WAITS = 100
 
 export class TimerSchedule {
   readonly #deps: TimerScheduleDeps
-  /** Timers, by offset, that an entry in flight removes. */
+  /** Offsets of the timers that an in-flight entry removes. */
   readonly #claims: Claims<number>
   readonly #warnings: RateLimitedLogger
   readonly #timer: Timer
@@ -93,13 +93,13 @@ export class TimerSchedule {
   }
 
   /**
-   * Takes back the message that is due at `dueMs`: no copy of it is delivered. False: none such waits (any more).
-   * Rejects with BROKER_BUSY while an entry about it is in flight, or as `Proposals.commandWithRecords` does.
+   * Recalls the message due at `dueMs`, so that no copy of it is delivered. Returns false if it is not pending. Rejects
+   * with `BROKER_BUSY` if an in-flight entry keeps it claimed, or like `Proposals.commandWithRecords`.
    *
-   *   1  the copies that the index knows are removed by an entry; where it knows none, the entry removes nothing
-   *   2  that entry was applied, and with it all that was acknowledged before this began: in async replication that may
-   *      be the message itself
-   *   3  from 1 again, until none is found behind an entry
+   * 1. Propose an entry that removes the copies in the index, even if there are none.
+   * 2. Once it is applied, so is everything acknowledged before the recall began. With async replication, that may
+   *    include the message itself.
+   * 3. Repeat until no copy is found after such an entry.
    */
   async recall(wanted: WantedTimer): Promise<boolean> {
     const { timers, clock } = this.#deps
@@ -110,7 +110,7 @@ export class TimerSchedule {
       try {
         const copies = await this.#copiesOf(wanted)
         if (copies.length === 0 && isBehindEntry) return isRecalled
-        // Else it was removed meanwhile, and may have been stored again.
+        // A timer that is not free was removed in the meantime, and may have been rewritten.
         if (copies.every(({ timer, message }) => message !== undefined && this.#isFree(timer, watch))) {
           const found = copies.map(({ timer }) => timer)
           await this.#propose(found, [])
@@ -124,10 +124,10 @@ export class TimerSchedule {
       waits++
       await sleep(clock, CLAIMED_WAIT_MS)
     }
-    throw refusal('BROKER_BUSY', 'the message is just being delivered, taken back, or stored again')
+    throw refusal('BROKER_BUSY', 'the message is currently being delivered, recalled or rewritten')
   }
 
-  /** What `keepBefore` has stored so far. */
+  /** Total bytes rewritten by `rewriteBefore`. */
   get storedAgainBytes(): number {
     return this.#storedAgainBytes
   }
@@ -136,7 +136,7 @@ export class TimerSchedule {
     return (await this.#deps.timers.before(offset, 1)).length > 0
   }
 
-  /** Stores again what waits in records before `offset`. Resolves with the first offset that is still waited for. */
+  /** Rewrites the pending timer messages before `offset`. Resolves with the offset of the oldest that remains. */
   async keepBefore(offset: number): Promise<number> {
     const { timers } = this.#deps
     for (;;) {
@@ -145,7 +145,7 @@ export class TimerSchedule {
         const found = await timers.before(offset, BATCH_MESSAGES)
         const first = found[0]
         if (first === undefined) return Infinity
-        // What others are about to remove is looked at again by the next round of retention.
+        // Timers claimed by other entries are left to the next retention pass.
         if ((await this.#removeAll(found, watch, (message) => this.#rolled(message))) === 0) return first.offset
       } finally {
         watch.end()
@@ -160,7 +160,7 @@ export class TimerSchedule {
     this.#deliverDue()
       .catch((error: unknown) => {
         if (errorCode(error) === 'RMQ_ASSERTION') throw error
-        this.#warnings.warn({ error: errorMessage(error) }, 'messages that are due are delivered later')
+        this.#warnings.warn({ error: errorMessage(error) }, 'failed to deliver timer messages; will retry')
       })
       .finally(() => {
         this.#isBusy = false
@@ -177,7 +177,7 @@ export class TimerSchedule {
         const due = await timers.due(clock.nowMs(), LIST_TIMERS)
         if (due.length === 0) return await timers.findEarliest()
         const delivered = await this.#removeAll(due, watch, (message) => this.#delivered(message))
-        // Others are about to remove all that is due, or their fate is not known.
+        // All due timers are claimed by entries that are in flight or have an unknown outcome.
         if (delivered === 0) return
       } finally {
         watch.end()
@@ -191,14 +191,14 @@ export class TimerSchedule {
     return draft
   }
 
-  /** The message for its topic; undefined when that was deleted meanwhile. */
+  /** The record for the destination topic, or undefined if that topic was deleted. */
   #delivered(message: StoredMessage): RecordDraft | undefined {
     const { topics, clock } = this.#deps
     const draft = deliveredTimer(message, clock.nowMs())
     return draft === undefined ? undefined : whereItIsRead(topics, draft)
   }
 
-  /** Ends the waiting of `timers`, storing what `make` makes of each. Returns how many it ended. */
+  /** Removes `timers`, storing the result of `transform` for each. Returns the number removed. */
   async #removeAll(timers: readonly PendingTimer[], watch: RemovalWatch, make: Make): Promise<number> {
     const { leadership } = this.#deps
     const { term } = leadership
@@ -217,7 +217,7 @@ export class TimerSchedule {
     return count
   }
 
-  /** One entry's worth of `read`, from `at` on. */
+  /** Builds one entry from `read`, starting at position `at`. */
   #entryOf(read: readonly (Waiting | undefined)[], at: number, watch: RemovalWatch, make: Make): Entry {
     const timers: PendingTimer[] = []
     const lost: PendingTimer[] = []
@@ -239,8 +239,8 @@ export class TimerSchedule {
   }
 
   /**
-   * Some of the copies that wait, none only when there are none: a sender makes more than one when it repeats a send whose
-   * answer was lost. What cannot be read may be one.
+   * Returns some pending copies of the message, and none only if there are none. Copies arise when a producer retries a
+   * send whose response was lost. An unreadable record counts as a possible copy.
    */
   async #copiesOf(wanted: WantedTimer): Promise<Waiting[]> {
     const { dueMs, uniqueKey } = wanted
@@ -261,13 +261,13 @@ export class TimerSchedule {
     return !this.#claims.has(timer.offset) && !watch.has(timer.offset)
   }
 
-  /** Nothing may be awaited between `#isFree` and this. */
+  /** There must be no await between `#isFree` and this call. */
   async #propose(timers: readonly PendingTimer[], drafts: readonly RecordDraft[]): Promise<void> {
     const release = this.#claims.take(timers.map(({ offset }) => offset))
     try {
       await this.#deps.proposals.commandWithRecords(removeTimers(timers), drafts)
     } catch (error) {
-      // What may be in the log is not proposed again before its fate is known.
+      // Keep the claim while the outcome is unknown, so that the removal is not proposed twice.
       if (errorCode(error) !== 'BROKER_UNDECIDED') release()
       throw error
     }
@@ -275,7 +275,7 @@ export class TimerSchedule {
     this.#deps.stats.delivered(drafts)
   }
 
-  /** Undefined: it is damaged on this disk. A peer may bring it again; the others do not wait for that. */
+  /** Returns undefined if the record is corrupt but may be repaired from a peer. Other timers do not wait for that. */
   async #read(timer: PendingTimer): Promise<Waiting | undefined> {
     let record: Buffer | undefined
     try {

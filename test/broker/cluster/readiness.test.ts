@@ -44,15 +44,15 @@ async function lackOf(
 test('the next node may be restarted once the last one has what its group has, and not while it is only open', async () => {
   expect(await lackOf({})).toBeUndefined()
   expect(await lackOf({ leader: null })).toBe('nobody leads')
-  expect(await lackOf({ leader: 'n1' })).toBe('this node does not lead yet')
-  expect(await lackOf({ filled: false })).toBe('this node is being filled')
-  expect(await lackOf({ trusted: false })).toBe('this node is being filled')
-  expect(await lackOf({ commitIndex: 5_000, appliedIndex: 9 })).toBe('this node has not applied what is committed')
+  expect(await lackOf({ leader: 'n1' })).toBe('this node was elected but is not serving yet')
+  expect(await lackOf({ filled: false })).toBe('initial sync in progress')
+  expect(await lackOf({ trusted: false })).toBe('initial sync in progress')
+  expect(await lackOf({ commitIndex: 5_000, appliedIndex: 9 })).toBe('this node is still applying committed entries')
   expect(await lackOf({}, { lagEntries: 999 })).toBeUndefined()
-  expect(await lackOf({}, { lagEntries: 1_000 })).toBe('this node lacks entries that its group has')
+  expect(await lackOf({}, { lagEntries: 1_000 })).toBe('this node is catching up with the leader')
 })
 
 test('an upgrade does not wait for a leader of the version before, which is not asked for that, but for one that is away', async () => {
   expect(await lackOf({}, peerErrors.create('PEER_FAILED', 'this node does not answer caughtUp'))).toBeUndefined()
-  expect(await lackOf({}, peerErrors.create('PEER_TIMEOUT', 'late'))).toBe('the leader does not answer')
+  expect(await lackOf({}, peerErrors.create('PEER_TIMEOUT', 'late'))).toBe('the leader is not responding')
 })

@@ -175,7 +175,7 @@ describe('a message for a time of its own', () => {
     harness.log.failure = refusal('BROKER_BUSY', 'full')
     await wait(harness, 50_000)
     schedule.close()
-    expect(log.texts).toEqual(['messages that are due are delivered later'])
+    expect(log.texts).toEqual(['failed to deliver timer messages; will retry'])
   })
 
   test('whose delivery is undecided is not delivered a second time in the same term', async () => {
