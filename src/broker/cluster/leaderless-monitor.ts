@@ -22,7 +22,7 @@ const LOOKS = 10
 export class LeaderlessMonitor {
   readonly #deps: LeaderlessMonitorDeps
   readonly #timer: Timer
-  readonly #away: UnreachableMembers
+  readonly #unreachable: UnreachableMembers
   readonly #forgetful: LogRegressionDetector
   /**
    * Consecutive checks without a leader. Counting checks rather than time avoids false alarms after a process pause.
@@ -31,7 +31,7 @@ export class LeaderlessMonitor {
 
   constructor(deps: LeaderlessMonitorDeps) {
     this.#deps = deps
-    this.#away = new UnreachableMembers(deps)
+    this.#unreachable = new UnreachableMembers(deps)
     this.#forgetful = new LogRegressionDetector(deps)
     this.#timer = deps.clock.every(PERIOD_MS, () => this.#look())
   }
@@ -44,14 +44,14 @@ export class LeaderlessMonitor {
     const { replica, peers, log } = this.#deps
     const status = replica.status()
     const { id, leader, members } = status
-    this.#away.look(status)
+    this.#unreachable.look(status)
     this.#forgetful.look(status)
     this.#looks = leader === null ? this.#looks + 1 : 0
     if (this.#looks !== LOOKS) return
     const { voters } = members
-    const away = voters.filter((voter) => voter !== id && !peers.isConnected(voter))
+    const unreachable = voters.filter((voter) => voter !== id && !peers.isConnected(voter))
     log.warn(
-      { voters, away },
+      { voters, unreachable },
       'no leader for 10 seconds: a majority of voters must be reachable, not counting those with an empty data directory or ' +
         'a possibly incomplete log; a new node must be added first (raftmq member add)',
     )

@@ -27,7 +27,7 @@ export class LogRegressionDetector {
         const held = before.get(member) ?? 0
         if (match === 0 || match >= held) return [member, Math.max(match, held)]
         this.#log.warn(
-          { member, held, holds: match },
+          { member, previousMatchIndex: held, matchIndex: match },
           'a member lost log entries that it had acknowledged: an old backup was restored, or its disk loses fsynced data. Until it ' +
             'catches up, losing another member may lose acknowledged messages',
         )

@@ -48,7 +48,7 @@ interface Wanted {
 }
 
 /** The result of asking a peer for corrupt entries: repaired, unavailable for now, or its log ends before them. */
-type Answer = 'given' | 'none' | 'endsBefore'
+type Answer = 'repaired' | 'unavailable' | 'endsBefore'
 
 const isWanted = struct<Wanted>({ first: isCount, last: isCount })
 
@@ -84,7 +84,7 @@ export class CorruptionRepair {
     for (const peer of others) {
       if (this.#closed) return
       const answer = await this.#fetch(peer, range)
-      if (answer === 'given') return
+      if (answer === 'repaired') return
       answers.push(answer)
     }
     if (!this.#closed && answers.every((answer) => answer === 'endsBefore')) await lost.look(range, others)
@@ -130,10 +130,10 @@ export class CorruptionRepair {
       if (given < first) return 'endsBefore'
       await log.repairEntries({ first, last: given, bytes: [payload] })
       logger.warn({ first, last: given, peer }, 'repaired corrupt entries from a peer')
-      return 'given'
+      return 'repaired'
     } catch (error) {
       logger.debug({ first, last, peer, reason: errorMessage(error) }, 'failed to repair corrupt entries')
-      return 'none'
+      return 'unavailable'
     }
   }
 

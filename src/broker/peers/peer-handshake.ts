@@ -109,7 +109,7 @@ const differsIn = (key: keyof RouteNames): Reason => [
     `${key} is ${hello[key]} on ${hello.from} but ${own[key]} on ${own.id}: set the same ${key} on all nodes of a group`,
 ]
 
-/** Whether `reason` is that of a refusal because `brokerName` or `brokerClusterName` differ. */
+/** Whether `reason` is that of a rejection because `brokerName` or `brokerClusterName` differ. */
 export const isNameMismatch = (reason: string): boolean => /^broker(?:Cluster)?Name is /.test(reason)
 
 const reasons: readonly Reason[] = [

@@ -9,7 +9,7 @@
 import type { Clock, Timer } from '../../lib/clock.ts'
 import type { ReplicaStatus } from '../../raft/core/status.ts'
 
-export type SlaveAnswer = 'held' | 'unavailable' | 'late'
+export type SlaveAnswer = 'replicated' | 'unavailable' | 'timeout'
 
 export interface SlaveAcksDeps {
   readonly replica: { status(): Pick<ReplicaStatus, 'members' | 'progress'> }
@@ -56,7 +56,7 @@ export class SlaveAcks {
   /** Calls `done` with the replication result for entry `index`, which the master has applied. */
   confirm(index: number, done: (answer: SlaveAnswer) => void): void {
     const { clock, options } = this.#deps
-    if (index <= this.#held) return done('held')
+    if (index <= this.#held) return done('replicated')
     if (this.#count((slave) => this.#isNear(slave, index)) < options.needed) return done('unavailable')
     this.#waiters.push({ index, deadlineMs: clock.monotonicMs() + options.timeoutMs, done })
   }
@@ -74,9 +74,9 @@ export class SlaveAcks {
     const isServed = this.#count(({ isConnected }) => isConnected) >= options.needed
     const nowMs = clock.monotonicMs()
     this.#settle(({ index, deadlineMs }) => {
-      if (index <= held) return 'held'
+      if (index <= held) return 'replicated'
       if (!isServed) return 'unavailable'
-      return deadlineMs <= nowMs ? 'late' : undefined
+      return deadlineMs <= nowMs ? 'timeout' : undefined
     })
   }
 

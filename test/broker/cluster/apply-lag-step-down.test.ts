@@ -14,7 +14,7 @@ const status = leaderStatus({
   },
 })
 
-/** A node that has been in time, or one that starts. */
+/** A node that has already caught up once or, with `isStarting`, one that has just started. */
 function setup(role: 'leader' | 'follower', isStarting = false) {
   const clock = new ManualClock()
   const machine = { appliedIndex: 0, committedIndex: 0 }
@@ -38,7 +38,7 @@ function setup(role: 'leader' | 'follower', isStarting = false) {
   return { clock, machine, led, said, asked, leaver }
 }
 
-test('a leader that applies later than clients wait hands leadership to a member that does not', () => {
+test('a leader whose apply lag exceeds the client timeout transfers leadership to a healthy member', () => {
   const { clock, machine, said, asked, leaver } = setup('leader')
   machine.committedIndex = 1_000
   for (let halfSecond = 0; halfSecond < 6; halfSecond++) {
@@ -52,7 +52,7 @@ test('a leader that applies later than clients wait hands leadership to a member
   leaver.close()
 })
 
-test('a follower that is late says so until it has caught up, and nothing of work that is done in time', () => {
+test('a follower reports apply lag until it catches up, and reports nothing while it keeps up', () => {
   const { clock, machine, said, asked, leaver } = setup('follower')
   for (let halfSecond = 0; halfSecond < 20; halfSecond++) {
     machine.appliedIndex = machine.committedIndex
@@ -68,7 +68,7 @@ test('a follower that is late says so until it has caught up, and nothing of wor
   leaver.close()
 })
 
-test('a node that starts is late until it has been in time once: a preferred leader has its log long before it can answer', () => {
+test('a starting node counts as lagging until it has caught up once', () => {
   const { clock, machine, led, said, leaver } = setup('follower', true)
   clock.advance(2_000)
   led.leader = 'n1'

@@ -9,7 +9,7 @@ import { ManualClock } from '../../support/manual-clock.ts'
 import { RecordedLog } from '../../support/recorded-log.ts'
 import { machine } from '../../support/machine.ts'
 
-/** Node n0, which leads or not, and n1, with these lines in their files. */
+/** Nodes n0 (the leader if `isReady`) and n1, with the given configuration file contents. */
 function group(isReady: boolean, own: string, other: string) {
   const [clock, log] = [new ManualClock(), new RecordedLog()]
   const read = (lines: string): LiveConfiguration =>
@@ -32,15 +32,18 @@ function group(isReady: boolean, own: string, other: string) {
   return { look, there }
 }
 
-test('a leader tells once of a member whose file says something else where all have to say the same', async () => {
+test('the leader warns once about a member whose group-wide settings differ', async () => {
   const { look, there } = group(true, 'fileReservedTime=1\nflushDiskType=ASYNC_FLUSH', 'maxMessageSize=1000')
   expect(await look(1)).toEqual([])
-  const size = { member: 'n1', differs: 'maxMessageSize is 4194304 here and 1000 there' }
+  const size = { member: 'n1', differs: 'maxMessageSize is 4194304 on this node and 1000 on the member' }
   expect(await look(3)).toEqual([size])
   there.update('maxMessageSize=4194304\nautoCreateTopicEnable=false')
-  expect(await look(3)).toEqual([size, { member: 'n1', differs: 'autoCreateTopicEnable is true here and false there' }])
+  expect(await look(3)).toEqual([
+    size,
+    { member: 'n1', differs: 'autoCreateTopicEnable is true on this node and false on the member' },
+  ])
 })
 
-test('who does not lead compares nothing', async () => {
+test('a follower does not compare settings', async () => {
   expect(await group(false, '', 'maxMessageSize=1000').look(3)).toEqual([])
 })

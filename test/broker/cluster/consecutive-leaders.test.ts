@@ -1,4 +1,4 @@
-/** Leaders in async replication that die one after the other, each after any number of entries that it got committed. */
+/** Consecutive leader crashes under async replication, each after any number of committed entries. */
 import { assert, expect, test } from 'vitest'
 import { exposureOf, LossReport } from '../../../src/broker/cluster/loss-report.ts'
 import { EarlyGate } from '../../../src/broker/replication/early-gate.ts'
@@ -8,13 +8,13 @@ import { silentLog } from '../../../src/lib/log.ts'
 import type { Early } from '../../../src/store/directory/early-ack-file.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 
-/** What the file of the node that leads in `term` lets it acknowledge early: each says something else. */
+/** The early-acknowledgement limit configured on the leader of `term`. Distinct for each term. */
 const boundOf = (term: number): number => 10 ** term
 
-/** Everything that is promised here is done at once. */
+/** Waits for all pending promise callbacks. */
 const done = (): Promise<void> => new Promise((resolve) => setImmediate(resolve))
 
-/** A node that leads in `term` over what was committed before, and gets `commits` entries more committed. */
+/** Runs a leader in `term` on top of `committed`, and commits up to `commits` more of its entries. */
 async function lead(term: number, committed: Command[], commits: number): Promise<{ acknowledgesEarly: boolean }> {
   const losses = new Losses()
   for (const { op, args } of committed) losses.apply(op, args)
@@ -54,7 +54,7 @@ async function lead(term: number, committed: Command[], commits: number): Promis
   })
   report.settle()
   for (let count = 0; count < commits; count++) {
-    // A message comes that could be acknowledged early.
+    // A message arrives that is eligible for early acknowledgement.
     gate.isOpen(term, true)
     await done()
     const next = proposed.shift()
@@ -67,7 +67,7 @@ async function lead(term: number, committed: Command[], commits: number): Promis
   return { acknowledgesEarly: gate.isOpen(term, true) }
 }
 
-test('of leaders that die in a row each that acknowledged early has its loss declared, by the bound of its own file', async () => {
+test('declares a loss, with that leader’s own limit, for every crashed leader that acknowledged early', async () => {
   const counts = [0, 1, 2, 3]
   const lives = counts.flatMap((one) => counts.flatMap((two) => counts.map((three) => [one, two, three])))
   let most = 0
@@ -78,7 +78,7 @@ test('of leaders that die in a row each that acknowledged early has its loss dec
       const { acknowledgesEarly } = await lead(at + 1, committed, count)
       if (acknowledgesEarly) tails.push(boundOf(at + 1))
     }
-    // The last one lives, and declares what is left to be declared.
+    // The last leader survives and declares any remaining loss.
     await lead(9, committed, 1)
     const table = new Losses()
     for (const { op, args } of committed) table.apply(op, args)

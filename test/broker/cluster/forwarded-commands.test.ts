@@ -5,9 +5,9 @@ import { forwardCommands } from '../../../src/broker/cluster/forwarded-commands.
 import { modeCommands } from '../../../src/broker/metadata/group-mode.ts'
 import { lossCommands } from '../../../src/broker/metadata/losses.ts'
 
-const refused = (): Promise<never> => Promise.reject(new Error('it does not lead'))
+const refused = (): Promise<never> => Promise.reject(new Error('not the leader'))
 
-test('a node that was upgraded first proposes by way of a leader that was not: no more is asked of it than the table needs', async () => {
+test('forwards a command in the oldest version that has its table, for a leader that is not upgraded yet', async () => {
   const sent: unknown[] = []
   const proposals = forwardCommands({
     local: { refusalOf: () => undefined, records() {}, command: refused, commandWithRecords: refused },
@@ -27,7 +27,7 @@ test('a node that was upgraded first proposes by way of a leader that was not: n
   expect(sent).toEqual([[1, 'consumerOffsets', 'commit', [[]]]])
 })
 
-test('mode changes and loss reports arise on followers and are forwarded, if they are well-formed', () => {
+test('forwards well-formed mode changes and loss reports from followers', () => {
   const report = { node: 'n0', messages: 1, bytes: 2 }
   for (const command of [
     modeCommands.set({ flush: 'async' }),

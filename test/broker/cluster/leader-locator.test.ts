@@ -12,8 +12,8 @@ function locator() {
 
 const leads = (leader: string | null, term: number) => ({ role: 'follower', term, leader }) as const
 
-describe('the leader locator', () => {
-  test('believes the highest term', () => {
+describe('LeaderLocator', () => {
+  test('picks the leader with the highest term', () => {
     const { made } = locator()
     made.learn('n1', leads('n1', 3))
     made.learn('n2', leads('n2', 4))
@@ -21,7 +21,7 @@ describe('the leader locator', () => {
     expect(made.current()).toEqual({ id: 'n2', term: 4 })
   })
 
-  test('a caller waits for a leader, and is told when one is known or the time is over', () => {
+  test('wakes a waiting caller when a leader is known or the timeout expires', () => {
     const { made, clock, found, locate } = locator()
     locate()
     expect(found).toEqual([])
@@ -33,7 +33,7 @@ describe('the leader locator', () => {
     expect(found).toEqual(['n1', undefined])
   })
 
-  test('a place that was tried is not given again until its term is another', () => {
+  test('does not return an excluded leader until its term changes', () => {
     const { made, found, locate } = locator()
     made.learn('n1', leads('n1', 1))
     locate({ id: 'n1', term: 1 })
@@ -43,7 +43,7 @@ describe('the leader locator', () => {
     expect(found).toEqual(['n1'])
   })
 
-  test('a peer that takes this node for the leader is not believed: a leader that is not ready would forward to itself', () => {
+  test('ignores a peer’s claim that this node leads, so that an unready leader does not forward to itself', () => {
     const { made, found, locate } = locator()
     made.learn('n1', leads('n0', 3))
     locate()
@@ -52,13 +52,13 @@ describe('the leader locator', () => {
     expect(found).toEqual(['n0'])
   })
 
-  test('callers who wait are bounded', () => {
+  test('limits the number of waiting callers', () => {
     const { found, locate } = locator()
     for (let at = 0; at < 3; at++) locate()
     expect(found).toEqual([undefined])
   })
 
-  test('what was said of a peer whose connection ended is forgotten, whoever said it', () => {
+  test('drops all views that name a disconnected peer as the leader', () => {
     const { made } = locator()
     made.learn('n0', leads('n1', 1))
     made.learn('n1', leads('n1', 1))

@@ -4,7 +4,7 @@ import { ManualClock } from '../../support/manual-clock.ts'
 import { RecordedLog } from '../../support/recorded-log.ts'
 import { leaderStatus } from '../../support/replica-status.ts'
 
-test('a node that finds no leader says once for each time who is away', () => {
+test('warns once per leaderless period and lists the unreachable voters', () => {
   const members = { voters: ['n0', 'n1', 'n2'], outgoing: [], learners: [] }
   const group: { leader: string | null } = { leader: 'n1' }
   const clock = new ManualClock()
@@ -23,7 +23,7 @@ test('a node that finds no leader says once for each time who is away', () => {
   pass(9)
   expect(log.warnings).toEqual([])
   pass(60)
-  expect(log.warnings.map(({ fields }) => fields)).toEqual([{ voters: ['n0', 'n1', 'n2'], away: ['n1'] }])
+  expect(log.warnings.map(({ fields }) => fields)).toEqual([{ voters: ['n0', 'n1', 'n2'], unreachable: ['n1'] }])
   group.leader = 'n2'
   pass(1)
   group.leader = null

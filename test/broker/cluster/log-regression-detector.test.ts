@@ -8,7 +8,7 @@ const holds = (match: number, filled = true): FollowerStatus => {
   return { ...follower, match, filled, isLost: false, isDiskGood: true }
 }
 
-test('a leader says once of a member that it holds less than it did, as where an old copy of its disk was put back', () => {
+test('warns once when a member’s match index decreases, as after restoring an old backup', () => {
   const log = new RecordedLog()
   const forgetful = new LogRegressionDetector({ log })
   const look = (term: number, n1: FollowerStatus | undefined): readonly unknown[] => {
@@ -16,12 +16,15 @@ test('a leader says once of a member that it holds less than it did, as where an
     return log.warnings.splice(0).map(({ fields }) => fields)
   }
   expect([look(3, holds(900)), look(3, holds(950))]).toEqual([[], []])
-  // Started again, it has not said yet what it has.
+  // After a restart, the member has not reported its position yet.
   expect([look(3, holds(0)), look(3, holds(950))]).toEqual([[], []])
-  expect([look(3, holds(0)), look(3, holds(100))]).toEqual([[], [{ member: 'n1', held: 950, holds: 100 }]])
+  expect([look(3, holds(0)), look(3, holds(100))]).toEqual([
+    [],
+    [{ member: 'n1', previousMatchIndex: 950, matchIndex: 100 }],
+  ])
   expect([look(3, holds(700)), look(3, holds(960))]).toEqual([[], []])
-  // One whose disk was lost is being filled.
+  // A member that lost its disk is in initial sync.
   expect([look(3, holds(10, false)), look(3, holds(20))]).toEqual([[], []])
-  // What another leader cut off was nobody's.
+  // Another leader may truncate uncommitted entries, so a new term resets the baseline.
   expect([look(3, holds(990)), look(5, holds(970)), look(6, undefined), look(7, holds(960))]).toEqual([[], [], [], []])
 })

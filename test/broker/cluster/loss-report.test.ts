@@ -8,15 +8,15 @@ import { ManualClock } from '../../support/manual-clock.ts'
 interface World {
   readonly report: LossReport
   readonly told: Command[]
-  /** The terms in which nobody needed to know more: what the election may have lost was said, or is nothing. */
+  /** The terms whose possible loss was declared, or found to be zero. */
   readonly declared: number[]
   readonly clock: ManualClock
   readonly leadership: { isReady: boolean; term: number }
   readonly early: { value: Early }
   failures: number
-  /** How often what was set aside was read. */
+  /** How many times the quarantined messages were counted. */
   reads: number
-  /** Resolves when all cuts of the log are done. */
+  /** Resolves when all log truncations have completed. */
   logSettled: () => Promise<void>
 }
 
@@ -72,15 +72,15 @@ async function settled(): Promise<void> {
 
 test.each([
   ['nothing', 0, 0, undefined],
-  ['what the leader before it acknowledged early, by the bound of that one', 70, 0, { maxBytes: 70, inDoubt: false }],
-  ['where logs in doubt elected what was not flushed', 0, 500, { maxBytes: 500, inDoubt: true }],
-  ['or both', 70, 500, { maxBytes: 570, inDoubt: true }],
-  ['anything, where one node went on without all others', 70, Infinity, { maxBytes: Infinity, inDoubt: true }],
+  ['the early-acknowledgement limit of the previous leader', 70, 0, { maxBytes: 70, inDoubt: false }],
+  ['the unflushed window, if possibly incomplete logs decided it', 0, 500, { maxBytes: 500, inDoubt: true }],
+  ['the sum of both', 70, 500, { maxBytes: 570, inDoubt: true }],
+  ['any amount, after single-node recovery', 70, Infinity, { maxBytes: Infinity, inDoubt: true }],
 ])('an election may have lost %s', (_what, earlyBytes, unflushedBytes, exposure) => {
   expect(exposureOf({ term: 4, maxBytes: earlyBytes }, unflushedBytes)).toEqual(exposure)
 })
 
-test('a new leader declares what its election may have lost, once', async () => {
+test('a new leader declares its election’s possible loss once', async () => {
   const { report, told, declared, leadership } = world(0, { maxBytes: 64, inDoubt: false })
   report.settle()
   Object.assign(leadership, { isReady: true, term: 5 })
@@ -91,7 +91,7 @@ test('a new leader declares what its election may have lost, once', async () => 
   expect(declared).toEqual([5])
 })
 
-test('an election in doubt is settled only once what it may have lost is committed, however often that fails', async () => {
+test('retries the declaration for an election with possibly incomplete logs until it is committed', async () => {
   const made = world(0, { maxBytes: 64, inDoubt: true })
   made.failures = 2
   Object.assign(made.leadership, { isReady: true, term: 5 })
@@ -105,7 +105,7 @@ test('an election in doubt is settled only once what it may have lost is committ
   expect(made.declared).toEqual([5])
 })
 
-test('who led in the term before and leads again has lost nothing', async () => {
+test('a leader re-elected in the next term declares no loss', async () => {
   const { report, told, leadership } = world(4, { maxBytes: 64, inDoubt: false })
   Object.assign(leadership, { isReady: true, term: 5 })
   report.settle()
@@ -113,7 +113,7 @@ test('who led in the term before and leads again has lost nothing', async () => 
   expect(told).toEqual([])
 })
 
-test('a former leader tells what it set aside once an entry of a later term is applied, until it is heard', async () => {
+test('a former leader reports its loss after applying an entry of a later term, and retries until it is committed', async () => {
   const made = world(4, undefined)
   made.failures = 1
   made.report.applied(4)
@@ -128,7 +128,7 @@ test('a former leader tells what it set aside once an entry of a later term is a
   expect(made.early.value.term).toBe(0)
 })
 
-test('while nobody leads, be it for hours, a former leader reads what it set aside once', async () => {
+test('a former leader counts its quarantined messages only once, however long there is no leader', async () => {
   const made = world(4, undefined)
   made.failures = 100
   made.report.applied(6)
@@ -142,7 +142,7 @@ test('while nobody leads, be it for hours, a former leader reads what it set asi
   expect(made.early.value.term).toBe(0)
 })
 
-test('what had rotted before it could be set aside is told with its bound', async () => {
+test('reports an upper bound for entries that were too corrupt to quarantine', async () => {
   const { report, told, early } = world(4, undefined)
   early.value = { ...early.value, rotten: [1000, 1700] }
   report.applied(6)
@@ -151,7 +151,7 @@ test('what had rotted before it could be set aside is told with its bound', asyn
   expect(early.value).toEqual({ term: 0, all: false })
 })
 
-test('a former leader that leads again tells what another cut off in between', async () => {
+test('a re-elected leader reports the entries that an intervening leader truncated', async () => {
   const { report, told, leadership, early } = world(4, undefined)
   Object.assign(leadership, { isReady: true, term: 6 })
   report.applied(6)
@@ -160,12 +160,12 @@ test('a former leader that leads again tells what another cut off in between', a
   expect(early.value.term).toBe(0)
 })
 
-test('a log that failed is asked once, and nothing is told: its node ends', async () => {
+test('does not retry or report after the log has failed', async () => {
   const made = world(4, undefined)
   let asked = 0
   made.logSettled = () => {
     asked++
-    // Asked again in the same turn, for ever, it would keep the process from ever hearing that it has to end.
+    // An endless retry loop in one turn would keep the process from ever handling the fatal error.
     return asked < 10 ? Promise.reject(new Error('STORE_SYNC_FAILED')) : new Promise(() => undefined)
   }
   made.report.applied(6)

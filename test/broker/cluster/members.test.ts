@@ -25,7 +25,7 @@ interface World {
   readonly moved: string[]
   readonly said: string[]
   readonly progress: Record<string, FollowerStatus>
-  /** The log says this, at this index. */
+  /** Simulates a membership entry at `index`. */
   readonly become: (index: number, membership: Membership, committed?: number) => void
   isReady: boolean
   isFilled: boolean
@@ -111,7 +111,7 @@ function world(first: Membership, isOfMaster = false): World {
 
 const three: Membership = { voters: ['n0', 'n1', 'n2'], outgoing: [], learners: [] }
 
-test('a change resolves once it is committed, and brings the places of everybody with it', async () => {
+test('a change resolves once committed and records the addresses of all members', async () => {
   const { members, asked, become } = world(three)
   const done = members.change({ kind: 'add', id: 'n3', place: 'd:1' })
   expect(asked).toEqual([
@@ -122,26 +122,26 @@ test('a change resolves once it is committed, and brings the places of everybody
   become(12, after, 11)
   become(12, after)
   await done
-  // Asked again it finds itself done.
+  // Repeating the change is a no-op.
   await members.change({ kind: 'add', id: 'n3', place: 'd:1' })
   expect(asked).toHaveLength(1)
 })
 
-test('a leader that is to leave hands leadership to who has most of those that stay, and lets that one go on', async () => {
+test('a leader being removed transfers leadership to the most up-to-date remaining voter', async () => {
   const { members, moved, asked } = world(three)
   await expect(members.change({ kind: 'remove', id: 'n0' })).rejects.toMatchObject({ code: 'BROKER_NOT_LEADER' })
   expect(moved).toEqual(['n2'])
   expect(asked).toEqual([])
 })
 
-test('a leader that is to leave asks nobody to lead whose disk is full or damaged, while another one can', async () => {
+test('a leader being removed prefers a successor with a healthy disk', async () => {
   const { members, moved, progress } = world(three)
   progress['n2'] = { ...follower, isDiskGood: false }
   await expect(members.change({ kind: 'remove', id: 'n0' })).rejects.toMatchObject({ code: 'BROKER_NOT_LEADER' })
   expect(moved).toEqual(['n1'])
 })
 
-test('what cannot be begun says why, and what does not end in time says that it is under way', async () => {
+test('rejects with the reason if a change cannot start, and with RAFT_CHANGE_UNDERWAY if it times out', async () => {
   const at = world(three)
   at.answer = 'RAFT_WOULD_LOSE_QUORUM'
   await expect(at.members.change({ kind: 'remove', id: 'n1' })).rejects.toMatchObject({
@@ -161,32 +161,32 @@ test('what cannot be begun says why, and what does not end in time says that it 
   await expect(at.members.change({ kind: 'remove', id: 'n1' })).rejects.toMatchObject({ code: 'BROKER_NOT_LEADER' })
 })
 
-/** Who is told 1, 2 and 5 in a group of these. */
+/** The brokerIds that 1, 2 and 5 map to in a group with these voters. */
 function found(voters: readonly string[]): readonly number[] {
   const { members } = world({ voters, outgoing: [], learners: ['n9'] })
   return [1, 2, 5].map((told) => members.followerFor(told))
 }
 
-test('a consumer that is told of a follower finds one, also once the nodes were replaced that the group began with', () => {
-  // n0 leads. Who is told 1 looks for 2, too, and that is n1.
+test('maps a suggested brokerId to an existing follower, even after the original nodes were replaced', () => {
+  // n0 is the leader. A client directed to 1 also tries 2, which is n1.
   expect(found(['n0', 'n1', 'n2'])).toEqual([1, 2, 2])
   expect(found(['n0', 'n4', 'n7'])).toEqual([5, 5, 5])
   expect(found(['n0'])).toEqual([1, 2, 5])
 })
 
-test('a file that says something else than the log is named once, with both', () => {
+test('warns once if dLegerPeers differs from the log, showing both', () => {
   const { said, become } = world(three)
   expect(said).toEqual([])
   const other = world({ ...three, voters: ['n0', 'n1', 'n4'], places: { n4: 'e:1' } })
   other.become(20, three)
   expect(other.said).toEqual([
-    'dLegerPeers of the file is n0-a:1;n1-b:1;n2-c:1; by the log, which counts, it is n0-a:1;n1-b:1;n4-e:1',
+    'dLegerPeers is n0-a:1;n1-b:1;n2-c:1 in the configuration file; using the membership from the log: n0-a:1;n1-b:1;n4-e:1',
   ])
   become(21, three)
   expect(said).toEqual([])
 })
 
-test('a voter that began empty in a group that is there says so, once; one that is being formed or was just added does not', () => {
+test('warns once about an existing voter with an empty data directory, but not during bootstrap or for a new learner', () => {
   const at = world(three)
   at.isFilled = false
   at.become(0, three)
@@ -194,12 +194,12 @@ test('a voter that began empty in a group that is there says so, once; one that 
   expect(at.said.filter((text) => text.includes('empty'))).toEqual([])
   at.become(2, { ...three, clusterId: 'c' })
   at.become(3, { ...three, clusterId: 'c' })
-  expect(at.said.filter((text) => text.includes('its data folder was empty'))).toHaveLength(1)
+  expect(at.said.filter((text) => text.includes('its data directory was empty'))).toHaveLength(1)
   const whole = world({ ...three, clusterId: 'c' })
   expect(whole.said).toEqual([])
 })
 
-test('under disk pressure nothing goes that a voter needs, or a learner that is there to be filled', () => {
+test('under disk pressure, retains entries needed by a voter or an active learner', () => {
   const members = { ...three, learners: ['n3'] }
   const progress = { n1: { ...follower, match: 7 }, n3: { ...follower, match: 2 } }
   expect(heldByMembers({ members, progress })).toBe(2)
@@ -211,24 +211,24 @@ const heldAfter = (lastContactMs: number, patienceMs?: number): number => {
   return heldByMembers({ members: three, progress }, patienceMs)
 }
 
-test('under disk pressure a voter that is away is waited for ten minutes, so that one dead node fills no disk but its own', () => {
+test('under disk pressure, waits only ten minutes for an unreachable voter', () => {
   expect([60_000, 599_000, 600_000].map((lastContactMs) => heldAfter(lastContactMs))).toEqual([2, 2, 8])
   expect([29_000, 30_000].map((lastContactMs) => heldAfter(lastContactMs, 30_000))).toEqual([2, 8])
 })
 
-test('of a master and its slaves only the master votes, and one that is reached elsewhere is the same member', async () => {
+test('a slave cannot be promoted, and keeps its id when its address changes', async () => {
   const pair: Membership = { voters: ['n0'], outgoing: [], learners: ['n1'], places: { n0: 'a:1', n1: 'b:1' } }
   const { members, asked, said } = world(pair, true)
-  await expect(members.change({ kind: 'promote', id: 'n1' })).rejects.toThrow('a slave does not vote')
+  await expect(members.change({ kind: 'promote', id: 'n1' })).rejects.toThrow('slaves cannot vote')
   await members.change({ kind: 'move', id: 'n1', place: 'b:1' })
   expect(asked).toEqual([])
   void members.change({ kind: 'move', id: 'n1', place: 'elsewhere:1' }).catch(() => undefined)
   expect(asked).toEqual([{ voters: ['n0'], learners: ['n1'], places: { n0: 'a:1', n1: 'elsewhere:1' } }])
-  // No file names slaves: there is nothing to compare.
+  // Slaves are not listed in any configuration file, so there is nothing to compare.
   expect(said).toEqual([])
 })
 
-test('slaves whose addresses were dealt anew take those of each other, and that of their master', async () => {
+test('slaves can take over each other’s and their master’s addresses after a reassignment', async () => {
   const places = { n0: 'a:1', n1: 'b:1', n2: 'c:1' }
   const swapped: Membership = { voters: ['n0'], outgoing: [], learners: ['n1', 'n2'], places }
   const { members, asked, become } = world(swapped, true)

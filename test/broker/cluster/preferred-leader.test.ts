@@ -22,11 +22,11 @@ const better = (
 ): string | undefined => betterLeader(given, { progress: {}, members, heardWithinMs: 500, ...status })
 
 describe('a preferred leader', () => {
-  test('is the first of the list that is caught up', () => {
+  test('is the first caught-up member in the list', () => {
     expect(better({ ownId: 'n2', preferred: ['n0', 'n1'] }, { progress: { n0: follower, n1: follower } })).toBe('n0')
   })
 
-  test('is not one that lags, is silent, is being filled, has a slow disk or is no voter', () => {
+  test('is skipped if it lags, is unreachable, is in initial sync, has a slow disk or is not a voter', () => {
     for (const bad of [{ lagEntries: 100_000 }, { lastContactMs: 2_000 }, { filled: false }, { isDiskGood: false }]) {
       const progress = { n0: { ...follower, ...bad }, n1: follower }
       expect(better({ ownId: 'n2', preferred: ['n0', 'n1'] }, { progress })).toBe('n1')
@@ -35,21 +35,21 @@ describe('a preferred leader', () => {
     expect(better({ ownId: 'n2', preferred: ['n0'] }, { progress: { n0: follower }, members: others })).toBeUndefined()
   })
 
-  test('is not taken for silent between two heartbeats, however far apart these are', () => {
+  test('is not considered unreachable between heartbeats, however long the interval', () => {
     const progress = { n0: { ...follower, lastContactMs: 900 } }
     expect(better({ ownId: 'n2', preferred: ['n0'] }, { progress, heardWithinMs: 2_000 })).toBe('n0')
   })
 
-  test('stays where it is when nobody above it can lead', () => {
+  test('is not chosen if no higher-ranked member can lead', () => {
     const progress = { n1: follower, n2: follower }
     expect(better({ ownId: 'n0', preferred: ['n0', 'n1'] }, { progress })).toBeUndefined()
     expect(better({ ownId: 'n0', preferred: [] }, { progress })).toBeUndefined()
   })
 
   test.each([
-    ['does not take over', () => Promise.reject(new Error('it did not take over')), [1_000, 3_000, 7_000, 15_000]],
-    ['gives leadership back at once', () => Promise.resolve(), [1_000, 4_000, 9_000, 18_000]],
-  ])('that %s is asked ever more seldom: each time writes are held back', async (_what, transfer, expectedMs) => {
+    ['fails to take over', () => Promise.reject(new Error('transfer failed')), [1_000, 3_000, 7_000, 15_000]],
+    ['immediately returns leadership', () => Promise.resolve(), [1_000, 4_000, 9_000, 18_000]],
+  ])('that %s is retried with exponential backoff', async (_what, transfer, expectedMs) => {
     const clock = new ManualClock()
     const askedMs: number[] = []
     const leader = new PreferredLeader({

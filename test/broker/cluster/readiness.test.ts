@@ -7,14 +7,14 @@ import { leaderStatus } from '../../support/replica-status.ts'
 
 const members = { voters: ['n0', 'n1', 'n2'], outgoing: [], learners: [] }
 
-const unasked: ServiceHandler = () => Promise.reject(new Error('nobody is asked'))
+const unasked: ServiceHandler = () => Promise.reject(new Error('no handler registered'))
 
 function progressOf(given: Partial<FollowerStatus>): FollowerStatus {
   const follower = { match: 9, next: 10, state: 'replicate', filled: true, lagEntries: 0 } as const
   return { ...follower, lastContactMs: 10, isLost: false, isDiskGood: true, ...given }
 }
 
-/** What follower n1 says of itself while n0 leads. */
+/** The not-ready reason of follower n1 while n0 is the leader. */
 async function lackOf(
   own: Partial<ReplicaStatus>,
   byLeader: Partial<FollowerStatus> | Error = {},
@@ -24,7 +24,10 @@ async function lackOf(
   const leader = new Readiness({
     replica: { status: () => leaderStatus({ id: 'n0', members, progress }) },
     leadership: { isServing: true },
-    peers: { handle: (_method, handler) => void (answer = handler), ask: () => Promise.reject(new Error('it leads')) },
+    peers: {
+      handle: (_method, handler) => void (answer = handler),
+      ask: () => Promise.reject(new Error('the leader must not ask')),
+    },
   })
   expect(await leader.lack()).toBeUndefined()
   const follower = new Readiness({
@@ -41,9 +44,9 @@ async function lackOf(
   return follower.lack()
 }
 
-test('the next node may be restarted once the last one has what its group has, and not while it is only open', async () => {
+test('a node is ready only once it has caught up with its group', async () => {
   expect(await lackOf({})).toBeUndefined()
-  expect(await lackOf({ leader: null })).toBe('nobody leads')
+  expect(await lackOf({ leader: null })).toBe('no leader')
   expect(await lackOf({ leader: 'n1' })).toBe('this node was elected but is not serving yet')
   expect(await lackOf({ filled: false })).toBe('initial sync in progress')
   expect(await lackOf({ trusted: false })).toBe('initial sync in progress')
@@ -52,7 +55,7 @@ test('the next node may be restarted once the last one has what its group has, a
   expect(await lackOf({}, { lagEntries: 1_000 })).toBe('this node is catching up with the leader')
 })
 
-test('an upgrade does not wait for a leader of the version before, which is not asked for that, but for one that is away', async () => {
-  expect(await lackOf({}, peerErrors.create('PEER_FAILED', 'this node does not answer caughtUp'))).toBeUndefined()
+test('a follower is ready if its leader is too old to support the RPC, but not if the leader is unreachable', async () => {
+  expect(await lackOf({}, peerErrors.create('PEER_FAILED', 'unknown peer method caughtUp'))).toBeUndefined()
   expect(await lackOf({}, peerErrors.create('PEER_TIMEOUT', 'late'))).toBe('the leader is not responding')
 })

@@ -21,11 +21,11 @@ interface World {
   readonly joins: SlaveJoins
   readonly changes: MemberChange[]
   list: MemberList
-  /** Changes are made, and do not end in time. */
+  /** Changes take effect, but their callers time out. */
   isLate: boolean
 }
 
-/** A master with `slaves`, whose changes take effect at once. */
+/** A master with `slaves`. Membership changes take effect immediately. */
 function world(slaves: readonly MemberRow[], removed: readonly string[] = [], isMaster = true): World {
   const changes: MemberChange[] = []
   const clock = new ManualClock()
@@ -43,7 +43,7 @@ function world(slaves: readonly MemberRow[], removed: readonly string[] = [], is
         change(change) {
           changes.push(change)
           if (change.kind === 'add' && world.list.members.length === 15) {
-            return Promise.reject(raftErrors.create('RAFT_TOO_MANY_MEMBERS', 'no room'))
+            return Promise.reject(raftErrors.create('RAFT_TOO_MANY_MEMBERS', 'the group is full'))
           }
           const others = world.list.members.filter(({ id }) => id !== change.id)
           const gone = change.kind === 'remove' ? [change.id] : []
@@ -60,20 +60,20 @@ function world(slaves: readonly MemberRow[], removed: readonly string[] = [], is
 
 const empty = { id: undefined, clusterId: undefined }
 
-test('an empty slave becomes a learner under an id that nobody ever had', async () => {
+test('adds an empty slave as a learner with a never-used id', async () => {
   const { joins, changes } = world([row('n1', 's:1')], ['n4'])
   expect(await joins.join({ ...empty, place: 't:1' })).toBe('n5')
   expect(changes).toEqual([{ kind: 'add', id: 'n5', place: 't:1' }])
 })
 
-test('a slave whose disk was wiped takes the place of the learner it was, under a new id', async () => {
+test('replaces the previous learner when a wiped slave rejoins, and assigns a new id', async () => {
   const { joins, list } = world([row('n1', 's:1'), row('n2', 't:1')])
   expect(list.members).toHaveLength(3)
   expect(await joins.join({ ...empty, place: 's:1' })).toBe('n3')
   expect(await joins.join({ ...empty, place: 's:1' })).toBe('n4')
 })
 
-test('a slave that crashes at each start and loses its disk is given ids ever more seldom, and at once after a calm while', async () => {
+test('backs off id assignment for a crash-looping slave, and resets the backoff after a quiet period', async () => {
   const { joins, clock, changes } = world([])
   const givenMs: number[] = []
   for (let second = 0; second < 70; second++) {
@@ -89,13 +89,13 @@ test('a slave that crashes at each start and loses its disk is given ids ever mo
   for (const id of ['n9', 'n10']) expect(await joins.join({ ...empty, place: 's:1' })).toBe(id)
 })
 
-test('two empty slaves that come at once get an id each', async () => {
+test('assigns distinct ids to two empty slaves that join concurrently', async () => {
   const { joins } = world([])
   const ids = await Promise.all(['s:1', 't:1'].map((place) => joins.join({ ...empty, place })))
   expect(ids).toEqual(['n1', 'n2'])
 })
 
-test('a slave whose id came too late, as where disks are slow, asks again and has that one, until it was heard', async () => {
+test('returns the same id to a slave that retries after a timeout, until it has replicated something', async () => {
   const at = world([])
   const ask = (): Promise<string> => at.joins.join({ ...empty, place: 's:1' })
   at.isLate = true
@@ -105,24 +105,24 @@ test('a slave whose id came too late, as where disks are slow, asks again and ha
   expect([await ask(), await ask()]).toEqual(['n1', 'n2'])
 })
 
-test('a slave that knows its id keeps it, and is reached where it is now', async () => {
+test('keeps the id of a known slave and updates its address', async () => {
   const { joins, changes } = world([row('n1', 's:1')])
   expect(await joins.join({ id: 'n1', clusterId: 'c', place: 'new:1' })).toBe('n1')
   expect(changes).toEqual([{ kind: 'move', id: 'n1', place: 'new:1' }])
 })
 
-test('a slave that was removed, that holds another master’s log, or comes to a group that votes is refused', async () => {
+test('rejects a removed slave, a slave of another cluster, and any slave of a Raft group', async () => {
   const { joins } = world([], ['n1'])
   await expect(joins.join({ id: 'n1', clusterId: 'c', place: 's:1' })).rejects.toMatchObject({ code: 'BROKER_REMOVED' })
   await expect(joins.join({ id: 'n2', clusterId: 'other', place: 's:1' })).rejects.toMatchObject({
     code: 'BROKER_REFUSED',
-    message: 'the slave holds a log of cluster other, this is c',
+    message: "the slave's log belongs to cluster other, but the master's cluster is c",
   })
   const group = world([], [], false)
   await expect(group.joins.join({ ...empty, place: 's:1' })).rejects.toThrow('raftmq member add')
 })
 
-test('a slave that comes to a full group takes the place of who was away for longest, of nobody within ten minutes', async () => {
+test('evicts the longest-unreachable slave from a full group, but none seen in the last ten minutes', async () => {
   const away = new Map([
     ['n4', 700_000],
     ['n9', 900_000],

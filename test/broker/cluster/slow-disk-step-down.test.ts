@@ -28,18 +28,18 @@ function among(progress: ReplicaStatus['progress']): string | undefined {
   return successor({ id: 'n0', members: group, progress, heardWithinMs: 500 })
 }
 
-test('leadership goes to the filled voter that is heard and furthest', () => {
+test('picks the most up-to-date voter that is reachable and has completed its initial sync', () => {
   expect(among({ n1: follower({ match: 8 }), n2: follower({}) })).toBe('n2')
   expect(among({ n1: follower({ match: 8 }), n2: follower({ lastContactMs: 900 }) })).toBe('n1')
   expect(among({ n1: follower({ filled: false }), n2: follower({ match: 0 }) })).toBeUndefined()
 })
 
-test('leadership stays where every other disk is slow, or has not been spoken of', () => {
+test('picks no successor if no other disk is known to be healthy', () => {
   expect(among({ n1: follower({ match: 8 }), n2: follower({ isDiskGood: false }) })).toBe('n1')
   expect(among({ n1: follower({ isDiskGood: false }), n2: follower({ isDiskGood: false }) })).toBeUndefined()
 })
 
-test('a node says when its disk becomes slow and when it no longer is, whoever leads', () => {
+test('reports when the disk becomes slow and when it recovers, even on a follower', () => {
   const clock = new ManualClock()
   let isSlow = false
   const said: boolean[] = []
@@ -49,7 +49,7 @@ test('a node says when its disk becomes slow and when it no longer is, whoever l
     replica: {
       status: () => base,
       setFitness: ({ diskSlow }) => said.push(diskSlow),
-      transferLeadership: () => Promise.reject(new Error('it does not lead')),
+      transferLeadership: () => Promise.reject(new Error('not the leader')),
     },
     clock,
     log: silentLog,
@@ -64,12 +64,12 @@ test('a node says when its disk becomes slow and when it no longer is, whoever l
   leaver.close()
 })
 
-test('a leader with a slow disk leaves, once at a time; a follower does nothing', async () => {
+test('a leader with a slow disk attempts one transfer at a time, and a follower attempts none', async () => {
   const clock = new ManualClock()
   const slowDisk = { isSlow: () => true, isTooSlow: () => true, stoodStill() {} }
   const leadership = { isReady: false }
   const asked: string[] = []
-  // Only what the leaver looks at.
+  // Only the fields that the monitor reads.
   const status = { id: 'n0', members: group, progress: { n1: follower({}) } }
   const leaver = new SlowDiskStepDown({
     state: { slowDisk, reserve: { isGiven: false } },
@@ -79,7 +79,7 @@ test('a leader with a slow disk leaves, once at a time; a follower does nothing'
       setFitness: () => undefined,
       transferLeadership(to) {
         asked.push(to)
-        return asked.length === 1 ? Promise.reject(new Error('it did not come')) : Promise.resolve()
+        return asked.length === 1 ? Promise.reject(new Error('transfer failed')) : Promise.resolve()
       },
     },
     clock,
@@ -98,7 +98,7 @@ test('a leader with a slow disk leaves, once at a time; a follower does nothing'
   leaver.close()
 })
 
-test('a leader that refuses sends for want of room leaves to a member that has some, and is not given leadership meanwhile', () => {
+test('a leader with a full disk reports it and transfers leadership to a member with free space', () => {
   const clock = new ManualClock()
   const reserve = { isGiven: false }
   const [said, asked]: [boolean[], string[]] = [[], []]
@@ -124,7 +124,7 @@ test('a leader that refuses sends for want of room leaves to a member that has s
   leaver.close()
 })
 
-test('a disk that is too slow is in the log of a leader that nobody can take the place of, once a minute', () => {
+test('warns once a minute about a slow disk if there is no successor', () => {
   const clock = new ManualClock()
   const log = new RecordedLog()
   const leaver = new SlowDiskStepDown({
@@ -133,19 +133,19 @@ test('a disk that is too slow is in the log of a leader that nobody can take the
     replica: {
       status: () => base,
       setFitness: () => undefined,
-      transferLeadership: () => Promise.reject(new Error('there is nobody')),
+      transferLeadership: () => Promise.reject(new Error('no successor')),
     },
     clock,
     log,
   })
   clock.advance(50_000)
-  expect(log.texts).toEqual(['the disk of this leader is too slow, and no other member could lead better'])
+  expect(log.texts).toEqual(["this leader's disk is too slow, but no other member is fit to lead"])
   clock.advance(20_000)
   expect(log.texts).toHaveLength(2)
   leaver.close()
 })
 
-/** A leader alone, whose disk has begun a sync. */
+/** A leader without followers that has an fsync in flight. */
 function syncing() {
   const clock = new ManualClock()
   const log = new RecordedLog()
@@ -157,7 +157,7 @@ function syncing() {
     replica: {
       status: () => base,
       setFitness: ({ diskSlow }) => said.push(diskSlow),
-      transferLeadership: () => Promise.reject(new Error('there is nobody')),
+      transferLeadership: () => Promise.reject(new Error('no successor')),
     },
     clock,
     log,
@@ -170,18 +170,15 @@ function syncing() {
 test.each([
   ['before', 100],
   ['after', 300],
-])(
-  'a process that stood still does not blame its disk, where the end of a sync is read %s the next look',
-  (_, atMs) => {
-    const { clock, log, slowDisk, said } = syncing()
-    clock.after(atMs, () => slowDisk.ended(clock.monotonicMs()))
-    clock.stall(2_500)
-    clock.advance(3_000)
-    expect([said, log.texts]).toEqual([[], []])
-  },
-)
+])('does not blame the disk for a process pause when the fsync completes %s the next check', (_, atMs) => {
+  const { clock, log, slowDisk, said } = syncing()
+  clock.after(atMs, () => slowDisk.ended(clock.monotonicMs()))
+  clock.stall(2_500)
+  clock.advance(3_000)
+  expect([said, log.texts]).toEqual([[], []])
+})
 
-test('a sync that does not come back after the process stood still is too slow in its own time', () => {
+test('times a hung fsync from the end of a process pause', () => {
   const { clock, log } = syncing()
   clock.stall(2_500)
   clock.advance(1_800)

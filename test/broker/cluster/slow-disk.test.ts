@@ -3,7 +3,7 @@ import { SlowDisk } from '../../../src/broker/cluster/slow-disk.ts'
 
 const options = { limitMs: 500, forMs: 2000 }
 
-/** Syncs back to back until `untilMs`, each as long as `tookMs` says; returns when it was first found too slow. */
+/** Runs consecutive fsyncs of the given durations until `untilMs`. Returns when the disk was first found too slow. */
 function run(disk: SlowDisk, tookMs: (at: number) => number, untilMs: number): number | undefined {
   let nowMs = 0
   for (let at = 0; nowMs < untilMs; at++) {
@@ -16,14 +16,14 @@ function run(disk: SlowDisk, tookMs: (at: number) => number, untilMs: number): n
   return undefined
 }
 
-describe('a slow disk', () => {
-  test('is found two seconds after its syncs became slow', () => {
+describe('SlowDisk', () => {
+  test('detects a slow disk two seconds after its fsyncs become slow', () => {
     const foundMs = run(new SlowDisk(options), (at) => (at < 100 ? 2 : 600), 10_000)
     expect(foundMs).toBeGreaterThanOrEqual(2_200)
     expect(foundMs).toBeLessThanOrEqual(2_900)
   })
 
-  test('that does not answer at all is found as soon', () => {
+  test('detects a hung fsync just as quickly', () => {
     const disk = new SlowDisk(options)
     disk.began(0)
     expect([400, 600].map((at) => disk.isSlow(at))).toEqual([false, true])
@@ -31,22 +31,22 @@ describe('a slow disk', () => {
     expect(disk.isTooSlow(2_000)).toBe(true)
   })
 
-  test('with one slow sync in hundreds is none', () => {
+  test('ignores one slow fsync in hundreds', () => {
     expect(run(new SlowDisk(options), (at) => (at % 300 === 299 ? 600 : 5), 20_000)).toBeUndefined()
   })
 
-  test('with one slow sync among few is none: that one stands alone, however long it is remembered', () => {
+  test('ignores a single slow fsync even when there are few samples', () => {
     expect(run(new SlowDisk(options), (at) => (at === 3 ? 1_500 : 100), 20_000)).toBeUndefined()
   })
 
-  test('that is just below the limit is none', () => {
+  test('ignores latencies that do not exceed the limit', () => {
     expect(run(new SlowDisk(options), () => 500, 20_000)).toBeUndefined()
   })
 
-  test('that recovers before the time is over is none, and the time begins again', () => {
+  test('restarts the window if the disk recovers in time', () => {
     const disk = new SlowDisk(options)
     const foundMs = run(disk, (at) => (at < 2 || at >= 1_000 ? 600 : 3), 20_000)
-    // 2 slow ones (1.2 s), about 3 s of fast ones, then slow again.
+    // Two slow fsyncs (1.2 s), about 3 s of fast ones, then slow again.
     expect(foundMs).toBeGreaterThanOrEqual(1_200 + 2_994 + 2_000)
   })
 })

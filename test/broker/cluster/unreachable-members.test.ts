@@ -10,7 +10,7 @@ const heard = (lastContactMs: number): FollowerStatus => {
   return { ...follower, lastContactMs, isLost: false, isDiskGood: true }
 }
 
-test('a leader says once for each time who of its group is away, and how many more may be', () => {
+test('warns once per outage about an unreachable member, with the number of further failures tolerated', () => {
   const log = new RecordedLog()
   const away = new UnreachableMembers({ log })
   const look = (times: number, progress: Readonly<Record<string, FollowerStatus>>): readonly unknown[] => {
@@ -18,7 +18,7 @@ test('a leader says once for each time who of its group is away, and how many mo
     return log.warnings.splice(0).map(({ fields }) => fields)
   }
   const voters = members.voters
-  // As long as a restart takes, or a process that stood still.
+  // No warning for the duration of a restart or a process pause.
   expect(look(9, { n1: heard(9_000), n2: heard(10), n3: heard(10) })).toEqual([])
   expect(look(1, { n1: heard(10), n2: heard(10), n3: heard(10) })).toEqual([])
   expect(look(60, { n1: heard(60_000), n2: heard(10), n3: heard(10) })).toEqual([
@@ -28,6 +28,6 @@ test('a leader says once for each time who of its group is away, and how many mo
   expect(look(10, { n1: heard(10), n2: heard(10), n3: heard(10_000) })).toEqual([
     { member: 'n3', voters, votersToSpare: 1 },
   ])
-  // It leads no more.
+  // This node is no longer the leader.
   expect(look(20, {})).toEqual([])
 })

@@ -21,8 +21,8 @@ function live(
   }
 }
 
-describe('the configuration of a running node', () => {
-  test('shows what is in effect, and can be read back', () => {
+describe('LiveConfiguration', () => {
+  test('prints the effective values in a parsable form', () => {
     const { configuration } = live('brokerName=b\nautoCreateTopicEnable=false\n')
     const shown = new Map(parseProperties(configuration.text, 'shown').entries.map(({ key, value }) => [key, value]))
     expect(shown.get('brokerName')).toBe('b')
@@ -30,7 +30,7 @@ describe('the configuration of a running node', () => {
     expect(shown.get('maxMessageSize')).toBe('4194304')
   })
 
-  test('takes new values in place and counts the change', () => {
+  test('updates values in place and increments the version', () => {
     const { configuration, clock } = live()
     const { options } = configuration
     clock.advance(5)
@@ -40,7 +40,7 @@ describe('the configuration of a running node', () => {
     expect(configuration.version).toEqual({ counter: 1, stateVersion: 0, timestamp: clock.nowMs() })
   })
 
-  test("hands back the group's keys, which are not this node's to change, and shows what the log says of them", () => {
+  test('returns group-level keys without applying them, and reports their replicated values', () => {
     const { configuration } = live('brokerName=b\nflushDiskType=SYNC_FLUSH\n')
     expect(configuration.fileMode).toEqual({ flush: 'sync' })
     expect(configuration.update('flushDiskType=ASYNC_FLUSH\nmaxMessageSize=1024\n')).toEqual({
@@ -54,7 +54,7 @@ describe('the configuration of a running node', () => {
     expect(() => configuration.update('flushDiskType=SOMETIMES\n')).toThrow('SYNC_FLUSH or ASYNC_FLUSH')
   })
 
-  test("writes what is this node's into its file, and takes the change where that cannot be", () => {
+  test('saves node-level keys to the file, and applies them even if saving fails', () => {
     const saved: [string, string][] = []
     const { configuration } = live('brokerName=b\n', { saveSettings: (changes) => saved.push(...changes) })
     configuration.update('maxMessageSize=1024\nflushDiskType=ASYNC_FLUSH\n')
@@ -73,12 +73,12 @@ describe('the configuration of a running node', () => {
     expect(warnings).toEqual(['{"keys":"maxMessageSize","reason":"read-only file system"}'])
   })
 
-  test('refuses what would keep the node from its next start', () => {
+  test('rejects a value that would prevent the next start', () => {
     const saved: unknown[] = []
     const saveSettings = (changes: ReadonlyMap<string, string>): unknown => saved.push(changes)
     const { configuration } = live('maxMessageSize=1024\nmaxInFlightBytes=1048576\n', { saveSettings })
     expect(() => configuration.update('maxMessageSize=1048576\n')).toThrow(
-      'maxMessageSize=1048576 is impossible: it must be below maxInFlightBytes (1048576)',
+      'maxMessageSize=1048576 is invalid: it must be below maxInFlightBytes (1048576)',
     )
     expect(configuration.options.maxMessageSize).toBe(1_024)
     configuration.update('maxMessageSize=1048575\n')
@@ -87,15 +87,15 @@ describe('the configuration of a running node', () => {
 
   test.each([
     [
-      'that cannot be changed while it runs',
+      'that cannot be changed at runtime',
       'maxMessageSize=1024\nlistenPort=1\n',
-      'listenPort cannot be changed while the broker runs',
+      'listenPort cannot be changed while the broker is running',
     ],
-    ['that nobody knows', 'maxMessageSize=1024\ncolour=red\n', 'a broker has no colour'],
-    ['that is another', 'maxmessagesize=1024\n', 'a broker has no maxmessagesize; did you mean maxMessageSize?'],
-    ['that means nothing here', 'maxMessageSize=1024\nuseTLS=true\n', 'useTLS has no effect: '],
-    ['with an impossible value', 'maxMessageSize=1024\nbrokerPermission=9\n', 'brokerPermission=9'],
-  ])('refuses a key %s, and takes nothing of that request', (_what, text, named) => {
+    ['that is unknown', 'maxMessageSize=1024\ncolour=red\n', 'a broker has no colour'],
+    ['that is misspelled', 'maxmessagesize=1024\n', 'a broker has no maxmessagesize; did you mean maxMessageSize?'],
+    ['that has no effect', 'maxMessageSize=1024\nuseTLS=true\n', 'useTLS has no effect: '],
+    ['with an invalid value', 'maxMessageSize=1024\nbrokerPermission=9\n', 'brokerPermission=9'],
+  ])('rejects the whole update for a key %s', (_what, text, named) => {
     const { configuration } = live()
     expect(() => configuration.update(text)).toThrow(
       expect.objectContaining({ code: 'BROKER_INVALID_PARAMETER', message: expect.stringContaining(named) }),

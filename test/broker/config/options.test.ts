@@ -8,7 +8,7 @@ import { parseProperties } from '../../../src/lib/properties.ts'
 import { tlsOptions } from '../../../src/net/tls/options.ts'
 import { machine } from '../../support/machine.ts'
 
-/** What a broker that speaks TLS has at least. */
+/** The minimum TLS configuration. */
 const tls = 'tls.server.certPath=/c\ntls.server.keyPath=/k\n'
 
 const read = (text: string): BrokerConfiguration => readBrokerOptions(parseProperties(text, 'broker.conf'), machine)
@@ -22,7 +22,7 @@ function problem(text: string): string {
   return 'nothing'
 }
 
-/** What RocketMQ ships as conf/dledger/broker-n0.conf and its sisters. */
+/** RocketMQ's sample conf/dledger/broker-n*.conf. */
 const dledger = (id: number): string => `
 brokerClusterName = RaftCluster
 brokerName=RaftNode00
@@ -38,7 +38,7 @@ dLegerSelfId=n${id}
 sendMessageThreadPoolNums=16
 `
 
-/** What RocketMQ ships as conf/2m-2s-sync and its like: a master, or its slave. */
+/** RocketMQ's master/slave samples, such as conf/2m-2s-sync. */
 const sample = (name: string, brokerId: number, brokerRole: string): string => `
 brokerClusterName=DefaultCluster
 brokerName=${name}
@@ -49,38 +49,35 @@ brokerRole=${brokerRole}
 flushDiskType=ASYNC_FLUSH
 `
 
-describe('the properties of a broker', () => {
+describe('broker options', () => {
   test.each([
     ['2m-noslave', 'broker-trace', 0, 'ASYNC_MASTER', 'master'],
     ['2m-2s-async', 'broker-a', 0, 'ASYNC_MASTER', 'master'],
     ['2m-2s-async', 'broker-b', 1, 'SLAVE', 'slave'],
     ['2m-2s-sync', 'broker-b', 0, 'SYNC_MASTER', 'master'],
     ['2m-2s-sync', 'broker-a', 1, 'SLAVE', 'slave'],
-  ])(
-    'are those of RocketMQ’s %s as they are: %s with brokerId %i is a %s',
-    (_set, name, brokerId, brokerRole, role) => {
-      const file = parseProperties(sample(name, brokerId, brokerRole), 'broker.properties')
-      const { options, warnings } = readBrokerOptions(file, { ...machine, namesrvAddr: '127.0.0.1:9876' })
-      expect(warnings).toEqual([])
-      expect(options).toMatchObject({
-        role,
-        brokerId,
-        nodeId: role === 'master' ? 'n0' : '',
-        dLegerGroup: name,
-        flushDiskType: 'ASYNC_FLUSH',
-        peers: [{ host: '192.0.2.1', port: 10_912 }],
-        peerListen: { host: '0.0.0.0', port: 10_912 },
-      })
-    },
-  )
+  ])('accept RocketMQ’s %s sample unchanged: %s with brokerId %i is a %s', (_set, name, brokerId, brokerRole, role) => {
+    const file = parseProperties(sample(name, brokerId, brokerRole), 'broker.properties')
+    const { options, warnings } = readBrokerOptions(file, { ...machine, namesrvAddr: '127.0.0.1:9876' })
+    expect(warnings).toEqual([])
+    expect(options).toMatchObject({
+      role,
+      brokerId,
+      nodeId: role === 'master' ? 'n0' : '',
+      dLegerGroup: name,
+      flushDiskType: 'ASYNC_FLUSH',
+      peers: [{ host: '192.0.2.1', port: 10_912 }],
+      peerListen: { host: '0.0.0.0', port: 10_912 },
+    })
+  })
 
-  test('may let a disk fill further than where segments go whatever their age, as files for RocketMQ do', () => {
+  test('allow diskMaxUsedSpaceRatio above diskSpaceCleanForciblyRatio, as RocketMQ does', () => {
     const { options, warnings } = read(`${sample('broker-a', 0, 'ASYNC_MASTER')}diskMaxUsedSpaceRatio=88`)
     expect(warnings).toEqual([])
     expect(options).toMatchObject({ diskMaxUsedSpaceRatio: 88, diskSpaceCleanForciblyRatio: 85 })
   })
 
-  test('name another port and host for a master and its slaves, and count a part of the memory', () => {
+  test('apply haListenPort, brokerIP2 and accessMessageInMemoryMaxRatio', () => {
     const { options } = read('haListenPort=7000\nbrokerIP2=ha.example\naccessMessageInMemoryMaxRatio=50')
     expect(options).toMatchObject({
       peers: [{ host: 'ha.example', port: 7000 }],
@@ -89,7 +86,7 @@ describe('the properties of a broker', () => {
     })
   })
 
-  test('start the group of RocketMQ’s DLedger samples, with sync flush and sync replication', () => {
+  test('accept RocketMQ’s DLedger samples, defaulting to sync flush and sync replication', () => {
     const { options, warnings } = read(dledger(1))
     expect(warnings).toEqual([])
     expect(options).toMatchObject({
@@ -112,7 +109,7 @@ describe('the properties of a broker', () => {
     })
   })
 
-  test('that are not there make a group of one with the machine’s name, folder and address', () => {
+  test('default to a single master with the host’s name, home directory and address', () => {
     const { options } = read('')
     expect(options).toMatchObject({
       brokerName: 'host',
@@ -128,7 +125,7 @@ describe('the properties of a broker', () => {
     })
   })
 
-  test('with an IPv6 address listen at those, and take it in the brackets that RocketMQ wants', () => {
+  test('accept a bracketed IPv6 address and then listen on IPv6', () => {
     const { options } = read('brokerIP1=[fd00::1]')
     expect(options).toMatchObject({
       bindAddress: '::',
@@ -139,7 +136,7 @@ describe('the properties of a broker', () => {
     expect(read('brokerIP1=fd00::1\nbindAddress=0.0.0.0').options.bindAddress).toBe('0.0.0.0')
   })
 
-  test('may advertise, listen and dial at addresses of their own', () => {
+  test('allow separate advertised, listen and peer connection addresses', () => {
     const own =
       'brokerIP1=broker.example\nraftAdvertisedPort=1234\nraftListen=127.0.0.1:7000\nraftPeerAddresses=n2=[::1]:7002\n'
     const { options } = read(dledger(0) + own)
@@ -153,7 +150,7 @@ describe('the properties of a broker', () => {
     })
   })
 
-  test('take the name servers of the environment where the file names none', () => {
+  test('fall back to NAMESRV_ADDR if the file lists no name servers', () => {
     const environment = { ...machine, namesrvAddr: 'a:1;b:2' }
     const { options } = readBrokerOptions(parseProperties('', 'f'), environment)
     expect(options.namesrvAddr).toEqual([
@@ -162,15 +159,15 @@ describe('the properties of a broker', () => {
     ])
     const bad = { ...machine, namesrvAddr: 'nowhere' }
     expect(() => readBrokerOptions(parseProperties('', 'f'), bad)).toThrow(
-      'NAMESRV_ADDR of the environment is "nowhere"',
+      'NAMESRV_ADDR environment variable must be semicolon-separated host:port addresses, got "nowhere"',
     )
   })
 
-  test('may name the machine room of a broker, which clients that share queues by room ask for', () => {
+  test('allow a machine room prefix in brokerName', () => {
     expect(read('brokerName=room@broker-a').options.brokerName).toBe('room@broker-a')
   })
 
-  test('print values that are read as they were', () => {
+  test('round-trip through their printed form', () => {
     for (const text of ['', dledger(2), 'deleteWhen=4;16\nmessageDelayLevel=1s 90s 3h 2d\nbrokerName=x']) {
       const first = read(text)
       const printed = first.effective.map(([key, value]) => `${key}=${value}`).join('\n')
@@ -181,12 +178,9 @@ describe('the properties of a broker', () => {
   test.each([
     ['listenPort=99999', 'broker.conf:1: listenPort is "99999", it must be an integer from 1 to 65535'],
     ['\nflushDiskType=SYNC', 'broker.conf:2: flushDiskType is "SYNC", it must be SYNC_FLUSH or ASYNC_FLUSH'],
-    ['brokerRole=SLAVE', 'broker.conf: brokerId is 0, it must be above 0 with brokerRole=SLAVE'],
-    ['brokerRole=SLAVE\nbrokerId=1', 'broker.conf: namesrvAddr is not set, it must be set for a slave'],
-    [
-      'listenPort=65535',
-      'broker.conf: haListenPort is 0, it must be another port than listenPort, and one that exists',
-    ],
+    ['brokerRole=SLAVE', 'broker.conf: brokerId is 0, it must be greater than 0 with brokerRole=SLAVE'],
+    ['brokerRole=SLAVE\nbrokerId=1', 'broker.conf: namesrvAddr is not set, it must be set on a slave'],
+    ['listenPort=65535', 'broker.conf: haListenPort is 0, it must be a valid port different from listenPort'],
     [
       'enableDLegerCommitLog=true',
       'broker.conf: dLegerPeers is not set, it must be set with enableDLegerCommitLog=true',
@@ -199,11 +193,11 @@ describe('the properties of a broker', () => {
     [`${dledger(0)}raftPeerAddresses=n0=a:1`, 'it must be ids of the other members in dLegerPeers'],
     [
       `${dledger(0)}dLegerPeers=n0-a:1;n0-b:2`,
-      'it must be n0-host:port;n1-host:port;… with ids and addresses that differ',
+      'it must be n0-host:port;n1-host:port;… with at most seven members, unique ids and addresses',
     ],
-    [dledger(0).replace('40911', '30911'), 'it must be another port than the one in dLegerPeers'],
+    [dledger(0).replace('40911', '30911'), 'it must be different from the port in dLegerPeers'],
     ['raftHeartbeatMs=400', 'raftElectionTimeoutMinMs is 500, it must be at least twice raftHeartbeatMs (400)'],
-    ['storePathCommitLog=/a,/b', 'it must be one folder'],
+    ['storePathCommitLog=/a,/b', 'it must be a single directory'],
     ['tls.server.mode=on', 'tls.server.mode is "on", it must be disabled, permissive or enforcing'],
     ['tls.server.mode=permissive', 'tls.server.certPath is not set, it must be set unless tls.server.mode is disabled'],
     [`${tls}tls.server.mode=enforcing`, 'tls.server.trustCertPath is not set, it must be set with tls.enable=true or'],
@@ -217,49 +211,49 @@ describe('the properties of a broker', () => {
       'metricsPromExporterTls=enforcing',
       'metricsPromExporterTls is "enforcing", it must be disabled with tls.server.mode=disabled',
     ],
-    ['authenticationWhitelist=34, HEART_BEAT', 'it must be numbers with "," between them'],
-    ['messageDelayLevel=1s 5x', 'it must be delays such as 1s, 10m, 2h, 1d with a space between them'],
-  ])('that are impossible stop the start with file, line, key and what is allowed (case %#)', (text, message) => {
+    ['authenticationWhitelist=34, HEART_BEAT', 'it must be comma-separated numbers'],
+    ['messageDelayLevel=1s 5x', 'it must be space-separated delays such as 1s 10m 2h 1d'],
+  ])('reject an invalid value with its file, line, key and allowed values (case %#)', (text, message) => {
     expect(problem(text)).toContain(message)
   })
 
-  test('that are not supported are named in one warning each, unless they say RocketMQ’s default', () => {
+  test('warn once per unsupported key, unless it has RocketMQ’s default value', () => {
     const text =
       'migrateAuthFromV1Enabled=true\nenableControllerMode=FALSE\nlistenPrt=1\nsendMessageThreadPoolNums=1\nstoreType=defaultRocksDB\n' +
       'mapedFileSizeCommitLog=1\nmapedFileSizeConsumeQueue=1\nstorePathDLedgerCommitLog=/data'
     expect(read(text).warnings).toEqual([
       'broker.conf:1: migrateAuthFromV1Enabled is not supported and is ignored: ACL 1.0 files are enforced (aclEnable) but not converted to ACL 2.0 users',
       'broker.conf:3: listenPrt is not a known broker key and is ignored; did you mean listenPort?',
-      'broker.conf:5: storeType is not supported and is ignored: one store only',
+      'broker.conf:5: storeType is not supported and is ignored: only the built-in store is available',
       'broker.conf:6: mapedFileSizeCommitLog is not a known broker key and is ignored; did you mean mappedFileSizeCommitLog?',
       'broker.conf:7: mapedFileSizeConsumeQueue is not a known broker key and is ignored',
-      'broker.conf:8: storePathDLedgerCommitLog is not supported and is ignored: the CommitLog of a group lies in storePathCommitLog, too',
+      'broker.conf:8: storePathDLedgerCommitLog is not supported and is ignored: Raft groups also store the CommitLog in storePathCommitLog',
     ])
   })
 
-  test('of a RocketMQ broker that wrote all that it has over its file are taken without a warning', () => {
+  test('accept a full configuration dump of a RocketMQ broker without warnings', () => {
     const text = readFileSync(new URL('rocketmq-5.5.properties', import.meta.url), 'utf8')
     expect(text.split('\n').length).toBeGreaterThan(450)
     expect(read(text).warnings).toEqual([])
   })
 
-  test('that name members count only in a group that elects, and say so: the node would lead beside that group', () => {
+  test('warn about DLedger keys without enableDLegerCommitLog', () => {
     const members = 'dLegerSelfId=n1\ndLegerPeers=n0-h0:1;n1-h1:1'
     expect(read(`${members}\nenableDLegerCommitLog=false`).warnings).toEqual([
-      'broker.conf:1: dLegerSelfId changes nothing without enableDLegerCommitLog=true',
-      'broker.conf:2: dLegerPeers changes nothing without enableDLegerCommitLog=true',
+      'broker.conf:1: dLegerSelfId has no effect without enableDLegerCommitLog=true',
+      'broker.conf:2: dLegerPeers has no effect without enableDLegerCommitLog=true',
     ])
     expect(read(`${members}\nenableDLegerCommitLog=true`).warnings).toEqual([])
   })
 
-  test('keep a password to themselves', () => {
+  test('mask passwords in the effective values', () => {
     const { effective, options } = read('tls.server.keyPassword=secret')
     expect(new Map(effective).get('tls.server.keyPassword')).toBe('******')
     expect(options['tls.server.keyPassword']).toBe('secret')
   })
 
-  test('that are honoured are read by the broker: none is parsed and ignored', () => {
-    // What these say becomes `peers`, `advertised`, … in `options.ts`.
+  test('are all used by the broker, not just parsed', () => {
+    // `options.ts` resolves these into `peers`, `advertised` and so on.
     const resolved = [
       'enableDLegerCommitLog',
       'dLegerPeers',
@@ -270,7 +264,7 @@ describe('the properties of a broker', () => {
       'raftPeerAddresses',
       'tls.enable',
       'configBlackList',
-      // All servers read these alike.
+      // These are read by code shared between all servers.
       ...Object.keys(tlsOptions),
     ]
     const folder = new URL('../../../src/broker/', import.meta.url)
@@ -282,7 +276,7 @@ describe('the properties of a broker', () => {
     expect(ignored.filter((key) => !resolved.includes(key))).toEqual([])
   })
 
-  test('are of one class each', () => {
+  test('belong to exactly one class each', () => {
     const others = [...brokerKeys.others.keys()]
     expect(others.filter((key) => Object.hasOwn(brokerOptionTable, key))).toEqual([])
     expect(brokerKeys.of('listenPort').class).toBe('honoured')

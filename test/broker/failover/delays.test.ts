@@ -14,7 +14,7 @@ const levels = new Map([
   ['second', 1],
 ])
 
-/** Sends messages of two levels. */
+/** Sends messages with two delay levels. */
 async function sendAll(group: Group): Promise<void> {
   for (const [text, level] of levels) {
     const properties = `DELAY\u0001${level}\u0002UNIQ_KEY\u0001${text}\u0002`
@@ -22,7 +22,7 @@ async function sendAll(group: Group): Promise<void> {
   }
 }
 
-/** They come. */
+/** Plain delayed delivery. */
 const delayed: Scenario<undefined> = {
   prepared: [topicEntry('T')],
   async run(group) {
@@ -47,7 +47,7 @@ const delayed: Scenario<undefined> = {
   },
 }
 
-/** Retention comes by, and has all of them stored again: a leader that is lost meanwhile just does not end it. */
+/** Retention rewrites all pending messages. A leader that fails midway leaves the rewrite unfinished. */
 const kept: Scenario<undefined> = {
   ...delayed,
   async run(group) {
@@ -60,7 +60,7 @@ const kept: Scenario<undefined> = {
   },
 }
 
-/** A consumer gives each message back until it came twice and lies in the dead-letter topic. */
+/** A consumer sends each message back until it has been retried twice and reaches the dead-letter topic. */
 const retried: Scenario<undefined> = {
   prepared: [topicEntry('T'), messagesEntry('T', ['again', 'hopeless'])],
   async run(group) {
@@ -95,18 +95,18 @@ const retried: Scenario<undefined> = {
 
 const textOf = ({ body }: StoredMessage): string => body.toString()
 
-describe.each(losses)('while of the leaders %s between any two steps', (how) => {
-  test('a delayed message is delivered once, not early, not skipped', async () => {
+describe.each(losses)('when %s between any two steps', (how) => {
+  test('a delayed message is delivered exactly once and on time', async () => {
     const { steps } = await explore(delayed, how)
-    expect(new Set(steps.map(({ what }) => what))).toEqual(new Set(['propose', 'commit', 'tell', 'answer', 'read']))
+    expect(new Set(steps.map(({ what }) => what))).toEqual(new Set(['propose', 'commit', 'notify', 'respond', 'read']))
   })
 
-  test('a delayed message that is stored again for retention is delivered once, not early, not skipped', async () => {
+  test('a delayed message rewritten by retention is delivered exactly once and on time', async () => {
     const { steps } = await explore(kept, how)
     expect(steps.length).toBeGreaterThan(30)
   })
 
-  test('a message that was sent back comes again once, not early, counted, and ends as a dead letter', async () => {
+  test('a sent-back message is redelivered once per retry, on time, and ends in the dead-letter topic', async () => {
     const { steps } = await explore(retried, how)
     expect(steps.length).toBeGreaterThan(30)
   })

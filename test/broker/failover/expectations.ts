@@ -1,4 +1,4 @@
-/** What logs of these tests begin with, and what must hold of one in which messages waited. */
+/** Initial log entries and shared assertions for the failover tests. */
 import { expect } from 'vitest'
 import { topicConfig } from '../../../src/broker/metadata/topics.ts'
 import { encodeProperties, findProperty } from '../../../src/message/properties.ts'
@@ -6,7 +6,7 @@ import type { StoredMessage } from '../../../src/message/record.ts'
 import { draft } from '../../message/drafts.ts'
 import type { MemoryEntry } from '../../gateway/remoting/processors/memory-log.ts'
 
-/** For what a tick, a read and a commit take, and for each leader that was lost. */
+/** Allowed lateness: for a tick, a read and a commit, plus an allowance per leader failure. */
 const LATE_MS = 300
 const LATE_PER_LOSS_MS = 700
 
@@ -15,7 +15,7 @@ export function topicEntry(topic: string, queues = 1): MemoryEntry {
   return { command: { table: 'topics', op: 'create', args: [row] }, drafts: [], timestampMs: 1 }
 }
 
-/** Messages that lie in queue 0 of their topic from the beginning. */
+/** An entry with messages for queue 0 of `topic`. */
 export function messagesEntry(topic: string, texts: readonly string[]): MemoryEntry {
   const drafts = texts.map((text) =>
     draft({ topic, queueId: 0, body: Buffer.from(text), properties: encodeProperties([['UNIQ_KEY', text]]) }),
@@ -23,7 +23,7 @@ export function messagesEntry(topic: string, texts: readonly string[]): MemoryEn
   return { command: undefined, drafts, timestampMs: 1 }
 }
 
-/** What came is what waited, each once, of each key in its order, none before its time, none long behind it. */
+/** Asserts that each pending message was delivered exactly once, in order per key, neither early nor too late. */
 export function expectOnceAndInTime(given: {
   readonly waiting: readonly StoredMessage[]
   readonly come: readonly StoredMessage[]
@@ -43,7 +43,7 @@ export function expectOnceAndInTime(given: {
   }
 }
 
-/** One send is told from another, and one retry from the next. */
+/** Identifies a send and each of its retries. */
 function nameOf({ properties, reconsumeTimes }: StoredMessage): string {
   return `${findProperty(properties, 'UNIQ_KEY')} ${reconsumeTimes}`
 }

@@ -1,28 +1,35 @@
-/** Runs a scenario once for every step of its leader, which is lost there; and for every number of entries that it had
- * in flight and that reached a majority all the same. */
+/**
+ * Runs a scenario with a leader failure injected at every step, and with every possible number of that leader's
+ * in-flight entries surviving on a majority.
+ */
 import { errorMessage } from '../../../src/lib/errors.ts'
 import { Group, type Setting } from './group.ts'
 import type { End, Step } from './leader.ts'
 
 export interface Scenario<Seen> extends Setting {
-  /** What clients do, and the time that passes. */
+  /** Performs the client actions and advances time. */
   run(group: Group): Promise<Seen>
-  /** Throws when the group did not do what it must have done. */
+  /** Throws if the outcome is wrong. */
   check(group: Group, seen: Seen): void
 }
 
 /**
- * How leaders are lost: one dies; three die in a row, each at this step of its own; one is deposed and leads again, at
- * once or when another has led for a while.
+ * The failure modes: one crash, three consecutive crashes at the same step, or a deposed leader that is re-elected
+ * immediately or after another node has led for a while.
  */
-export const losses = ['one dies', 'three die', 'one is deposed for a moment', 'one is deposed for a while'] as const
+export const losses = [
+  'one leader crashes',
+  'three leaders crash',
+  'a leader is deposed briefly',
+  'a leader is deposed for a while',
+] as const
 export type Losses = (typeof losses)[number]
 
 const ends: Readonly<Record<Losses, (end: Pick<End, 'step' | 'kept'>) => readonly End[]>> = {
-  'one dies': (end) => [{ ...end, way: 'dies' }],
-  'three die': (end) => Array.from({ length: 3 }, () => ({ ...end, way: 'dies' })),
-  'one is deposed for a moment': (end) => [{ ...end, way: 'deposed', returnMs: 0 }],
-  'one is deposed for a while': (end) => [{ ...end, way: 'deposed', returnMs: 700 }],
+  'one leader crashes': (end) => [{ ...end, way: 'crashes' }],
+  'three leaders crash': (end) => Array.from({ length: 3 }, () => ({ ...end, way: 'crashes' })),
+  'a leader is deposed briefly': (end) => [{ ...end, way: 'deposed', returnMs: 0 }],
+  'a leader is deposed for a while': (end) => [{ ...end, way: 'deposed', returnMs: 700 }],
 }
 
 export interface Explored {
@@ -30,7 +37,7 @@ export interface Explored {
   readonly steps: readonly Step[]
 }
 
-/** Throws with the first runs that failed. */
+/** Throws an error that lists the first failing runs. */
 export async function explore<Seen>(scenario: Scenario<Seen>, how: Losses): Promise<Explored> {
   const steps = await runOnce(scenario, [])
   const failures: string[] = []
@@ -46,7 +53,7 @@ export async function explore<Seen>(scenario: Scenario<Seen>, how: Losses): Prom
     }
   }
   if (failures.length > 0) {
-    throw new Error(`${failures.length} of ${runs} runs fail, the first:\n${failures.slice(0, 5).join('\n')}`)
+    throw new Error(`${failures.length} of ${runs} runs failed, starting with:\n${failures.slice(0, 5).join('\n')}`)
   }
   return { runs, steps }
 }
@@ -57,7 +64,8 @@ async function runOnce<Seen>(scenario: Scenario<Seen>, all: readonly End[]): Pro
     const seen = await scenario.run(group)
     scenario.check(group, seen)
     const differences = group.differences()
-    if (differences.length > 0) throw new Error(`the last leader's tables are others: ${differences.join()}`)
+    if (differences.length > 0)
+      throw new Error(`the last leader's tables differ from a replay of the log: ${differences.join()}`)
     return group.steps
   } finally {
     group.close()

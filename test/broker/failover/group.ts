@@ -1,4 +1,4 @@
-/** Leaders one after the other over one log, and a client that asks whoever leads until it is answered. */
+/** A succession of leaders over one shared log, and a client that retries until it gets a response. */
 import { digestRows } from '../../../src/broker/metadata/table-rows.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { createHarness, type Harness, type TestReply } from '../../gateway/remoting/processors/harness.ts'
@@ -7,13 +7,13 @@ import { type End, Leader, type Step } from './leader.ts'
 
 export interface Setting {
   readonly options?: Readonly<Record<string, boolean | number>>
-  /** What is there before anything goes wrong. */
+  /** The initial log entries. */
   readonly prepared: readonly MemoryEntry[]
-  /** A leader is new, or leads again: clients come to it. */
+  /** Called when a node becomes the leader, so that clients can connect to it. */
   joined?(leader: Leader): void
 }
 
-/** How long nobody leads. */
+/** Duration of the leaderless period after a failure. */
 const ELECTION_MS = 400
 const TURNS_PER_ANSWER = 100
 const ATTEMPTS = 50
@@ -29,7 +29,7 @@ export class Group {
   #lostMs: number | undefined
   #returning: { readonly leader: Leader; readonly atMs: number } | undefined
 
-  /** `ends[n]`: of the nth leader; those without one are not lost. */
+  /** `failures[n]` is the failure of the nth leader. Leaders without one do not fail. */
   constructor(setting: Setting, ends: readonly End[]) {
     this.#setting = setting
     this.#ends = ends
@@ -41,7 +41,7 @@ export class Group {
     return this.#leader
   }
 
-  /** Of the first leader. */
+  /** The steps of the first leader. */
   get steps(): readonly Step[] {
     return this.#all[0]?.steps ?? []
   }
@@ -50,7 +50,7 @@ export class Group {
     return this.#term - 1
   }
 
-  /** Time goes on, `stepMs` by `stepMs`. */
+  /** Advances time by `ms`, in increments of `stepMs`. */
   async wait(ms: number, stepMs = 50): Promise<void> {
     for (let passed = 0; passed < ms; passed += stepMs) {
       this.clock.advance(Math.min(stepMs, ms - passed))
@@ -59,17 +59,17 @@ export class Group {
     }
   }
 
-  /** Asks until somebody answers with an outcome that is known, as a patient client does. */
+  /** Retries a request until it gets a response with a definite outcome. */
   async ask(...request: Parameters<Harness['send']>): Promise<TestReply> {
     for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
       const reply = await this.try(...request)
       if (reply !== undefined) return reply
       await this.wait(100)
     }
-    throw new Error(`nobody answered ${request[0]}`)
+    throw new Error(`no response to request ${request[0]}`)
   }
 
-  /** Asks once; undefined when no answer came, or one that says: unknown, busy, not the leader. */
+  /** Sends a request once. Returns undefined if there is no response, or it is unknown, busy or not-leader. */
   async try(...request: Parameters<Harness['send']>): Promise<TestReply | undefined> {
     const leader = this.#leader
     if (!leader.leads) return undefined
@@ -79,12 +79,12 @@ export class Group {
       this.clock.advance(1)
     }
     const [reply] = replies
-    if (reply === undefined || !leader.leads || !leader.step('answer')) return undefined
+    if (reply === undefined || !leader.leads || !leader.step('respond')) return undefined
     const isUnknown = reply.code === 14 || reply.code === 2 || reply.remark?.startsWith('UNKNOWN') === true
     return isUnknown ? undefined : reply
   }
 
-  /** The tables of the last leader are what the log says, however it came to them. */
+  /** The tables in which the last leader differs from a fresh replay of the log. */
   differences(): string[] {
     const replica = createHarness(this.#given())
     for (const entry of this.shared) replica.log.apply(entry)

@@ -1,7 +1,6 @@
 /**
- * One leader of a group, real but for log and disk, that is lost at a step of its own. A step is whatever it does that
- * somebody else can see, or waits for: a read, a proposal, its commit, telling who proposed it, a question to a client,
- * an answer.
+ * A real leader, apart from its log and disk, that fails at a chosen step. A step is any action that is externally
+ * visible or waits: a read, a proposal, a commit, notifying the proposer, a request to a client, or a response.
  */
 import { refusal } from '../../../src/broker/common/errors.ts'
 import type { Command, Proposals, Stored } from '../../../src/broker/common/ports.ts'
@@ -14,21 +13,21 @@ import type { ManualClock } from '../../support/manual-clock.ts'
 import { createHarness, type Harness, identity } from '../../gateway/remoting/processors/harness.ts'
 import type { MemoryEntry } from '../../gateway/remoting/processors/memory-log.ts'
 
-/** `deposed`: it goes on as a follower, with all that it has in memory. */
-export type Way = 'dies' | 'deposed'
+/** A `deposed` leader continues as a follower and keeps its in-memory state. */
+export type Way = 'crashes' | 'deposed'
 
 export interface End {
-  /** Its how manyth step is not taken any more. */
+  /** The 1-based number of the step at which the leader fails, without taking it. */
   readonly step: number
-  /** So many of the entries that it has in flight then reached a majority, the first ones. */
+  /** How many of its in-flight entries, from the first, have reached a majority at that point. */
   readonly kept: number
   readonly way: Way
-  /** One that was deposed leads again when another has led for so long. */
+  /** A deposed leader is re-elected after its successor has led for this long. */
   readonly returnMs?: number
 }
 
 export interface Step {
-  readonly what: 'read' | 'propose' | 'commit' | 'tell' | 'ask' | 'answer'
+  readonly what: 'read' | 'propose' | 'commit' | 'notify' | 'request' | 'respond'
   readonly inFlight: number
 }
 
@@ -38,12 +37,12 @@ interface Flight {
 }
 
 export interface LeaderDeps {
-  /** What a majority holds, in order. */
+  /** The committed log. */
   readonly shared: MemoryEntry[]
   readonly clock: ManualClock
   readonly options: Readonly<Record<string, boolean | number>>
   readonly end: End | undefined
-  /** Begins with the tables of a snapshot, as a restarted node does, and the rest of the log. */
+  /** Starts from a snapshot plus the rest of the log, like a restarted node. */
   readonly fromSnapshot: boolean
 }
 
@@ -58,7 +57,7 @@ export class Leader implements Proposals {
   readonly #closing: { close(): void }[]
   #flights: Flight[] = []
   #applied = 0
-  #state: 'leads' | 'follows' | 'dead' = 'follows'
+  #state: 'leader' | 'follower' | 'dead' = 'follower'
 
   constructor(deps: LeaderDeps) {
     this.#deps = deps
@@ -76,7 +75,7 @@ export class Leader implements Proposals {
     const delays = { ...this.harness, offsets, proposals: this, levels, log: silentLog }
     const relay: TransactionChecksDeps['relay'] = {
       notify: (member, request) => {
-        if (this.step('ask')) this.harness.relay.notify(member, request)
+        if (this.step('request')) this.harness.relay.notify(member, request)
       },
     }
     const { brokerName } = identity
@@ -87,7 +86,7 @@ export class Leader implements Proposals {
   }
 
   get leads(): boolean {
-    return this.#state === 'leads'
+    return this.#state === 'leader'
   }
 
   get #isDead(): boolean {
@@ -96,13 +95,13 @@ export class Leader implements Proposals {
 
   lead(term: number): void {
     this.catchUp()
-    this.#state = 'leads'
+    this.#state = 'leader'
     Object.assign(this.harness.leadership, { term, isReady: true })
   }
 
-  /** The next thing it does. False: it is not done, for the leader is lost. */
+  /** Records the next step. Returns false if the leader fails instead of taking it. */
   step(what: Step['what']): boolean {
-    if (this.#state !== 'leads') return this.#state === 'follows'
+    if (this.#state !== 'leader') return this.#state === 'follower'
     this.steps.push({ what, inFlight: this.#flights.length })
     const { end } = this.#deps
     if (this.steps.length !== end?.step) return true
@@ -112,26 +111,27 @@ export class Leader implements Proposals {
 
   lose(way: Way, kept: number): void {
     this.harness.leadership.isReady = false
-    this.#state = way === 'dies' ? 'dead' : 'follows'
+    this.#state = way === 'crashes' ? 'dead' : 'follower'
     this.#deps.shared.push(...this.#flights.slice(0, kept).map(({ entry }) => entry))
-    if (way === 'dies') this.close()
+    if (way === 'crashes') this.close()
   }
 
-  /** Another leads now: applies what is decided; what it had proposed and is not there has an unknown fate, for it. */
+  /** Becomes a follower: applies committed entries and fails its remaining proposals with an unknown outcome. */
   follow(): void {
     this.catchUp()
-    for (const { done } of this.#flights.splice(0)) done(refusal('BROKER_UNDECIDED', 'another leads'), [], undefined)
+    for (const { done } of this.#flights.splice(0))
+      done(refusal('BROKER_UNDECIDED', 'another node is the leader'), [], undefined)
   }
 
   catchUp(): void {
     const { shared } = this.#deps
     while (this.#applied < shared.length && !this.#isDead) {
       const entry = shared[this.#applied++]
-      if (entry === undefined) throw new Error('the log has no holes')
+      if (entry === undefined) throw new Error('the log has a gap')
       const { stored, result } = this.harness.log.apply(entry)
       if (this.#flights[0]?.entry !== entry) continue
       const [flight] = this.#flights.splice(0, 1)
-      this.step('tell')
+      this.step('notify')
       if (!this.#isDead) flight?.done(undefined, stored, result)
     }
   }
@@ -164,7 +164,7 @@ export class Leader implements Proposals {
   #propose(command: Command | undefined, drafts: readonly RecordDraft[], done: Flight['done']): void {
     const { clock } = this.#deps
     if (!this.step('propose') && this.#isDead) return
-    if (!this.leads) return done(refusal('BROKER_NOT_LEADER', 'it was deposed'), [], undefined)
+    if (!this.leads) return done(refusal('BROKER_NOT_LEADER', 'deposed'), [], undefined)
     this.#flights.push({ entry: { command, drafts, timestampMs: clock.nowMs() }, done })
     clock.after(COMMIT_MS, () => this.#commit())
   }
@@ -172,7 +172,7 @@ export class Leader implements Proposals {
   #commit(): void {
     if (!this.leads || !this.step('commit')) return
     const [flight] = this.#flights
-    if (flight === undefined) throw new Error('what is committed was in flight')
+    if (flight === undefined) throw new Error('a committed entry must be in flight')
     this.#deps.shared.push(flight.entry)
     this.catchUp()
   }
@@ -186,7 +186,7 @@ export class Leader implements Proposals {
     const { shared, options } = this.#deps
     const first = createHarness({ options })
     const snapshots = new Map([...first.log.tables.keys()].map((name) => [name, new Map<string, unknown>()]))
-    // The last entry is applied after the snapshot: as every step is tried, so is every place for one.
+    // The last entry is applied after the snapshot. Every step is tried, so every snapshot position is too.
     this.#applied = Math.max(0, shared.length - 1)
     for (const entry of shared.slice(0, this.#applied)) {
       first.log.apply(entry)
@@ -198,7 +198,7 @@ export class Leader implements Proposals {
   }
 }
 
-/** As the store of tables does. */
+/** Applies changes like the table store does. */
 function keep(rows: Map<string, unknown> | undefined, changes: ReadonlyMap<string, unknown>): void {
   for (const [key, value] of changes) {
     if (value === undefined) rows?.delete(key)

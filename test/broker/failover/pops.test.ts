@@ -10,18 +10,18 @@ import type { Group } from './group.ts'
 
 const INVISIBLE_MS = 2_000
 const LONGER_MS = 3_500
-/** How the places of each version's retry topic are marked in receipts (RocketMQ ExtraInfoUtil). */
+/** The marker of each retry topic version in receipt handles (RocketMQ ExtraInfoUtil). */
 const retryMarks: ReadonlyMap<string, string> = new Map([
   [popRetryTopic('T', 'CG', false), '1'],
   [popRetryTopic('T', 'CG', true), '2'],
 ])
 
-/** What a consumer was handed, in an answer that reached it. */
+/** A message that a consumer received. */
 interface Delivery {
   readonly text: string
   readonly atMs: number
   readonly popTimeMs: number
-  /** Not visible to anybody else before. */
+  /** The message is invisible to other consumers until this time. */
   visibleMs: number
   ackedMs: number | undefined
   readonly receipt: { readonly topic: string; readonly queueId: number; readonly offset: number; extraInfo: string }
@@ -43,7 +43,7 @@ class Consumer {
     this.#isOrdered = isOrdered
   }
 
-  /** Pops once; nothing when no answer came. */
+  /** Pops once. Returns no messages if there was no response. */
   async pop(): Promise<Delivery[]> {
     const header = { consumerGroup: 'CG', topic: 'T', queueId: this.#isOrdered ? 0 : -1, maxMsgNums: 2 }
     const times = { invisibleTime: INVISIBLE_MS, pollTime: 0, bornTime: 0, initMode: 0 }
@@ -64,7 +64,7 @@ class Consumer {
     const asked = { consumerGroup: 'CG', ...receipt, invisibleTime: LONGER_MS }
     const { code } = await this.#group.ask(200_053, asked)
     expect(code).toBe(0)
-    // Asked again after a change whose answer was lost, it is answered with success and changes nothing.
+    // A retry after a lost response succeeds without changing anything.
     delivery.visibleMs = delivery.atMs + LONGER_MS
   }
 
@@ -100,15 +100,17 @@ function expectLeases(deliveries: readonly Delivery[], texts: readonly string[])
     for (const [at, delivery] of own.entries()) {
       const next = own[at + 1]
       if (next === undefined) continue
-      expect(next.popTimeMs, `${text} comes again early`).toBeGreaterThanOrEqual(delivery.visibleMs)
-      expect(delivery.ackedMs, `${text} comes again though it was acknowledged`).toBeUndefined()
+      expect(next.popTimeMs, `${text} was redelivered early`).toBeGreaterThanOrEqual(delivery.visibleMs)
+      expect(delivery.ackedMs, `${text} was redelivered after its acknowledgement`).toBeUndefined()
     }
   }
 }
 
-const texts = ['acked', 'hidden longer', 'left', 'left too']
+const texts = ['acked', 'extended', 'ignored', 'ignored too']
 
-/** One message is acknowledged, one hidden longer, the rest left; what comes again is acknowledged. */
+/**
+ * One message is acknowledged, one has its invisibility extended, and the rest time out. Redeliveries are acknowledged.
+ */
 const popped = (isV2: boolean): Scenario<Consumer> => ({
   options: { enableRetryTopicV2: isV2 },
   prepared: [topicEntry('T'), groupEntry, topicEntry(popRetryTopic('T', 'CG', isV2)), messagesEntry('T', texts)],
@@ -121,7 +123,7 @@ const popped = (isV2: boolean): Scenario<Consumer> => ({
         const isNew = !touched.has(delivery.text)
         touched.add(delivery.text)
         if (delivery.text === 'acked' || !isNew) await consumer.acknowledge(delivery)
-        else if (delivery.text === 'hidden longer') await consumer.hideLonger(delivery)
+        else if (delivery.text === 'extended') await consumer.hideLonger(delivery)
       }
     }
     return consumer
@@ -130,7 +132,7 @@ const popped = (isV2: boolean): Scenario<Consumer> => ({
     const { log, checkpoints } = group.leader.harness
     expectLeases(deliveries, texts)
     expect([...checkpoints.all()]).toEqual([])
-    // Each comes again once for each time that it was not acknowledged.
+    // Each message is redelivered once per missed acknowledgement.
     const again = log
       .messages(popRetryTopic('T', 'CG', isV2), 0)
       .map(({ body, reconsumeTimes }) => `${body.toString()} ${reconsumeTimes}`)
@@ -140,7 +142,7 @@ const popped = (isV2: boolean): Scenario<Consumer> => ({
   },
 })
 
-/** Two at a time, in order, acknowledged one after the other; one of them is left once. */
+/** Pops two messages at a time in order and acknowledges them one by one, skipping one acknowledgement once. */
 const inOrder: Scenario<Consumer> = {
   prepared: [topicEntry('T'), groupEntry, messagesEntry('T', texts)],
   async run(group) {
@@ -150,7 +152,7 @@ const inOrder: Scenario<Consumer> = {
       await group.wait(250, 125)
       for (const delivery of await consumer.pop()) {
         await group.wait(50)
-        if (delivery.text === 'hidden longer' && !wasLeft) wasLeft = true
+        if (delivery.text === 'extended' && !wasLeft) wasLeft = true
         else await consumer.acknowledge(delivery)
       }
     }
@@ -164,18 +166,18 @@ const inOrder: Scenario<Consumer> = {
   },
 }
 
-describe.each(losses)('while of the leaders %s between any two steps', (how) => {
+describe.each(losses)('when %s between any two steps', (how) => {
   describe.each([
     ['V1', false],
     ['V2', true],
   ])('with retry topics %s', (_version, isV2) => {
-    test('a popped message that was acknowledged stays away, and any other comes again once, when its time is up', async () => {
+    test('an acknowledged message is never redelivered, and any other is redelivered once after its invisible time', async () => {
       const { steps } = await explore(popped(isV2), how)
       expect(steps.length).toBeGreaterThan(60)
     })
   })
 
-  test('an ordered pop keeps the order, and gives nothing while it waits', async () => {
+  test('an ordered pop preserves order and returns nothing while earlier messages are unacknowledged', async () => {
     const { steps } = await explore(inOrder, how)
     expect(steps.length).toBeGreaterThan(60)
   })

@@ -11,12 +11,12 @@ const TIMER = 'rmq_sys_wheel_timer'
 const delaysMs = new Map([
   ['first', 3_000],
   ['with-it', 3_000],
-  ['taken-back', 3_700],
+  ['recalled', 3_700],
   ['beside-it', 3_700],
   ['last', 4_500],
 ])
 
-/** Messages for times of their own, none of which is over before all are sent; one is taken back, and retention comes by and has all of them stored again. */
+/** Timer messages that are all sent before any is due. One is recalled, and retention rewrites them all. */
 const timed: Scenario<undefined> = {
   prepared: [topicEntry('T')],
   async run(group) {
@@ -26,7 +26,7 @@ const timed: Scenario<undefined> = {
       const properties = `TIMER_DELIVER_MS\u0001${startMs + delayMs}\u0002UNIQ_KEY\u0001${text}\u0002`
       const { code, fields } = await group.ask(10, sendHeader('T', { properties }), text)
       expect(code).toBe(0)
-      if (text === 'taken-back') recallHandle = fields['recallHandle']
+      if (text === 'recalled') recallHandle = fields['recallHandle']
     }
     await group.wait(300)
     keep(group)
@@ -40,7 +40,7 @@ const timed: Scenario<undefined> = {
     const waiting = log.messages(TIMER, 0).filter((message) => !isRolled(message))
     expect(new Set(waiting.map(textOf))).toEqual(new Set(delaysMs.keys()))
     expectOnceAndInTime({
-      waiting: waiting.filter((message) => textOf(message) !== 'taken-back'),
+      waiting: waiting.filter((message) => textOf(message) !== 'recalled'),
       come: log.messages('T', 0),
       dueMs: ({ properties }) => Number(findProperty(properties, 'TIMER_OUT_MS')),
       losses: group.losses,
@@ -50,7 +50,7 @@ const timed: Scenario<undefined> = {
   },
 }
 
-/** What retention does before it drops all that is there now; a leader that is lost meanwhile just does not end it. */
+/** Starts the rewrite that precedes deleting the whole log. A leader that fails midway leaves it unfinished. */
 function keep(group: Group): void {
   const { harness } = group.leader
   const end = harness.log.messages(TIMER, 0).at(-1)?.offset ?? 0
@@ -61,8 +61,8 @@ const isRolled = ({ properties }: StoredMessage): boolean => findProperty(proper
 
 const textOf = ({ body }: StoredMessage): string => body.toString()
 
-describe.each(losses)('while of the leaders %s between any two steps', (how) => {
-  test('a message for a time of its own is delivered once, not early, not skipped, and not once taken back', async () => {
+describe.each(losses)('when %s between any two steps', (how) => {
+  test('a timer message is delivered exactly once and on time, unless it was recalled', async () => {
     const { steps } = await explore(timed, how)
     expect(steps.length).toBeGreaterThan(30)
   })

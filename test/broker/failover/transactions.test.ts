@@ -14,16 +14,16 @@ const COMMIT = 8
 const ROLLBACK = 12
 const CHECKS_MAX = 2
 
-/** What the producer says of a message at its send, and when it is asked; undefined: nothing. */
+/** The producer's decision for each message, right after the send and on a status check. Undefined means none. */
 const said: ReadonlyMap<string, { readonly first?: number; readonly asked?: number }> = new Map([
   ['committed', { first: COMMIT, asked: COMMIT }],
   ['rolled back', { first: ROLLBACK, asked: ROLLBACK }],
-  ['committed when asked', { asked: COMMIT }],
-  ['rolled back when asked', { asked: ROLLBACK }],
-  ['never ended', {}],
+  ['committed on check', { asked: COMMIT }],
+  ['rolled back on check', { asked: ROLLBACK }],
+  ['never resolved', {}],
 ])
 
-/** Where a half is, as a producer says it. */
+/** The position of a half message, as a producer sends it. */
 interface Place {
   readonly tranStateTableOffset: number
   readonly commitLogOffset: number
@@ -44,8 +44,8 @@ class Transacting implements Scenario<number> {
   }
 
   /**
-   * Retention comes by, and has all stored again that is pending. Returns how often the producer was asked after those that are never
-   * ended.
+   * Runs the transactions while retention rewrites all pending half messages. Returns the number of status checks for
+   * those that are never resolved.
    */
   async run(group: Group): Promise<number> {
     this.#producer.received.length = 0
@@ -78,16 +78,16 @@ class Transacting implements Scenario<number> {
 
   check(group: Group, unanswered: number): void {
     const { log, halves } = group.leader.harness
-    // A half whose answer was lost was sent again: another transaction.
+    // A half message whose response was lost was resent, which starts another transaction.
     const begun = log.messages(HALF, 0).filter(({ properties }) => isFirst(properties))
     expect(new Set(begun.map(textOf))).toEqual(new Set(said.keys()))
     const committed = begun.filter((half) => said.get(textOf(half))?.asked === COMMIT)
     expect(log.messages('T', 0).map(textOf).toSorted()).toEqual(committed.map(textOf).toSorted())
-    const neverEnded = begun.filter((half) => textOf(half) === 'never ended')
+    const neverEnded = begun.filter((half) => textOf(half) === 'never resolved')
     expect(log.messages(GIVEN_UP, 0).map(textOf)).toEqual(neverEnded.map(textOf))
     expect(halves.from).toBe(log.messages(HALF, 0).length)
     const checks = neverEnded.length * CHECKS_MAX
-    // A leader that is lost between writing down that it asks and asking leaves that one question unasked.
+    // A leader that fails between recording a check and sending it skips that one check.
     expect(unanswered).toBeGreaterThanOrEqual(Math.max(neverEnded.length, checks - group.losses))
   }
 
@@ -104,14 +104,14 @@ function placeIn({ header }: Request): Place {
   }
 }
 
-/** A half that the check stored again knows where it was first. */
+/** A half message that was rewritten for a check carries its original queueOffset. */
 const isFirst = (properties: Buffer): boolean => findProperty(properties, 'TRAN_PREPARED_QUEUE_OFFSET') === undefined
 
 const textOf = ({ body }: StoredMessage): string => body.toString()
 
-describe.each(losses)('while of the leaders %s between any two steps', (how) => {
-  test('a transaction ends once, as its producer says, or is asked about and given up once', async () => {
+describe.each(losses)('when %s between any two steps', (how) => {
+  test('a transaction is resolved once as its producer decides, or discarded once after its status checks', async () => {
     const { steps } = await explore(new Transacting(), how)
-    expect(new Set(steps.map(({ what }) => what))).toContain('ask')
+    expect(new Set(steps.map(({ what }) => what))).toContain('request')
   })
 })

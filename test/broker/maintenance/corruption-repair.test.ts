@@ -8,22 +8,22 @@ import { ManualClock } from '../../support/manual-clock.ts'
 
 const range = (first: number, last: number): BadRange => ({ offset: first * 100, end: (last + 1) * 100, first, last })
 
-/** A node whose entries 3, 4 and 50 are damaged, and whose commit is 49; the peer n2 has 3 and 4. */
+/** A node with corrupt entries 3, 4 and 50 and commit index 49. Peer n2 has entries 3 and 4. */
 function damaged(
   voters: readonly string[],
   peers: readonly string[] = ['n1', 'n2'],
 ): {
   readonly repair: CorruptionRepair
-  /** What was found to be nobody else's. */
+  /** The ranges that were found to have no replica. */
   readonly lost: readonly { readonly first: number; readonly others: readonly string[] }[]
   readonly bad: { ranges: readonly BadRange[] }
   readonly unfit: readonly unknown[]
   readonly stuck: readonly (number | undefined)[]
   readonly applied: { index: number }
   readonly asked: string[]
-  /** Errors in its log. */
+  /** The errors that it logged. */
   readonly errors: string[]
-  /** What it answers to a peer that asks for entries. */
+  /** Its handler for a peer's repair request. */
   readonly give: (wanted: unknown) => ReturnType<ServiceHandler>
 } {
   const bad: { ranges: readonly BadRange[] } = { ranges: [range(3, 4), range(50, 50)] }
@@ -56,7 +56,7 @@ function damaged(
         if (peer.startsWith('empty')) return Promise.resolve({ meta: { first: 3, last: 0 }, payload: Buffer.alloc(0) })
         return peer === 'n2' && text === '{"first":3,"last":4}'
           ? Promise.resolve({ meta: { first: 3, last: 4 }, payload: Buffer.alloc(0) })
-          : Promise.reject(new Error('not here'))
+          : Promise.reject(new Error('not available'))
       },
     },
     replica: {
@@ -82,7 +82,7 @@ function damaged(
   }
 }
 
-test('a node that no peer gives what is damaged behind the commit is unfit to lead, until its log was cut there', async () => {
+test('a node with an unrepairable uncommitted entry is unfit to lead until that entry is truncated', async () => {
   const { repair, bad, unfit, asked } = damaged(['n0', 'n1', 'n2'])
   await repair.run()
   const [three, fifty] = ['{"first":3,"last":4}', '{"first":50,"last":50}']
@@ -94,7 +94,7 @@ test('a node that no peer gives what is damaged behind the commit is unfit to le
   repair.close()
 })
 
-test('a node says which committed entry it has yet to apply is damaged, while no peer gives it', async () => {
+test('reports the first unapplied committed entry that is corrupt while no peer can repair it', async () => {
   const { repair, bad, stuck, applied } = damaged(['n0', 'n1', 'n2'])
   bad.ranges = [range(7, 8)]
   await repair.run()
@@ -108,25 +108,25 @@ test('a node says which committed entry it has yet to apply is damaged, while no
   repair.close()
 })
 
-test('a node that is asked for entries behind the end of its log gives those up to it, which may be none', async () => {
+test('serves a repair request only up to the end of its log, which may be no entries', async () => {
   const { give } = damaged(['n0', 'n1', 'n2'])
   expect((await give({ first: 49, last: 60 })).meta).toEqual({ first: 49, last: 50 })
   expect(await give({ first: 51, last: 60 })).toEqual({ meta: { first: 51, last: 50 } })
 })
 
 test.each([
-  ['nobody else is there', [], true],
-  ['the logs of all others end before it', ['empty', 'empty too'], true],
-  ['one of them does not answer', ['empty', 'n1'], false],
-  ['one of them gives it', ['empty', 'n2'], false],
-])('what is damaged is for this node alone where %s: %j', async (_name, peers, isLost) => {
+  ['there are no peers', [], true],
+  ['all other logs end before it', ['empty', 'empty too'], true],
+  ['one peer does not respond', ['empty', 'n1'], false],
+  ['one peer has it', ['empty', 'n2'], false],
+])('passes a corrupt range to LostEntries only if it has no replica, when %s: %j', async (_name, peers, isLost) => {
   const { repair, lost } = damaged(['n0'], peers)
   await repair.run()
   expect(lost.filter(({ first }) => first === 3)).toEqual(isLost ? [{ first: 3, others: peers }] : [])
   repair.close()
 })
 
-test('the only voter leads with what it has', async () => {
+test('a sole voter stays fit to lead', async () => {
   const { repair, unfit } = damaged(['n0'])
   await repair.run()
   expect(unfit).toEqual([undefined])
@@ -134,7 +134,7 @@ test('the only voter leads with what it has', async () => {
 })
 
 test.each([[['n0']], [['n0', 'n1', 'n2']]])(
-  'a node that waits for an entry that nobody has says so, once: %j vote',
+  'logs once that it is stuck on an unrepairable entry, with voters %j',
   async (voters) => {
     const { repair, bad, applied, errors } = damaged(voters)
     bad.ranges = [range(7, 8)]
@@ -143,7 +143,7 @@ test.each([[['n0']], [['n0', 'n1', 'n2']]])(
     applied.index = 6
     await repair.run()
     await repair.run()
-    expect(errors).toEqual([expect.stringContaining('entry 7 is committed and has rotted')])
+    expect(errors).toEqual([expect.stringContaining('committed entry 7 is corrupt')])
     repair.close()
   },
 )

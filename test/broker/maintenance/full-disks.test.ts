@@ -1,30 +1,30 @@
 import { expect, test } from 'vitest'
 import { begin, used } from './retention-world.ts'
 
-test('gives away the room that it kept back where a full disk keeps segments from going, and only there', async () => {
+test('releases the space reserve only if a full disk is blocking segment deletion', async () => {
   const { world, disks, table, pass } = begin()
   await pass()
-  expect(world.reserve).toBe('kept')
-  // Full by a quota, which says nothing of the disk: no segment would go for it.
+  expect(world.reserve).toBe('reserved')
+  // Writes fail because of a quota, but the disk is not full, so no segment would be deleted.
   world.isDiskFull = true
   await pass()
-  expect(world.reserve).toBe('kept')
+  expect(world.reserve).toBe('reserved')
   disks.log = used(100)
   await pass(1000)
-  expect(world.reserve).toBe('given')
-  // Nothing has to be written to the log, but before its front can go.
-  Object.assign(world, { isDiskFull: false, reserve: 'kept' })
+  expect(world.reserve).toBe('released')
+  // The log has no pending write, but deleting its first segments needs one.
+  Object.assign(world, { isDiskFull: false, reserve: 'reserved' })
   world.failure = Object.assign(new Error('no space left on device'), { code: 'ENOSPC' })
   table.offset = 200
   await pass()
   await pass(1000)
-  expect(world.reserve).toBe('given')
+  expect(world.reserve).toBe('released')
   world.failure = undefined
   await pass(1000)
   expect(world.log).toBe(200)
 })
 
-test('keeps the room that it kept back for the log where all else lies on another disk, and that one is full', async () => {
+test('keeps the reserve on the log disk if only the separate data disk is full', async () => {
   const { world, disks, table, pass } = begin()
   await pass()
   table.offset = 200
@@ -32,10 +32,10 @@ test('keeps the room that it kept back for the log where all else lies on anothe
   world.failure = Object.assign(new Error('no space left on device'), { code: 'ENOSPC' })
   await pass()
   await pass(1000)
-  expect(world.reserve).toBe('kept')
+  expect(world.reserve).toBe('reserved')
 })
 
-test('lets go of what its group has let go of where a full disk keeps a follower from hearing of it', async () => {
+test('a follower with a full disk deletes up to the leader’s log start without having the entry that moved it', async () => {
   const { world, leadership, disks, table, pass } = begin()
   leadership.isReady = false
   disks.log = used(50)
@@ -43,40 +43,40 @@ test('lets go of what its group has let go of where a full disk keeps a follower
   world.told = 250
   await pass(1000)
   await pass(1000)
-  expect([world.reserve, world.store, world.log]).toEqual(['given', 200, 200])
-  // All that it has is of the past: it is filled anew, for which there is room now.
+  expect([world.reserve, world.store, world.log]).toEqual(['released', 200, 200])
+  // The node's whole log precedes the group's start. It needs a snapshot, for which there is now space.
   world.told = 5000
   await pass(1000)
   await pass(1000)
   expect([world.log, table.offset]).toEqual([300, 0])
 })
 
-test('keeps room back again once there is some, though one segment alone was left: until then sends are refused', async () => {
+test('restores the reserve once there is space, even with a single segment', async () => {
   const { world, segments, pass } = begin()
-  world.reserve = 'given'
+  world.reserve = 'released'
   segments.splice(0, 3)
   await pass(1000)
-  expect(world.reserve).toBe('kept')
+  expect(world.reserve).toBe('reserved')
 })
 
-test('keeps room back later where there is no descriptor to spare for it', async () => {
+test('retries creating the reserve after EMFILE', async () => {
   const { world, fatals, pass } = begin()
   world.reserveFailure = Object.assign(new Error('too many open files'), { code: 'EMFILE' })
   await pass(1000)
   expect(fatals).toEqual([])
   world.reserveFailure = undefined
   await pass(1000)
-  expect(world.reserve).toBe('kept')
+  expect(world.reserve).toBe('reserved')
 })
 
-test('waits half a minute where disks are all but full: then not even the word that segments may go could be written', async () => {
+test('waits only 30 seconds for a lagging member when disks are nearly full', async () => {
   const { disks, proposed, pass } = begin({ held: 15 })
   disks.log = used(93)
   for (let i = 0; i < 4; i++) await pass()
   expect(proposed.map(({ args }) => args)).toEqual([[100], [100], [100], [300]])
 })
 
-test('refuses sends where no more room is left than letting go of segments takes, until they went', async () => {
+test('rejects sends while only the headroom for deleting segments remains', async () => {
   const { world, disks, service, pass } = begin({ voters: ['n0'] })
   const mb = 1_000_000
   disks.log = { totalBytes: 1000 * mb, freeBytes: 120 * mb }
@@ -91,7 +91,7 @@ test('refuses sends where no more room is left than letting go of segments takes
   expect(service.refusesSends).toBe(false)
 })
 
-test('refuses sends earlier where messages wait in the segment that goes first: they take room, too', async () => {
+test('rejects sends earlier if the oldest segment has pending messages to rewrite', async () => {
   const { world, segments, disks, service, pass } = begin({ voters: ['n0'] })
   const mb = 1_000_000
   const ends = [40, 80, 120, 160].map((end) => end * mb)
@@ -107,15 +107,15 @@ test('refuses sends earlier where messages wait in the segment that goes first: 
   }
 })
 
-test('keeps room back on a full disk until its group lets go of segments, where the others can write without it', async () => {
+test('keeps the reserve on a full disk until the log start moves, if the group can write without this node', async () => {
   const { world, leadership, disks, pass } = begin()
   await pass()
   leadership.isReady = false
   Object.assign(world, { isDiskFull: true, isSpared: true })
   disks.log = used(100)
   await pass(1000)
-  expect(world.reserve).toBe('kept')
+  expect(world.reserve).toBe('reserved')
   world.told = 200
   await pass(1000)
-  expect([world.reserve, world.log]).toEqual(['given', 200])
+  expect([world.reserve, world.log]).toEqual(['released', 200])
 })

@@ -17,7 +17,7 @@ const follower = {
   isDiskGood: true,
 } as const
 
-/** n0 leads three voters; `others` have answered. */
+/** n0 leads three voters. `others` are the disk reports it received. */
 const group = (others: Readonly<Record<string, NodeDisks>>, isFilled = true) => ({
   status: {
     members: { voters: ['n0', 'n1', 'n2'], outgoing: [], learners: [] },
@@ -27,22 +27,22 @@ const group = (others: Readonly<Record<string, NodeDisks>>, isFilled = true) => 
   others: new Map(Object.entries(others)),
 })
 
-test('a group can do without a follower whose disk is full only where others are a quorum that has said to have room', () => {
+test('a group can write without a full follower only if a quorum of other members reported free space', () => {
   const full = disks(0)
   expect(canSpare(group({ n1: full, n2: disks(500 * MB) }), 'n1')).toBe(true)
   expect(canSpare(group({ n1: full, n2: full }), 'n1')).toBe(false)
   expect(canSpare(group({}), 'n1')).toBe(false)
-  // It does not count before it has the log.
+  // A member in initial sync does not count.
   expect(canSpare(group({ n1: full, n2: disks(500 * MB) }, false), 'n1')).toBe(false)
 })
 
-test('the log has the room that a quorum has, and any where a file system does not know its size', () => {
+test('the space available to the log is that of a quorum, and unlimited on a file system without a size', () => {
   const kept = (): number => 10 * MB
   expect(roomForLog(group({ n1: disks(0), n2: disks(50 * MB) }), kept)).toBe(40 * MB)
   expect(roomForLog(group({ n1: disks(0), n2: disks(0, 0) }), kept)).toBe(490 * MB)
 })
 
-test('what a node is about to let go of is room already', () => {
+test('counts segments that are about to be deleted as free space', () => {
   const { log } = settled({ ...disks(5), startOffset: 100 }, 140)
   expect([log.freeBytes, settled(disks(5), 0).log.freeBytes]).toEqual([45, 5])
 })

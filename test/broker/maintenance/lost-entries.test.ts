@@ -7,14 +7,14 @@ import { ManualClock } from '../../support/manual-clock.ts'
 
 const range = (index: number): BadRange => ({ offset: index * 100, end: (index + 1) * 100, first: index, last: index })
 
-/** A leader that has applied 49 entries, to which n1 was added; entry 3 has rotted. */
+/** A leader that has applied 49 entries and has a new learner n1. Entry 3 is corrupt. */
 class Damaged {
   readonly clock = new ManualClock()
   readonly errors: string[] = []
   readonly status = { id: 'n0', role: 'leader' as 'leader' | 'follower', appliedIndex: 49 }
   members: Membership = { voters: ['n0'], outgoing: [], learners: ['n1'] }
   bad: readonly BadRange[] = [range(3)]
-  /** When the disk was asked again for entry 3. */
+  /** The times at which entry 3 was reread. */
   readonly againMs: number[] = []
   readonly givenUp: (readonly number[])[] = []
   isKnown = true
@@ -34,7 +34,7 @@ class Damaged {
     logger: { ...silentLog, error: (_fields, text) => this.errors.push(text) },
   })
 
-  /** Looks twice a second, as `CorruptionRepair` does. */
+  /** Checks twice a second, like `CorruptionRepair`. */
   async pass(seconds: number, others: readonly string[] = ['n1']): Promise<void> {
     for (let half = 0; half < 2 * seconds; half++) {
       this.lost.tidy()
@@ -44,7 +44,7 @@ class Damaged {
   }
 }
 
-test('a leader gives up what no member has once its disk was asked for it again, for a minute', async () => {
+test('a leader marks entries without a replica as lost after rereading them for a minute', async () => {
   const of = new Damaged()
   await of.pass(60)
   expect(of.againMs).toEqual([1_000, 5_000, 20_000, 50_000])
@@ -53,11 +53,11 @@ test('a leader gives up what no member has once its disk was asked for it again,
   expect(of.givenUp).toEqual([[3]])
 })
 
-test('a node by itself asks its disk, and leaves its log as it is until there is a member to be filled', async () => {
+test('a single node rereads corrupt entries but does not replace them until a new member needs them', async () => {
   const of = new Damaged()
   await of.pass(600, [])
   expect([of.againMs.length, of.givenUp]).toEqual([4, []])
-  // The disk may have come to itself since.
+  // The disk may have recovered in the meantime.
   await of.pass(60)
   expect([of.againMs.length, of.givenUp]).toEqual([8, []])
   await of.pass(1)
@@ -65,18 +65,18 @@ test('a node by itself asks its disk, and leaves its log as it is until there is
 })
 
 test.each<[string, (of: Damaged) => void]>([
-  ['a member has not answered, which may have it', (of) => (of.members = { ...of.members, learners: ['n1', 'n2'] })],
-  ['so has one that a change is about to take out', (of) => (of.members = { ...of.members, outgoing: ['n0', 'n2'] })],
-  ['this node does not lead', (of) => (of.status.role = 'follower')],
-  ['this node has not applied it', (of) => (of.status.appliedIndex = 2)],
-])('nothing is given up while %s', async (_name, change) => {
+  ['a member that may have a copy has not responded', (of) => (of.members = { ...of.members, learners: ['n1', 'n2'] })],
+  ['an outgoing voter has not responded', (of) => (of.members = { ...of.members, outgoing: ['n0', 'n2'] })],
+  ['this node is not the leader', (of) => (of.status.role = 'follower')],
+  ['this node has not applied the entry', (of) => (of.status.appliedIndex = 2)],
+])('does not mark an entry as lost while %s', async (_name, change) => {
   const of = new Damaged()
   change(of)
   await of.pass(120)
   expect(of.givenUp).toEqual([])
 })
 
-test('what was sound for a moment is damaged anew', async () => {
+test('restarts the grace period if an entry was readable in between', async () => {
   const of = new Damaged()
   await of.pass(55)
   const { bad } = of
@@ -88,7 +88,7 @@ test('what was sound for a moment is damaged anew', async () => {
   expect(of.givenUp).toEqual([])
 })
 
-test('damage that hangs together is given up as one, once all of it was looked at for so long', async () => {
+test('replaces adjacent corrupt ranges together, once all have passed the grace period', async () => {
   const of = new Damaged()
   await of.pass(30)
   of.bad = [range(3), range(4), range(6)]
@@ -98,15 +98,15 @@ test('damage that hangs together is given up as one, once all of it was looked a
   expect(of.givenUp).toEqual([[3, 4], [6]])
 })
 
-test('nor is a stretch that no memory should hold', async () => {
+test('does not replace a range larger than 64 MiB', async () => {
   const of = new Damaged()
   of.bad = [{ ...range(3), end: 300 + 64 * 1024 * 1024 + 1 }]
   await of.pass(120)
   expect(of.givenUp).toEqual([])
-  expect(of.errors).toEqual([expect.stringContaining('more than 64 MiB in a row have rotted')])
+  expect(of.errors).toEqual([expect.stringContaining('more than 64 MiB of consecutive entries are corrupt')])
 })
 
-test('an operator is told once why a member cannot be filled, and it is tried again', async () => {
+test('logs once why a member cannot complete its initial sync, and keeps retrying', async () => {
   const of = new Damaged()
   of.isKnown = false
   await of.pass(600)

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { begin, drop, used, waiting } from './retention-world.ts'
 
 describe('retention', () => {
-  test('lets go of the log’s front once there is room for what is written first: a full disk ends no node', async () => {
+  test('retries a deletion that fails with ENOSPC instead of stopping the node', async () => {
     const { world, table, fatals, service, pass } = begin()
     table.offset = 200
     world.failure = Object.assign(new Error('no space left on device'), { code: 'ENOSPC' })
@@ -12,14 +12,14 @@ describe('retention', () => {
     world.failure = undefined
     await pass()
     expect([world.store, world.log]).toEqual([200, 200])
-    world.failure = new Error('the disk is broken')
+    world.failure = new Error('disk failure')
     table.offset = 300
     service.apply()
     await pass()
     expect(fatals).toEqual([world.failure, world.failure])
   })
 
-  test('lets go later where the log has rotted that tells where queues begin: a peer brings that, if the node does not end', async () => {
+  test('retries a deletion that fails because the log is corrupt, since a peer may repair it', async () => {
     const { world, table, fatals, pass } = begin()
     table.offset = 200
     world.failure = Object.assign(new Error('damaged'), { code: 'STORE_CORRUPT' })
@@ -29,14 +29,14 @@ describe('retention', () => {
     expect([fatals, world.log]).toEqual([[], 200])
   })
 
-  test('takes what is expired from a disk that is nearly full, whoever still has to be sent it, and nothing else', async () => {
+  test('deletes only expired segments from a nearly full disk while a follower needs the log', async () => {
     const { disks, proposed, pass } = begin({ expired: 2, held: 5 })
     disks.log = used(90)
     await pass()
     expect(proposed.map(({ args }) => args)).toEqual([[200]])
   })
 
-  test.each(['applied', 'flushed'] as const)('takes nothing that is not %s here yet', async (which) => {
+  test.each(['applied', 'flushed'] as const)('does not delete data that is not yet %s locally', async (which) => {
     const { world, disks, proposed, pass } = begin({ expired: 3 })
     disks.log = used(80)
     world[which] = 250
@@ -44,7 +44,7 @@ describe('retention', () => {
     expect(proposed.map(({ args }) => args)).toEqual([[200]])
   })
 
-  test('warns where messages go that have not expired, consumed or not: the disk has no room for them', async () => {
+  test('warns when it deletes unexpired messages to free space', async () => {
     const begun = begin({ expired: 1 })
     const { log, disks, pass } = begun
     disks.log = used(80)
@@ -53,10 +53,10 @@ describe('retention', () => {
     drop(begun)
     disks.log = used(90)
     await pass()
-    expect([begun.proposed.length, log.texts]).toEqual([1, [expect.stringContaining('have not expired')]])
+    expect([begun.proposed.length, log.texts]).toEqual([1, [expect.stringContaining('deleting unexpired messages')]])
   })
 
-  test('takes what was here for as long as it is kept, though the clock of who stored it was a year ahead', async () => {
+  test('expires segments by their local age even if their timestamps are a year ahead', async () => {
     const { clock, segments, disks, proposed, pass } = begin()
     disks.log = used(80)
     const ahead = segments.map((one) => ({ ...one, lastTimestampMs: one.lastTimestampMs + 365 * 86_400_000 }))
@@ -68,7 +68,7 @@ describe('retention', () => {
     expect(proposed.map(({ args }) => args)).toEqual([[300]])
   })
 
-  test('drops for a disk that its queues have filled no more than makes room in their files, which never shrink', async () => {
+  test('counts reusable space in queue files as free, since those files never shrink', async () => {
     const { world, disks, proposed, pass } = begin()
     disks.data = used(90)
     await pass()
@@ -81,7 +81,7 @@ describe('retention', () => {
     expect(proposed).toHaveLength(2)
   })
 
-  test('waits ten minutes for a follower that takes nothing, as its disk is full of something else, and no longer', async () => {
+  test('waits exactly ten minutes for a stalled follower', async () => {
     const { world, disks, proposed, pass } = begin({ held: 15 })
     const passes = async (count: number): Promise<unknown> => {
       proposed.length = 0
@@ -95,14 +95,14 @@ describe('retention', () => {
     expect(await passes(1)).toEqual([200])
   })
 
-  test('says for whom all old segments stay on a disk that fills up', async () => {
+  test('logs that a lagging member prevents deletion on a filling disk', async () => {
     const { disks, proposed, log, pass } = begin({ held: 5 })
     disks.log = used(90)
     for (let look = 0; look < 3; look++) await pass(1000)
-    expect([proposed, log.texts]).toEqual([[], [expect.stringContaining('a member lacks them that is waited for')]])
+    expect([proposed, log.texts]).toEqual([[], [expect.stringContaining('a member has not replicated them yet')]])
   })
 
-  test('looks at a disk that fills up every second: a full one could not let go of anything', async () => {
+  test('checks a filling disk every second', async () => {
     const { disks, table, proposed, pass } = begin()
     await pass(1000)
     disks.log = used(90)
@@ -113,13 +113,13 @@ describe('retention', () => {
     disks.log = used(90)
     await pass(1000)
     expect(proposed.map(({ args }) => args)).toEqual([[300]])
-    // What was let go of takes a moment to be gone, here and on other disks: no more goes for the same reason.
+    // Deletion takes a moment on every node, and must not trigger further deletion in the meantime.
     table.offset = 300
     await pass(1000)
     expect(proposed).toHaveLength(1)
   })
 
-  test('looks at the disks within a second once it leads: leadership moves when they are full', async () => {
+  test('checks the disks within a second of becoming the leader', async () => {
     const { disks, leadership, proposed, pass } = begin()
     leadership.isReady = false
     await pass()
@@ -130,7 +130,7 @@ describe('retention', () => {
     expect(proposed.map(({ args }) => args)).toEqual([[300]])
   })
 
-  test('makes room for a follower whose disk is filled, and for none that takes nothing: it would not hear of it', async () => {
+  test('deletes for a follower with a full disk, unless that follower is stalled', async () => {
     const { world, proposed, pass } = begin({ held: 25 })
     await pass()
     world.followerUsed = 1
@@ -141,7 +141,7 @@ describe('retention', () => {
     expect(proposed.map(({ args }) => args)).toEqual([[300]])
   })
 
-  test('drops for one full disk of three what has expired, and nothing else: the others can write without it', async () => {
+  test('deletes only expired segments for one full disk out of three, since a quorum can still write', async () => {
     const { world, disks, proposed, pass } = begin({ expired: 1, voters: ['n0', 'n1', 'n2'] })
     world.followerUsed = 0.9
     await pass()
@@ -151,8 +151,8 @@ describe('retention', () => {
     expect(proposed.map(({ args }) => args)).toEqual([[100], [300]])
   })
 
-  describe('where messages wait in old segments, and are stored again before these go', () => {
-    test('goes through a log of little else once by force, and again when others would make as much room as is left', async () => {
+  describe('with pending messages in old segments', () => {
+    test('rewrites a log of mostly pending messages once, and again only when that would double the free space', async () => {
       const begun = waiting()
       const { world, disks, pass } = begun
       disks.log = { totalBytes: 10_000, freeBytes: 1_000 }
@@ -161,7 +161,7 @@ describe('retention', () => {
         drop(begun)
       }
       expect(world.storedAgain).toBe(400)
-      expect(begun.log.texts.at(-1)).toContain('nearly all of the log waits for a time of its own')
+      expect(begun.log.texts.at(-1)).toContain('almost the whole log consists of pending timer messages')
       begun.grow(3)
       await pass()
       expect(begun.proposed).toHaveLength(0)
@@ -170,7 +170,7 @@ describe('retention', () => {
       expect(begun.proposed).toHaveLength(1)
     })
 
-    test('stores none of them again that lie behind a segment which stays', async () => {
+    test('does not rewrite messages after a segment that must be retained', async () => {
       const { world, disks, proposed, pass } = begin()
       const asked: number[] = []
       world.keep = (offset) => {
@@ -182,18 +182,20 @@ describe('retention', () => {
       expect([asked, proposed.map(({ args }) => args)]).toEqual([[100, 200], [[100]]])
     })
 
-    test('says why all of these stay on a disk that fills up, where they cannot be stored again', async () => {
+    test('logs that pending messages prevent deletion if they cannot be rewritten', async () => {
       const { world, disks, proposed, log, pass } = begin()
       world.keep = () => 50
       disks.log = used(90)
       for (let look = 0; look < 3; look++) await pass(1000)
       expect([proposed, log.texts]).toEqual([
         [],
-        ['a disk fills up, and all segments stay: messages wait in them that could not be stored again yet'],
+        [
+          'the disk is filling up, but no segment can be deleted: they contain pending messages that could not be rewritten yet',
+        ],
       ])
     })
 
-    test('takes no more room for them at once than a share of what is left', async () => {
+    test('uses only a fraction of the free space for each rewrite', async () => {
       const begun = waiting()
       begun.disks.log = { totalBytes: 10_000, freeBytes: 600 }
       await begun.pass()
@@ -201,7 +203,7 @@ describe('retention', () => {
     })
   })
 
-  test('drops by hand all that has expired, also where it is being looked at, and nothing else', async () => {
+  test('a manual cleanup deletes exactly the expired segments, even during a periodic check', async () => {
     const { grow, disks, service, proposed } = begin({ expired: 15 })
     grow(20)
     disks.log = used(90)
@@ -211,7 +213,7 @@ describe('retention', () => {
     expect(proposed.at(-1)?.args).toEqual([1500])
   })
 
-  test('leaves a log alone whose place a leader’s state is taking', async () => {
+  test('does not modify the log while a snapshot is being installed', async () => {
     const { world, table, pass } = begin()
     table.offset = 200
     world.isReplacing = true
@@ -222,7 +224,7 @@ describe('retention', () => {
     expect([world.store, world.log]).toEqual([200, 200])
   })
 
-  test('leaves it alone also where that begins while queues come to begin later', async () => {
+  test('does not modify the log if a snapshot installation starts while the queues are being trimmed', async () => {
     const { world, table, pass } = begin()
     table.offset = 200
     world.meanwhile = () => (world.isReplacing = true)
@@ -230,15 +232,12 @@ describe('retention', () => {
     expect([world.store, world.log]).toEqual([200, 0])
   })
 
-  test.each(['data', 'log'] as const)(
-    'makes room when the disk of the %s is filled, which may be another',
-    async (which) => {
-      const { disks, proposed, pass } = begin()
-      await pass()
-      expect(proposed).toEqual([])
-      disks[which] = used(90)
-      await pass()
-      expect(proposed.map(({ args }) => args)).toEqual([[300]])
-    },
-  )
+  test.each(['data', 'log'] as const)('frees space when the %s disk is full', async (which) => {
+    const { disks, proposed, pass } = begin()
+    await pass()
+    expect(proposed).toEqual([])
+    disks[which] = used(90)
+    await pass()
+    expect(proposed.map(({ args }) => args)).toEqual([[300]])
+  })
 })

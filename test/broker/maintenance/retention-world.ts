@@ -20,41 +20,41 @@ const follower = {
 } as const
 
 interface World {
-  /** What the store meets when its queues are to begin later. */
+  /** The error with which the store's `moveLogStart` fails. */
   failure: Error | undefined
   isReplacing: boolean
-  /** Happens while its queues come to begin later. */
+  /** Runs during the store's `moveLogStart`. */
   meanwhile: () => void
-  /** Where each of them begins. */
+  /** The start offsets of the log and of the store. */
   log: number
   store: number
-  /** Up to where the log is applied and on the disk; both are its end unless they are behind. */
+  /** The applied and flushed offsets, capped at the end of the log. */
   applied: number
   flushed: number
-  /** Up to where the follower has the log, and how full its disk is. */
+  /** The follower's match index and disk usage. */
   held: number
   followerUsed: number
   isDiskFull: boolean
-  /** What became of the room that is kept back. */
-  reserve: 'none' | 'kept' | 'given'
-  /** What it meets when it is to be kept back. */
+  /** The state of the space reserve. */
+  reserve: 'none' | 'reserved' | 'released'
+  /** The error with which growing the reserve fails. */
   reserveFailure: Error | undefined
-  /** Room in the files of its queues. */
+  /** Reusable space in the queue files. */
   reusableBytes: number
-  /** Where the group's log starts, as its leader says it. */
+  /** The group's log start as reported by the leader. */
   told: number
-  /** Stores again what waits before an offset. */
+  /** Rewrites the pending messages before an offset. */
   keep: (offset: number) => number
   storedAgain: number
-  /** Whether anybody waits for a message in the first segment. */
+  /** Whether the first segment has pending messages. */
   isWaitedFor: boolean
-  /** Behind the last segment. */
+  /** Bytes written after the last segment. */
   written: number
-  /** Whether others can write without this node, as its leader says. */
+  /** Whether the leader reports that the group can write without this node. */
   isSpared: boolean
 }
 
-/** A leader whose log has four segments of 100 bytes and ten entries, the first of them expired. */
+/** A leader whose log has four segments, each of 100 bytes and ten entries. The first `expired` have expired. */
 export function begin({ expired = 0, held = 40, voters = ['n0', 'n1'], maxSegments = 10 } = {}) {
   const clock = new ManualClock()
   const log = new RecordedLog()
@@ -134,13 +134,13 @@ export function begin({ expired = 0, held = 40, voters = ['n0', 'n1'], maxSegmen
       folder: { space: () => Promise.resolve(disks) },
       reserve: {
         get isGiven() {
-          return world.reserve === 'given'
+          return world.reserve === 'released'
         },
         grow: () =>
           world.reserveFailure === undefined
-            ? Promise.resolve(void (world.reserve = 'kept'))
+            ? Promise.resolve(void (world.reserve = 'reserved'))
             : Promise.reject(world.reserveFailure),
-        give: () => Promise.resolve((world.reserve = 'given') === 'given'),
+        give: () => Promise.resolve((world.reserve = 'released') === 'released'),
         giveHalf: () => Promise.resolve(false),
         lend: (work) => work(),
       },
@@ -192,7 +192,7 @@ export function begin({ expired = 0, held = 40, voters = ['n0', 'n1'], maxSegmen
   return { clock, world, leadership, segments, grow, table, disks, proposed, fatals, log, service, pass }
 }
 
-/** Drops what was decided, as nodes do. */
+/** Applies the last proposed log start, as a node would. */
 export function drop({ segments, table, proposed, world }: ReturnType<typeof begin>): void {
   const [offset] = proposed.splice(0).at(-1)?.args ?? []
   if (typeof offset !== 'number') return
@@ -202,7 +202,7 @@ export function drop({ segments, table, proposed, world }: ReturnType<typeof beg
   while ((segments[0]?.endOffset ?? Infinity) <= offset) segments.shift()
 }
 
-/** As `begin`, with messages that all wait for a time of their own. */
+/** Like `setup`, with a log that consists entirely of pending timer messages. */
 export function waiting(): ReturnType<typeof begin> {
   const begun = begin({ held: Infinity })
   let kept = 0

@@ -12,14 +12,14 @@ function learnerAt(match: number, lastContactMs = 100): Readonly<Record<string, 
 const isAlone = (progress: Readonly<Record<string, FollowerStatus>>, voters = ['n0'], peers = ['n1']): boolean =>
   isOnlyCopy({ id: 'n0', members: { voters, outgoing: [], learners: ['n1'] }, progress }, peers, rotten)
 
-test('a node without others has the only copy of its log, and so has one whose new members come no further than to the damage', () => {
+test('a node has the only copy if it has no peers, or only learners that have not reached the corrupt entry', () => {
   expect(isAlone({}, ['n0'], [])).toBe(true)
   expect(isAlone(learnerAt(49))).toBe(true)
 })
 
-test('it does not where another has, or may have, what has rotted', () => {
+test('a node does not have the only copy if another member has, or may have, the corrupt entry', () => {
   expect(isAlone(learnerAt(50))).toBe(false)
-  // A slave that is away, and one that is not heard of yet.
+  // An unreachable slave, and one that has never responded.
   expect(isAlone(learnerAt(0, 60_000))).toBe(false)
   expect(isAlone({})).toBe(false)
   expect(isAlone(learnerAt(49), ['n0', 'n1'])).toBe(false)

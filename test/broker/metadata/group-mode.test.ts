@@ -11,8 +11,8 @@ function apply(table: GroupMode, { op, args }: Command): void {
   table.apply(op, args)
 }
 
-describe('the mode of the group', () => {
-  test('is given once when the group forms; a later file changes nothing', () => {
+describe('GroupMode', () => {
+  test('is initialized once and ignores later initial values', () => {
     const table = new GroupMode()
     expect(table.current).toBeUndefined()
     apply(table, modeCommands.form({ flush: 'async', replication: 'sync' }))
@@ -20,7 +20,7 @@ describe('the mode of the group', () => {
     expect(table.current).toEqual({ flush: 'async', replication: 'sync' })
   })
 
-  test('a change leaves alone what it does not name', () => {
+  test('keeps the values that a change omits', () => {
     const table = new GroupMode()
     apply(table, modeCommands.form({ flush: 'async', replication: 'sync' }))
     apply(table, modeCommands.set({ replication: 'async' }))
@@ -29,7 +29,7 @@ describe('the mode of the group', () => {
     expect(table.current).toEqual({ flush: 'sync', replication: 'async' })
   })
 
-  test('comes back from its rows', () => {
+  test('is restored from its rows', () => {
     const table = new GroupMode()
     apply(table, modeCommands.form({ flush: 'async', replication: 'async' }))
     const other = new GroupMode()
@@ -44,19 +44,19 @@ describe('the mode of the group', () => {
   test.each([
     ['a change to sync flush', modeCommands.set({ flush: 'sync' }), true, true],
     ['a change to async flush', modeCommands.set({ flush: 'async' }), false, true],
-    ['a change of the replication', modeCommands.set({ replication: 'sync' }), false, true],
-    ['what a node tells of its losses', lossCommands.seen(3, { node: 'n1', messages: 0, bytes: 0 }), true, true],
-    ['a leader that tells that it acknowledges early', lossCommands.early({ term: 3, maxBytes: 9 }), true, true],
-    ['the interval of a loss', lossCommands.open({ term: 3, maxBytes: 9, inDoubt: false }), false, false],
-    ['a topic', { table: 'topics', op: 'set', args: ['sync'] }, false, false],
-  ])('%s: to be durable before it counts %#', (_what, command, asks, changes) => {
+    ['a replication mode change', modeCommands.set({ replication: 'sync' }), false, true],
+    ['a loss report', lossCommands.seen(3, { node: 'n1', messages: 0, bytes: 0 }), true, true],
+    ['an early-acknowledgement announcement', lossCommands.early({ term: 3, maxBytes: 9 }), true, true],
+    ['a loss declaration', lossCommands.open({ term: 3, maxBytes: 9, inDoubt: false }), false, false],
+    ['a topic command', { table: 'topics', op: 'set', args: ['sync'] }, false, false],
+  ])('classifies the flush requirement of %s (case %#)', (_what, command, asks, changes) => {
     expect([asksForFlush(command), changesFlush(command)]).toEqual([asks, changes])
   })
 })
 
 interface Setup {
   readonly clock: ManualClock
-  /** So many commands are refused. */
+  /** One command is rejected per element. */
   readonly refusals: string[]
   readonly table: GroupMode
   readonly demands: string[]
@@ -79,7 +79,7 @@ function setup(file: ConstructorParameters<typeof ModeSwitch>[0]['file'] = {}, f
     replica: { demand: (demand) => demands.push(demand) },
     proposals: {
       command: (command) => {
-        if (refusals.splice(0, 1).length > 0) return Promise.reject(new Error('not every node knows it'))
+        if (refusals.splice(0, 1).length > 0) return Promise.reject(new Error('not supported by all nodes'))
         apply(table, command)
         return Promise.resolve(undefined)
       },
@@ -93,12 +93,12 @@ function setup(file: ConstructorParameters<typeof ModeSwitch>[0]['file'] = {}, f
   return { clock, refusals, table, demands, warnings, leadership, modeSwitch }
 }
 
-describe('the switch of the mode', () => {
+describe('ModeSwitch', () => {
   test.each([
     ['sync', true, 'durable'],
     ['async', true, 'writtenWhileHealthy'],
     ['async', false, 'written'],
-  ] as const)('a leader in %s flush (flush when a peer is down: %s) asks for %s', (flush, whenDown, demand) => {
+  ] as const)('a leader with %s flush (raftFlushWhenPeerDown: %s) requires %s', (flush, whenDown, demand) => {
     const { table, demands, modeSwitch, leadership } = setup({}, whenDown)
     expect(demands).toEqual([])
     apply(table, modeCommands.form({ flush, replication: 'sync' }))
@@ -110,18 +110,20 @@ describe('the switch of the mode', () => {
     expect(demands).toEqual([demand])
   })
 
-  test('a node whose file says otherwise names both values, once', async () => {
+  test('warns once, with both values, if the configuration file differs', async () => {
     const { table, warnings, modeSwitch } = setup({ flush: 'sync', replication: 'sync' })
     apply(table, modeCommands.form({ flush: 'async', replication: 'sync' }))
     modeSwitch.settle()
     modeSwitch.settle()
-    expect(warnings).toEqual(["the group's mode is what its log says: flush is async, and sync in this node's file"])
+    expect(warnings).toEqual([
+      "using the group's durability mode from the log: flush is async, but sync in this node's configuration file",
+    ])
     await modeSwitch.change({ flush: 'sync' })
     modeSwitch.settle()
     expect(warnings).toHaveLength(1)
   })
 
-  test('of two values that differ, the one that still does after a change is not named again', async () => {
+  test('does not warn again about a mismatch that persists after another is resolved', async () => {
     const { table, warnings, modeSwitch } = setup({ flush: 'sync', replication: 'async' })
     apply(table, modeCommands.form({ flush: 'async', replication: 'sync' }))
     modeSwitch.settle()
@@ -133,7 +135,7 @@ describe('the switch of the mode', () => {
     expect(warnings).toHaveLength(2)
   })
 
-  test('a leader gives a group that has none the mode of its file, and asks again while a node does not know it', async () => {
+  test('a leader initializes the mode from its configuration, and retries while the command is rejected', async () => {
     const { clock, table, demands, modeSwitch, refusals } = setup()
     refusals.push('once')
     modeSwitch.settle()
@@ -146,7 +148,7 @@ describe('the switch of the mode', () => {
     expect(demands).toEqual(['writtenWhileHealthy'])
   })
 
-  test('a file that says nothing has no opinion', () => {
+  test('does not warn about keys that the configuration file omits', () => {
     const { table, warnings, modeSwitch } = setup()
     apply(table, modeCommands.form({ flush: 'async', replication: 'async' }))
     modeSwitch.settle()

@@ -15,8 +15,8 @@ function foundBy(...reports: Found['reports']): Found {
 
 const none = { node: 'n0', messages: 0, bytes: 0 }
 
-describe('the table of losses', () => {
-  test('an election opens an interval, and the log of the leader before it narrows it', () => {
+describe('Losses', () => {
+  test('an election declares an upper bound, and the former leader’s report gives the actual loss', () => {
     const table = new Losses()
     apply(table, lossCommands.open({ term: 5, maxBytes: 100, inDoubt: false }))
     apply(table, lossCommands.open({ term: 5, maxBytes: 999, inDoubt: false }))
@@ -25,7 +25,7 @@ describe('the table of losses', () => {
     expect(table.all[0]?.found).toEqual(foundBy({ node: 'n0', term: 4, messages: 3, bytes: 30 }))
   })
 
-  test('the last election that may have lost something is known, and forgotten again where nothing was', () => {
+  test('tracks the last election with a possible loss, skipping those reported as lossless', () => {
     const table = new Losses()
     expect(table.lastTerm).toBe(0)
     apply(table, lossCommands.open({ term: 5, maxBytes: 100, inDoubt: true }))
@@ -38,7 +38,7 @@ describe('the table of losses', () => {
     expect(table.lastTerm).toBe(11)
   })
 
-  test('a leader narrows the election that followed it, and no other', () => {
+  test('a report applies only to the election that followed its term', () => {
     const table = new Losses()
     for (const term of [5, 8, 11]) apply(table, lossCommands.open({ term, maxBytes: 100, inDoubt: false }))
     apply(table, lossCommands.seen(7, none))
@@ -49,7 +49,7 @@ describe('the table of losses', () => {
     ])
   })
 
-  test('what logs in doubt lost is found by nobody; what did not wait is told though nobody declared it', () => {
+  test('reports cannot clear a loss from incomplete logs, and an undeclared loss still gets a row', () => {
     const table = new Losses()
     apply(table, lossCommands.open({ term: 5, maxBytes: 100, inDoubt: true }), lossCommands.seen(4, none))
     expect(table.all).toEqual([{ term: 5, maxBytes: 100, inDoubt: true, found: undefined }])
@@ -62,13 +62,13 @@ describe('the table of losses', () => {
     })
   })
 
-  test('what had rotted counts as lost, is part of the bound, and outlives a restart', () => {
+  test('unrecoverable bytes count as a loss, add to the bound and survive a restart', () => {
     const table = new Losses()
     const rotten = { node: 'n1', messages: 0, bytes: 0, rottenBytes: 40 }
     apply(table, lossCommands.seen(6, rotten))
     const found = { messages: 0, bytes: 0, rottenBytes: 40, reports: [{ term: 6, ...rotten }] }
     expect(table.all).toEqual([{ term: 7, maxBytes: 40, inDoubt: false, found }])
-    // Declared afterwards, its row takes the bound of the election.
+    // A later declaration sets the row's bound.
     apply(table, lossCommands.open({ term: 7, maxBytes: 100, inDoubt: false }))
     expect(table.all).toEqual([{ term: 7, maxBytes: 100, inDoubt: false, found }])
     const copy = new Losses()
@@ -76,7 +76,7 @@ describe('the table of losses', () => {
     expect(copy.all).toEqual(table.all)
   })
 
-  test('what did not wait is told beside what logs in doubt lost in the same election, once', () => {
+  test('adds a reported loss once to the bound of an election with incomplete logs', () => {
     const table = new Losses()
     const lost = { node: 'n1', messages: 1, bytes: 7 }
     apply(table, lossCommands.open({ term: 5, maxBytes: 100, inDoubt: true }))
@@ -84,7 +84,7 @@ describe('the table of losses', () => {
     expect(table.all).toEqual([{ term: 5, maxBytes: 107, inDoubt: true, found: foundBy({ term: 4, ...lost }) }])
   })
 
-  test('what a leader lost is told also where who led before it has told of the same election, and nobody tells twice', () => {
+  test('combines the reports of several former leaders for one election, ignoring duplicates', () => {
     const table = new Losses()
     apply(table, lossCommands.open({ term: 8, maxBytes: 100, inDoubt: false }), lossCommands.seen(3, none))
     const [one, two] = [
@@ -98,7 +98,7 @@ describe('the table of losses', () => {
     expect(table.all).toEqual([{ term: 8, maxBytes: 107, inDoubt: false, found }])
   })
 
-  test('what a node lost in each of the terms that it led before one election is counted, and no report of it twice', () => {
+  test('counts a node’s loss for each term that it led before an election, ignoring duplicates', () => {
     const table = new Losses()
     apply(table, lossCommands.open({ term: 9, maxBytes: 100, inDoubt: false }))
     const [early, late] = [
@@ -119,7 +119,7 @@ describe('the table of losses', () => {
     expect(copy.all).toEqual([row])
   })
 
-  test('an election that is declared only after its loss was told has its bound all the same, once', () => {
+  test('applies a declaration once even if it arrives after the report', () => {
     const lost = { node: 'n0', messages: 1, bytes: 7 }
     const found = foundBy({ term: 4, ...lost })
     for (const inDoubt of [false, true]) {
@@ -130,7 +130,7 @@ describe('the table of losses', () => {
     }
   })
 
-  test('the newest reports of a row are kept, and the sums count them all', () => {
+  test('keeps only a row’s newest reports, but includes all in the totals', () => {
     const table = new Losses()
     apply(table, lossCommands.open({ term: 99, maxBytes: 0, inDoubt: false }))
     for (let term = 1; term <= 40; term++) apply(table, lossCommands.seen(term, { node: 'n0', messages: 1, bytes: 10 }))
@@ -139,14 +139,14 @@ describe('the table of losses', () => {
     expect(found?.reports.map(({ term }) => term)).toEqual(Array.from({ length: 32 }, (_, at) => at + 9))
   })
 
-  test('a leader that had lost nothing narrows no election but the next', () => {
+  test('a lossless report applies only to the next election', () => {
     const table = new Losses()
     apply(table, lossCommands.open({ term: 4, maxBytes: 100, inDoubt: false }), lossCommands.seen(3, none))
     apply(table, lossCommands.open({ term: 8, maxBytes: 100, inDoubt: false }), lossCommands.seen(3, none))
     expect(table.all.map(({ found }) => found !== undefined)).toEqual([true, false])
   })
 
-  test('a term in which messages did not wait is known until the election after it is declared, or its leader has told', () => {
+  test('tracks an early-acknowledging term until the next election is declared or its leader reports', () => {
     const table = new Losses()
     apply(table, lossCommands.early({ term: 4, maxBytes: 70 }), lossCommands.seen(3, none))
     expect(table.early.term).toBe(4)
@@ -162,7 +162,7 @@ describe('the table of losses', () => {
     expect([copy.early.term, copy.all]).toEqual([0, []])
   })
 
-  test('keeps the newest, and comes back from its rows', () => {
+  test('keeps the newest rows and is restored from a snapshot', () => {
     const table = new Losses()
     const snapshot = new Map<string, unknown>()
     const write = (): void => {

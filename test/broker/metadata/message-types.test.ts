@@ -40,7 +40,7 @@ describe('a topic', () => {
     expect(await taken(withType(type))).toEqual(expected)
   })
 
-  test('asks a batch for the type of the whole, as the proxy does', async () => {
+  test('checks a batch by the type in its header, as the proxy does', async () => {
     const body = encodeBatch([{ flag: 0, body: Buffer.from('x'), properties: kinds['FIFO'] ?? '' }])
     const asked = async (type: string, properties: string): Promise<number> =>
       (await withType(type).ask(10, sendHeader('T', { properties, batch: true }), body)).code
@@ -55,7 +55,7 @@ describe('a topic', () => {
     expect(await taken(harness)).toEqual(Object.keys(kinds))
   })
 
-  test('may be MIXED where that is allowed', async () => {
+  test('can be MIXED only with enableMixedMessageType', async () => {
     const harness = createHarness()
     const header = { topic: 'M', defaultTopic: 'TBW102', readQueueNums: 1, writeQueueNums: 1, perm: 6, order: false }
     const asked = { ...header, topicFilterType: 'SINGLE_TAG', attributes: '+message.type=MIXED' }

@@ -5,7 +5,7 @@ import { ManualClock } from '../../support/manual-clock.ts'
 const HOUR_MS = 3_600_000
 const queue = { topic: 'T', queueId: 0 }
 
-/** The table of a leader that found a lock of the one before it. */
+/** The lock table of a new leader that inherited a lock. */
 function found(): { locks: QueueLocks; clock: ManualClock } {
   const clock = new ManualClock()
   const locks: QueueLocks = new QueueLocks({
@@ -18,14 +18,14 @@ function found(): { locks: QueueLocks; clock: ManualClock } {
   return { locks, clock }
 }
 
-test('a lock whose holder died with the last leader is free a minute after the election, whoever asks when', async () => {
+test('an inherited lock expires a minute after the election, regardless of when it is requested', async () => {
   const { locks, clock } = found()
   expect(await locks.lock('CG', 'new', [queue])).toEqual([])
   clock.advance(HOUR_MS)
   expect(await locks.lock('CG', 'new', [queue])).toEqual([queue])
 })
 
-test('a group consumes in order once a member of it has asked this leader for a lock, not because one did long ago', async () => {
+test('a group counts as locked only after a member acquires or renews a lock on this leader', async () => {
   const { locks } = found()
   expect(locks.isGroupLocked('CG')).toBe(false)
   await locks.lock('CG', 'gone', [queue])

@@ -14,7 +14,7 @@ import { digestRows } from '../../../src/broker/metadata/table-rows.ts'
 import { createTopics, systemTopics, topicConfig } from '../../../src/broker/metadata/topics.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 
-/** The tables of one replica, fed as the state machine feeds them. */
+/** One replica's tables, driven like the state machine drives them. */
 class Replica {
   readonly offsets = new ConsumerOffsets()
   readonly delays = new DelayOffsets()
@@ -30,7 +30,7 @@ class Replica {
       if (withOffsets) this.offsets.forgetGroup(group)
     },
   })
-  /** What `takeChanges` wrote down so far, by table. */
+  /** The accumulated output of `takeChanges`, by table. */
   readonly snapshot = new Map<string, Map<string, unknown>>()
 
   get tables(): readonly ReplicatedTable[] {
@@ -41,7 +41,7 @@ class Replica {
     const table = this.tables.find(({ name }) => name === command.table)
     if (table === undefined) throw new Error(`no table ${command.table}`)
     const args: unknown = unpack(pack(command.args))
-    if (!Array.isArray(args)) throw new Error('arguments are a list')
+    if (!Array.isArray(args)) throw new Error('arguments must be an array')
     table.apply(command.op, args, { timestampMs })
   }
 
@@ -56,7 +56,7 @@ class Replica {
     }
   }
 
-  /** A replica that begins with what another one wrote down. */
+  /** A replica restored from another replica's snapshot. */
   static from(snapshot: ReadonlyMap<string, ReadonlyMap<string, unknown>>): Replica {
     const replica = new Replica()
     for (const table of replica.tables) table.load(snapshot.get(table.name) ?? [])
@@ -123,7 +123,7 @@ describe('the replicated tables', () => {
   )
 
   test.prop([fc.array(command, { maxLength: 40 }), fc.array(fc.nat(40)), fc.array(command, { maxLength: 10 })])(
-    'are the same again after they were written down change by change and loaded',
+    'are restored exactly from incremental snapshots',
     (commands, writeDowns, more) => {
       const replica = new Replica()
       commands.forEach((one, at) => {
@@ -142,7 +142,7 @@ describe('the replicated tables', () => {
   )
 
   test.prop([fc.array(command, { maxLength: 40 })])(
-    'give their rows in key order, as `load` takes them',
+    'return their rows in key order, in the format that `load` accepts',
     (commands) => {
       const replica = new Replica()
       commands.forEach((one, at) => replica.apply(one, at))
@@ -155,14 +155,14 @@ describe('the replicated tables', () => {
     },
   )
 
-  test('a digest does not depend on the order in which queues were heard of, and does on their offsets', () => {
+  test('have a digest that depends on queue offsets but not on insertion order', () => {
     expect(digestOf([1, 5], [0, 7])).toBe(digestOf([0, 7], [1, 5]))
     expect(digestOf([1, 5], [0, 7])).not.toBe(digestOf([1, 5], [0, 8]))
   })
 })
 
 describe('topics', () => {
-  test('of a new group are the system’s, with RocketMQ’s queues and permissions', () => {
+  test('of a new group are RocketMQ’s system topics, with its queue counts and permissions', () => {
     const rows = systemTopics({
       clusterName: 'C',
       brokerName: 'b',
@@ -191,7 +191,7 @@ describe('topics', () => {
     )
   })
 
-  test('that are there are not made again, and change nothing', () => {
+  test('are not changed by a create command if they exist', () => {
     const { topics: table } = new Replica()
     table.apply('create', [topicConfig('T', { readQueueNums: 4 })], { timestampMs: 1 })
     const version = table.version
@@ -200,7 +200,7 @@ describe('topics', () => {
     expect(table.version).toBe(version)
   })
 
-  test('take what groups committed with them when they are deleted', () => {
+  test('lose their committed offsets when deleted', () => {
     const replica = new Replica()
     replica.apply(topics.create(topicConfig('T')), 1)
     replica.apply(offsetCommands.commit([{ topic: 'T', group: 'g', offsets: new Map([[0, 9]]) }]), 2)
@@ -210,7 +210,7 @@ describe('topics', () => {
     expect(replica.offsets.get('TT', 'g', 0)).toBe(9)
   })
 
-  test('keep attributes that an update does not name', () => {
+  test('keep the attributes that an update omits', () => {
     const replica = new Replica()
     replica.apply(topics.update([topicConfig('T')], [{ '+message.type': 'FIFO' }]), 1)
     replica.apply(topics.update([topicConfig('T', { perm: 4 })], [{}]), 2)
@@ -220,7 +220,7 @@ describe('topics', () => {
   })
 })
 
-test('groups keep their offsets when deleted without them', () => {
+test('a deleted group keeps its offsets unless their removal is requested', () => {
   const replica = new Replica()
   replica.apply(groups.form(systemGroups()), 1)
   replica.apply(groups.create(subscriptionGroup('g')), 1)
@@ -233,7 +233,7 @@ test('groups keep their offsets when deleted without them', () => {
   expect(replica.groups.has('TOOLS_CONSUMER')).toBe(true)
 })
 
-test('places that groups were taken from are known until they commit there: the next leader has to tell them', () => {
+test('tracks reset and deleted offsets until the group commits, so that the next leader can notify consumers', () => {
   const replica = new Replica()
   const commit = (...offsets: [number, number][]): void =>
     replica.apply(offsetCommands.commit([{ topic: 'T', group: 'g', offsets: new Map(offsets) }]), 1)
@@ -252,7 +252,7 @@ test('places that groups were taken from are known until they commit there: the 
     [0, undefined],
     [1, 0],
   ])
-  // Its members may run on, with a topic in mind that is gone.
+  // Its consumers may still be running with the deleted topic.
   replica.apply(offsetCommands.removeGroup('g'), 5)
   expect(moved()).toEqual([[0, undefined]])
 })

@@ -1,4 +1,4 @@
-/** The port of the peers, over real sockets, and those who say nothing there. */
+/** Idle connections to the peer port, over real sockets. */
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { expect, onTestFinished, test, vi } from 'vitest'
@@ -7,7 +7,7 @@ import { encodePeerFrame, PeerFrameKind } from '../../../src/broker/peers/peer-w
 import { nodeSockets } from '../../../src/net/sockets.ts'
 import { StandingClock } from '../../support/standing-clock.ts'
 
-test('a handshake at the peer port has ten seconds, and at most 64 are pending', async () => {
+test('closes a peer connection after a ten-second handshake timeout, and keeps at most 64 pending', async () => {
   const clock = new StandingClock()
   const limits = { maxFrameBytes: 1_000, maxOutgoingBytes: 1_000 }
   const accepted: PeerSocket[] = []
@@ -17,7 +17,7 @@ test('a handshake at the peer port has ten seconds, and at most 64 are pending',
     accepted.push(socket)
     const frame = ({ meta }: { meta: unknown }): void => {
       frames.push(meta)
-      if (meta === 'it is me') socket.admit()
+      if (meta === 'valid hello') socket.admit()
     }
     socket.listen({ frame, closed: () => undefined })
   })
@@ -34,9 +34,9 @@ test('a handshake at the peer port has ten seconds, and at most 64 are pending',
   const areGone = (): boolean[] => sockets.map(({ destroyed }) => destroyed)
   await vi.waitFor(() => expect(areGone().indexOf(false)).toBe(2))
   const [peer] = sockets.slice(-1)
-  for (const part of encodePeerFrame(PeerFrameKind.hello, 'it is me', [])) peer?.write(part)
-  await vi.waitFor(() => expect(frames).toEqual(['it is me']))
-  // Talking does not extend the deadline.
+  for (const part of encodePeerFrame(PeerFrameKind.hello, 'valid hello', [])) peer?.write(part)
+  await vi.waitFor(() => expect(frames).toEqual(['valid hello']))
+  // Sending data does not extend the deadline.
   for (const part of encodePeerFrame(PeerFrameKind.hello, 'chatter', [])) sockets[10]?.write(part)
   await vi.waitFor(() => expect(frames).toHaveLength(2))
   clock.advance(9_999)

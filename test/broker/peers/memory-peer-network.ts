@@ -1,4 +1,4 @@
-/** Peer sockets in memory, for tests: frames cross in the same turn, and a test may cut or refuse what it likes. */
+/** In-memory peer sockets. Frames are delivered synchronously, and tests can inject connection faults. */
 import type { PeerListener, PeerNetwork, PeerSocket, PeerSocketEvents } from '../../../src/broker/peers/peer-socket.ts'
 import { encodePeerFrame, type PeerFrame, PeerFrameSplitter } from '../../../src/broker/peers/peer-wire.ts'
 import { toError } from '../../../src/lib/errors.ts'
@@ -30,7 +30,7 @@ class MemorySocket implements PeerSocket {
     this.#end(undefined)
   }
 
-  /** Its machine loses power: the other end is not told. */
+  /** Simulates a power loss: the other end is not notified. */
   vanish(): void {
     this.#open = false
     if (this.other !== undefined) this.other.other = undefined
@@ -65,7 +65,7 @@ export class MemoryPeerNetwork implements PeerNetwork {
 
   dial(_host: string, port: number): Promise<PeerSocket> {
     const accept = this.#accepts.get(port)
-    if (accept === undefined) return Promise.reject(new Error(`nobody listens on ${port}`))
+    if (accept === undefined) return Promise.reject(new Error(`connection refused on port ${port}`))
     const near = new MemorySocket()
     const far = new MemorySocket()
     near.other = far
@@ -75,20 +75,20 @@ export class MemoryPeerNetwork implements PeerNetwork {
     return Promise.resolve(near)
   }
 
-  /** Somebody calls there and says `bytes`, which need be no frames. */
+  /** Connects to `port` and sends raw `bytes`, which need not be valid frames. */
   call(port: number, bytes: Buffer): void {
     const far = new MemorySocket()
     this.#accepts.get(port)?.(far)
     far.arrive(bytes)
   }
 
-  /** Who listens on `port` loses power: whoever is connected to it learns nothing. */
+  /** Simulates a power loss of the listener on `port`. Its connections are not notified. */
   vanish(port: number): void {
     this.#accepts.delete(port)
     this.strand(port)
   }
 
-  /** What is connected to `port` passes nothing any more, and does not end. New connections do. */
+  /** Existing connections to `port` silently drop all data but stay open. New connections work. */
   strand(port: number): void {
     for (const socket of this.#accepted.get(port) ?? []) socket.vanish()
     this.#accepted.delete(port)

@@ -1,4 +1,4 @@
-/** The challenge-response between peers, against honest nodes and against an attacker without the secret. */
+/** Peer challenge-response authentication, with honest nodes and with an attacker who lacks the secret. */
 import { describe, expect, test } from 'vitest'
 import { newNonce, type PeerAuth, PeerProofs } from '../../../src/broker/peers/peer-auth.ts'
 import { helloOf, type Identity } from '../../../src/broker/peers/peer-handshake.ts'
@@ -60,8 +60,8 @@ class World {
 test.each<[string, PeerAuth | undefined, PeerAuth | undefined, boolean]>([
   ['the same secret', required(OLD), required(OLD), true],
   ['different secrets', required(OLD), required(NEW), false],
-  ['a secret and none', required(OLD), undefined, false],
-  ['an optional secret and none', optional(OLD), undefined, true],
+  ['a required secret and no secret', required(OLD), undefined, false],
+  ['an optional secret and no secret', optional(OLD), undefined, true],
   ['an optional and a required secret', optional(OLD), required(OLD), true],
   ['different optional secrets', optional(OLD), optional(NEW), false],
   ['rotation, step 1', required(OLD), required(OLD, NEW), true],
@@ -75,7 +75,7 @@ test.each<[string, PeerAuth | undefined, PeerAuth | undefined, boolean]>([
   expect(world.log.warnings.length === 0).toBe(isLinked)
 })
 
-describe('an attacker who dials', () => {
+describe('an attacker connecting to a node', () => {
   const hello = helloOf(identityOf('n1'), 'n0', 'service')
   const { secret } = required(OLD)
   const empty: Buffer = Buffer.alloc(0)
@@ -98,7 +98,7 @@ describe('an attacker who dials', () => {
     expect(world.log.texts).toEqual(['a connection to the peer port failed authentication'])
   })
 
-  test('cannot replay a proof, use it for another hello, or reflect that of the acceptor', async () => {
+  test('cannot replay a proof, reuse it for another hello, or reflect the acceptor’s proof', async () => {
     const world = new World()
     await world.start(0, required(OLD))
     const dialler = newNonce()
@@ -130,7 +130,7 @@ describe('an attacker who dials', () => {
 test.each([
   ['a welcome', PeerFrameKind.welcome, helloOf(identityOf('n1'), 'n0', 'service')],
   ['a removal', PeerFrameKind.refusal, { reason: 'removed', isRemoved: true }],
-])('%s from an attacker who is dialled is not believed', async (_, kind, answer) => {
+])('%s from an attacker posing as a peer is ignored', async (_, kind, answer) => {
   for (const isChallenging of [false, true]) {
     const world = new World()
     await world.network.listen('h', 1, (socket) => {

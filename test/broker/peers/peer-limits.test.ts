@@ -7,18 +7,18 @@ import type { Sockets } from '../../../src/net/sockets.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 
 const MIB = 1024 * 1024
-/** By default. */
+/** The defaults. */
 const bounds = { raftMaxInflightBytes: 8 * MIB, forwardMaxInFlightBytes: 16 * MIB, forwardMaxInFlight: 10_000 }
 type Bounds = typeof bounds
 
-/** Of machines that take a connection and read nothing. */
+/** Sockets to a peer that accepts connections but never reads. */
 const standing: Sockets = {
   connect(_place, connected) {
     queueMicrotask(connected)
     const place = { remoteAddress: 'b', remotePort: 2, localAddress: 'a', localPort: 1 }
     return Object.assign(new Duplex({ read() {}, write() {} }), place, { setNoDelay: () => undefined })
   },
-  listen: () => Promise.reject(new Error('nobody calls')),
+  listen: () => Promise.reject(new Error('not used')),
 }
 
 function toStandingPeer(options: Partial<Bounds>): Promise<PeerSocket> {
@@ -26,7 +26,7 @@ function toStandingPeer(options: Partial<Bounds>): Promise<PeerSocket> {
   return streamPeerNetwork(deps).dial('b', 2, 1_000)
 }
 
-test('a follower that stands still is sent as much as raftMaxInflightBytes says, and heartbeats beside it', async () => {
+test('buffers raftMaxInflightBytes plus heartbeats for a stalled follower', async () => {
   const raftMaxInflightBytes = 100 * MIB
   const socket = await toStandingPeer({ raftMaxInflightBytes })
   const append = Buffer.alloc(MIB)
@@ -35,13 +35,13 @@ test('a follower that stands still is sent as much as raftMaxInflightBytes says,
   expect(socket.send(PeerFrameKind.raft, 'heartbeat', [])).toBe(true)
 })
 
-test('what waits to leave for a peer stays bounded, whatever else is sent', async () => {
+test('bounds the send buffer for a stalled peer', async () => {
   const socket = await toStandingPeer({})
   const body = Buffer.alloc(MIB)
   const isSent = Array.from({ length: 40 }, () => socket.send(PeerFrameKind.response, null, [body]))
   expect(isSent.indexOf(false)).toBe(32)
 })
 
-test('as many requests are on their way to a leader as forwardMaxInFlight says, and others beside them', () => {
+test('allows forwardMaxInFlight requests to the leader, plus other RPCs', () => {
   expect(peerRequestsMax({ ...bounds, forwardMaxInFlight: 100_000 })).toBeGreaterThan(100_000)
 })

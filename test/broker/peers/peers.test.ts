@@ -64,7 +64,7 @@ const settle = async (clock: ManualClock): Promise<void> => {
   }
 }
 
-/** Two that have met. */
+/** Two connected nodes. */
 async function pair(): Promise<{
   readonly clock: ManualClock
   readonly network: MemoryPeerNetwork
@@ -85,8 +85,8 @@ function envelope(from: string, to: string): Envelope {
   return { message, payload: [Buffer.from('frames')] }
 }
 
-describe('peers', () => {
-  test('carry a raft message with its payload, after telling the incarnation of its sender', async () => {
+describe('Peers', () => {
+  test('delivers a Raft message and its payload after reporting the sender’s incarnation', async () => {
     const clock = new ManualClock()
     const network = new MemoryPeerNetwork()
     const [a, b] = [node('n0', network, clock), node('n1', network, clock)]
@@ -104,7 +104,7 @@ describe('peers', () => {
     expect(heard).toEqual(['n0 is n0-1', 'n0 timeoutNow frames'])
   })
 
-  test('a peer that comes back is announced before its first message', async () => {
+  test('reports a restarted peer before its first message', async () => {
     const { clock, network, a, b } = await pair()
     const heard: string[] = []
     b.attachRaft({
@@ -120,7 +120,7 @@ describe('peers', () => {
     expect(heard).toEqual(['n0-1', 'n0-2', 'n0 speaks'])
   })
 
-  test('a request is answered, fails with its reason, times out, or finds nobody', async () => {
+  test('a request succeeds, fails with the remote error, times out, or finds the peer unreachable', async () => {
     const clock = new ManualClock()
     const network = new MemoryPeerNetwork()
     const [a, b] = [node('n0', network, clock), node('n1', network, clock)]
@@ -146,7 +146,7 @@ describe('peers', () => {
     await expect(a.ask('n1', { method: 'echo', timeoutMs: 1000 })).rejects.toMatchObject({ code: 'PEER_UNREACHABLE' })
   })
 
-  test('an answer that came while this node stood still counts, though its time is over', async () => {
+  test('accepts a response that arrived during a process pause, even past its deadline', async () => {
     const clock = new ManualClock()
     const network = new MemoryPeerNetwork()
     const [a, b] = [node('n0', network, clock), node('n1', network, clock)]
@@ -164,7 +164,7 @@ describe('peers', () => {
     expect((await asked).meta).toBe('done')
   })
 
-  test('what a client says reaches the peer however long it is: a header, or all that it subscribes to', async () => {
+  test('carries large metadata, such as a forwarded header or subscription list', async () => {
     const clock = new ManualClock()
     const network = new MemoryPeerNetwork()
     const [a, b] = [node('n0', network, clock), node('n1', network, clock)]
@@ -176,10 +176,10 @@ describe('peers', () => {
     expect((await a.ask('n1', { method: 'echo', meta: long, timeoutMs: 1000 })).meta).toBe(long)
   })
 
-  test('a peer that takes the connection and never greets is dialled again', async () => {
+  test('reconnects to a peer that accepts the connection but never completes the handshake', async () => {
     const clock = new ManualClock()
     const network = new MemoryPeerNetwork()
-    // Its machine lost power after it took the connection: nobody answers, and nobody says that the connection is gone.
+    // The peer lost power after accepting the connection, so there is neither a response nor a reset.
     const silent = await network.listen('b', 2, () => undefined)
     const a = node('n0', network, clock)
     await a.start()
@@ -195,7 +195,7 @@ describe('peers', () => {
     expect(heard).toEqual(['n0', 'raft'])
   })
 
-  test('a peer is found where the file says, if nobody is where the log does: its machine has another address now', async () => {
+  test('falls back to the configured address if the peer is not at the address in the log', async () => {
     const clock = new ManualClock()
     const network = new MemoryPeerNetwork()
     const [a, b] = [node('n0', network, clock), node('n1', network, clock)]
@@ -213,7 +213,7 @@ describe('peers', () => {
     await b.close()
   })
 
-  test('a peer that was lost with its power is dialled anew as soon as its next process says who it is', async () => {
+  test('reconnects after a peer’s power loss as soon as its new process sends a hello', async () => {
     const { clock, network, a } = await pair()
     network.vanish(2)
     const heard: string[] = []
@@ -225,11 +225,11 @@ describe('peers', () => {
     expect(heard).toEqual(['n0', 'raft'])
   })
 
-  test('a connection that passes nothing and does not end is given up for a new one', async () => {
+  test('replaces a connection that stays open but passes no data', async () => {
     const { clock, network, a, b } = await pair()
     const heard: string[] = []
     b.attachRaft({ receive: () => heard.push('raft'), peerStarted: () => undefined, peerLost })
-    // Idle, it stays: who is asked answers.
+    // An idle connection stays open, because pings are answered.
     clock.advance(60_000)
     a.send('n1', envelope('n0', 'n1'))
     expect(heard).toEqual(['raft'])
@@ -245,7 +245,7 @@ describe('peers', () => {
     })
   })
 
-  test('a new connection of a peer ends the one before it, which takes nothing back of what is said over the new one', async () => {
+  test('a peer’s new connection closes the old one before carrying any request', async () => {
     const clock = new ManualClock()
     const network = new MemoryPeerNetwork()
     const b = node('n1', network, clock)
@@ -269,7 +269,7 @@ describe('peers', () => {
     expect(told.slice(3)).toEqual(['two is closed', 'n0 is lost'])
   })
 
-  test('that a peer is lost is told behind the last that it said for Raft, too: its other connection may end before', async () => {
+  test('reports a lost peer again after its last Raft message if the service connection closed first', async () => {
     const clock = new ManualClock()
     const network = new MemoryPeerNetwork()
     const b = node('n1', network, clock)
@@ -287,7 +287,7 @@ describe('peers', () => {
     expect(told).toEqual(['lost', 'heard', 'lost'])
   })
 
-  test('requests in flight to a peer are bounded', async () => {
+  test('limits the number of requests in flight to a peer', async () => {
     const clock = new ManualClock()
     const network = new MemoryPeerNetwork()
     const [a, b] = [node('n0', network, clock), node('n1', network, clock)]
@@ -301,7 +301,7 @@ describe('peers', () => {
     expect(codes).toMatchObject([{ code: 'PEER_BUSY' }])
   })
 
-  test('a node that is new to the members is linked, and one that was removed is told and no longer linked', async () => {
+  test('links to a new member, and notifies and unlinks a removed one', async () => {
     const clock = new ManualClock()
     const network = new MemoryPeerNetwork()
     const a = node('n0', network, clock, { clusterId: 'c', known: new Map([['n0', { host: 'a', port: 1 }]]) })
@@ -313,7 +313,7 @@ describe('peers', () => {
     await a.start()
     await b.start()
     await settle(clock)
-    // n1 belongs to no cluster, and n0 has not heard of it.
+    // n1 has no cluster id, and is not in n0's membership.
     expect([a.isReachable('n1'), b.isReachable('n0')]).toEqual([false, false])
     a.setMembers({ addresses, removed: new Set() })
     for (let round = 0; round < 10; round++) await settle(clock)
@@ -322,13 +322,13 @@ describe('peers', () => {
     a.setMembers({ addresses: new Map([['n0', { host: 'a', port: 1 }]]), removed: new Set(['n1']) })
     await settle(clock)
     expect([told, a.ids, log.warnings.slice(warned)]).toEqual([['removed', 'removed'], [], []])
-    // What was in flight is answered.
+    // In-flight requests still complete.
     clock.advance(2000)
     expect((await asked).meta).toBe('done')
     clock.advance(5000)
     await settle(clock)
     expect(b.isReachable('n0')).toBe(true)
-    // And whoever comes back under that id is told again.
+    // A node that reconnects with the removed id is notified again.
     await b.close()
     const again = node('n1', network, clock, { incarnation: 'n1-2' })
     again.onRemoved(() => told.push('again'))
@@ -337,7 +337,7 @@ describe('peers', () => {
     expect(told.at(-1)).toBe('again')
   })
 
-  test('a node that was told while it recovered that it is removed hears of it when it listens', async () => {
+  test('delivers a removal received during recovery when the listener is registered', async () => {
     const { clock, a, b } = await pair()
     a.setMembers({ addresses: new Map([['n0', { host: 'a', port: 1 }]]), removed: new Set(['n1']) })
     await settle(clock)
@@ -346,7 +346,7 @@ describe('peers', () => {
     expect(told).toEqual(['removed'])
   })
 
-  test('a node that is behind answers a member of its cluster that it has not heard of', async () => {
+  test('a lagging node links back to an unknown member of its cluster', async () => {
     const clock = new ManualClock()
     const network = new MemoryPeerNetwork()
     const a = node('n0', network, clock, { clusterId: 'c' })
@@ -355,7 +355,7 @@ describe('peers', () => {
     await b.start()
     await settle(clock)
     expect(b.isReachable('n0')).toBe(true)
-    // An old membership does not end it; the end of the connection does.
+    // An old membership does not close the link, but the end of the inbound connection does.
     b.setMembers({ addresses: new Map([['n1', { host: 'b', port: 2 }]]), removed: new Set() })
     expect(b.isReachable('n0')).toBe(true)
     await a.close()
@@ -363,7 +363,7 @@ describe('peers', () => {
     expect(b.ids).toEqual([])
   })
 
-  test('what members may have written and not flushed is the most that any of them says, whoever called whom', async () => {
+  test('returns the largest maxUnflushedBytes of the members, regardless of which side connected', async () => {
     const clock = new ManualClock()
     const network = new MemoryPeerNetwork()
     const [a, b] = [node('n0', network, clock), node('n1', network, clock, { maxUnflushedBytes: 300 })]
@@ -377,7 +377,7 @@ describe('peers', () => {
     expect(b.maxUnflushedBytesOf(['n0', 'n1'], 300)).toBe(300)
   })
 
-  test('nodes of different groups do not talk', async () => {
+  test('nodes of different groups do not connect', async () => {
     const clock = new ManualClock()
     const network = new MemoryPeerNetwork()
     const [a, b] = [node('n0', network, clock), node('n1', network, clock, { group: 'broker-b' })]
@@ -389,34 +389,34 @@ describe('peers', () => {
 })
 
 describe('a node of another version', () => {
-  test('is told so, whatever else it says of itself', async () => {
+  test('is rejected with the version mismatch, whatever else its hello contains', async () => {
     const network = new MemoryPeerNetwork()
     await node('n1', network, new ManualClock()).start()
     const socket = await network.dial('b', 2)
     const heard: unknown[] = []
     socket.listen({ frame: ({ kind, meta }) => heard.push(kind, meta), closed: () => undefined })
     socket.send(PeerFrameKind.hello, { formatVersion: PEER_FORMAT_VERSION + 1, whoever: 'n0' }, [])
-    const reason = `format version ${PEER_FORMAT_VERSION + 1}, here ${PEER_FORMAT_VERSION}`
+    const reason = `format version mismatch: got ${PEER_FORMAT_VERSION + 1}, expected ${PEER_FORMAT_VERSION}`
     expect(heard).toEqual([PeerFrameKind.refusal, { reason, isRemoved: false }])
   })
 
-  test('that frames what it says in another way is told of in the log, once', async () => {
+  test('with incompatible framing is logged once', async () => {
     const network = new MemoryPeerNetwork()
     const warnings: string[] = []
     const log: Log = { ...silentLog, warn: (_, text) => warnings.push(text) }
     await node('n1', network, new ManualClock(), { log }).start()
-    // The hello of format 2: two bytes were enough for the length of what follows.
+    // A format 2 hello, whose meta length had two bytes.
     const meta = pack({ formatVersion: 2 })
     const head = Buffer.from([0, 0, 0, 3 + meta.length, PeerFrameKind.hello, 0, meta.length])
     for (let calls = 0; calls < 3; calls++) network.call(2, Buffer.concat([head, meta]))
-    expect(warnings).toEqual([expect.stringContaining('is it a node of another one')])
+    expect(warnings).toEqual([expect.stringContaining('uses an incompatible protocol')])
   })
 })
 
 test.each([
   [4_999, []],
   [3_600_000, ['n0: 3600000', 'n1: -3600000']],
-])('a member whose clock is %i ms ahead is told of, once, where that matters', async (aheadMs, told) => {
+])('warns once about a clock skew of %i ms only if it exceeds the threshold', async (aheadMs, told) => {
   const [network, warnings] = [new MemoryPeerNetwork(), new Array<string>()]
   const clocks = [new ManualClock(1e12), new ManualClock(1e12 + aheadMs)]
   for (const [at, clock] of clocks.entries()) {
@@ -436,34 +436,34 @@ describe('the peer handshake', () => {
     ['another group', { ...hello, group: 'h' }],
     ['another cluster', { ...hello, clusterId: 'c2' }],
     ['another format', { ...hello, formatVersion: 99 }],
-    ['a stranger', { ...hello, from: 'n7', clusterId: undefined }],
-    ['who was removed, with the old disk or an empty one', { ...hello, from: 'n8' }],
-    ['somebody who looks for another node', { ...hello, to: 'n1' }],
-  ])('refuses %s', (_, other) => {
+    ['an unknown node without a cluster id', { ...hello, from: 'n7', clusterId: undefined }],
+    ['a removed node', { ...hello, from: 'n8' }],
+    ['a hello addressed to another node', { ...hello, to: 'n1' }],
+  ])('rejects %s', (_, other) => {
     expect(refusalOf(own, other, members)).toMatchObject({ isRemoved: other.from === 'n8' })
   })
 
-  test('takes who is of its cluster, a member that belongs to no cluster yet, and as a new node whoever calls', () => {
+  test('accepts nodes of its cluster, members without a cluster id, and any node if it has no cluster id itself', () => {
     expect(refusalOf(own, hello, members)).toBeUndefined()
     expect(refusalOf(own, { ...hello, from: 'n7' }, members)).toBeUndefined()
     expect(refusalOf({ ...own, clusterId: undefined }, { ...hello, from: 'n7' }, members)).toBeUndefined()
     expect(refusalOf(own, { ...hello, clusterId: undefined }, members)).toBeUndefined()
   })
 
-  test('takes nothing for a hello that is none', () => {
+  test('rejects malformed hellos', () => {
     for (const value of [null, 1, 'x', {}, { ...hello, lane: 'other' }, { ...hello, from: 1 }, { ...hello, place: 1 }])
       expect(readHello(value)).toBeUndefined()
   })
 })
 
 describe('the peer frame splitter', () => {
-  test('frames a greeting as every version to come does: by it two that differ tell each other so', () => {
+  test('keeps the hello framing stable, so that different versions can reject each other', () => {
     const [greeting] = encodePeerFrame(PeerFrameKind.hello, { formatVersion: 4 }, [])
     expect(Buffer.from(greeting ?? []).toString('hex')).toBe('000000170100000012de0001ad666f726d617456657273696f6e04')
     expect(PeerFrameKind).toMatchObject({ hello: 1, refusal: 7 })
   })
 
-  test('gives the same frames however the stream is cut', () => {
+  test('yields the same frames however the stream is chunked', () => {
     const frames = [0, 1, 70_000].map((size) =>
       Buffer.concat(encodePeerFrame(PeerFrameKind.raft, { size }, [Buffer.alloc(size, 7)])),
     )
@@ -483,7 +483,7 @@ describe('the peer frame splitter', () => {
     }
   })
 
-  test('refuses a frame over its limit, an unknown kind and a meta longer than its frame', () => {
+  test('rejects an oversized frame, an unknown kind and a meta longer than its frame', () => {
     const good = Buffer.concat(encodePeerFrame(PeerFrameKind.raft, 1, []))
     const tooLong = Buffer.from(good)
     tooLong.writeUInt32BE(2 ** 21, 0)

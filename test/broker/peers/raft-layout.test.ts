@@ -31,21 +31,21 @@ const reply: fc.Arbitrary<AppendReply> = fc.record({
   filling: number,
 })
 
-describe('the layout of Raft messages that go with every write', () => {
-  propertyTest.prop([fc.oneof(append, reply)])('gives back what was laid out', (message) => {
+describe('the fixed layout of Raft messages', () => {
+  propertyTest.prop([fc.oneof(append, reply)])('round-trips appends and their replies', (message) => {
     const bytes = layOut(message)
     expect(bytes && readLaidOut(bytes, 'n0', 'n1')).toEqual(message)
   })
 
-  test('is not that of others, nor of an append with a membership: those are packed', () => {
+  test('is not used for other messages or for an append with a membership', () => {
     const membership = { voters: ['n0'], outgoing: [], learners: [] }
     const [some] = fc.sample(append, 1)
-    if (some === undefined) throw new Error('a sample has one')
+    if (some === undefined) throw new Error('the sample is empty')
     expect(layOut({ ...some, memberships: [{ index: 1, membership }] })).toBeUndefined()
     expect(layOut({ type: 'stale', from: 'n0', to: 'n1', term: 1 })).toBeUndefined()
   })
 
-  test('refuses bytes that nobody lays out', () => {
+  test('rejects malformed bytes', () => {
     const bytes = [Buffer.alloc(0), Buffer.from([1]), Buffer.from([2, 0]), Buffer.alloc(50, 1), Buffer.alloc(49, 3)]
     for (const one of bytes) {
       expect(() => readLaidOut(one, 'n0', 'n1')).toThrow(expect.objectContaining({ code: 'PEER_BAD_FRAME' }))

@@ -1,4 +1,4 @@
-/** Acknowledgements before the commit stay within their bounds, whatever happens in whatever order. */
+/** Early acknowledgements stay within their bounds under any interleaving of events. */
 import { fc, test } from '@fast-check/vitest'
 import { describe, expect } from 'vitest'
 import { modeCommands } from '../../../src/broker/metadata/group-mode.ts'
@@ -17,7 +17,7 @@ function record(bytes: number): RecordDraft {
   return draft({ topic: 'a', queueId: 0, body: Buffer.alloc(bytes), properties: Buffer.alloc(0) })
 }
 
-/** One send: where it lies in the log, and what its sender was told. */
+/** One send: its log index and whether it was acknowledged. */
 interface Sent {
   readonly bytes: number
   readonly isEarly: boolean
@@ -25,7 +25,7 @@ interface Sent {
   acknowledged: boolean
 }
 
-/** Proposals over a log that does what a test says, and a list of everything sent. */
+/** Proposals over a scripted log, with a record of all sends. */
 class World {
   readonly clock = new ManualClock()
   readonly proposals: LocalProposals
@@ -84,7 +84,7 @@ class World {
       if (error !== undefined) return
       sent.acknowledged = true
       if (sent.index <= this.commit) return
-      // At the moment of an early acknowledgement, not only between steps.
+      // Check at the moment of the early acknowledgement, not only between steps.
       expect(this.mode === 'async' || sent.isEarly).toBe(true)
       expect(sent.index).toBeLessThanOrEqual(this.stable)
       expect(this.unreplicated()).toBeLessThanOrEqual(MAX_BYTES)
@@ -113,7 +113,7 @@ class World {
     this.proposals.stable(this.stable)
   }
 
-  /** Another leader for a while, which has no more than `lastIndex` entries of this one. */
+  /** Another leader takes over for a while and truncates this node's log after `lastIndex`. */
   cutOff(lastIndex: number): void {
     this.leadership.isReady = false
     this.proposals.roleChanged()
@@ -121,7 +121,7 @@ class World {
     this.leave()
   }
 
-  /** Another leader for a while: what it had is committed, then this node leads again. */
+  /** Another leader takes over and commits the log, and then this node is re-elected. */
   leave(): void {
     this.leadership.isReady = false
     this.proposals.roleChanged()
@@ -149,9 +149,9 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   { weight: 1, arbitrary: fc.constant(['leave'] as const) },
 )
 
-describe('acknowledgements before the commit', () => {
+describe('early acknowledgements', () => {
   test.prop([fc.array(step, { maxLength: 80 })], { numRuns: 400 })(
-    'what is acknowledged and not committed never exceeds its bounds, in any mode, across changes of mode and leader',
+    'never exceed their bounds, in any mode and across mode and leader changes',
     (steps) => {
       const world = new World()
       for (const each of steps) {
@@ -171,7 +171,7 @@ describe('acknowledgements before the commit', () => {
     },
   )
 
-  test('with no follower left it stops at the bound, and goes on once what it had is committed', () => {
+  test('stop at the bound without followers, and resume after the commit', () => {
     const world = new World()
     world.mode = 'async'
     for (let at = 0; at < 10; at++) {
@@ -186,7 +186,7 @@ describe('acknowledgements before the commit', () => {
     expect(world.sent.every(({ acknowledged }) => acknowledged)).toBe(true)
   })
 
-  test('a message whose producer does not wait is acknowledged when the leader has written it, one beside it is not', () => {
+  test('apply to a message sent without waiting, but not to another in the same entry', () => {
     const world = new World()
     world.send(10, true)
     world.send(10, false)
@@ -198,7 +198,7 @@ describe('acknowledgements before the commit', () => {
     expect(world.sent.map(({ acknowledged }) => acknowledged)).toEqual([true, true])
   })
 
-  test('the half of a transaction waits for its commit in every mode', () => {
+  test('never apply to a half message', () => {
     const world = new World()
     world.mode = 'async'
     const heard: unknown[] = []
@@ -210,7 +210,7 @@ describe('acknowledgements before the commit', () => {
     expect(heard).toEqual([undefined])
   })
 
-  test('what lies behind a change to sync replication waits for its commit, until the change is decided', async () => {
+  test('do not apply to entries after a pending switch to sync replication', async () => {
     const world = new World()
     world.mode = 'async'
     const acknowledged = (): boolean[] => world.sent.map((one) => one.acknowledged)
@@ -220,17 +220,17 @@ describe('acknowledgements before the commit', () => {
     world.clock.turn()
     world.sync(3)
     expect(acknowledged()).toEqual([true, false, false])
-    // Another leader has neither the change nor what is behind it; this node leads again, in async replication.
+    // Another leader truncates the switch and what follows. This node is re-elected, still with async replication.
     change.catch(() => undefined)
     world.cutOff(1)
     world.send(10, false)
     world.clock.turn()
     world.sync(1)
     expect(acknowledged()).toEqual([true, false, false, true])
-    await expect(change).rejects.toThrow('cut it off')
+    await expect(change).rejects.toThrow('truncated by another leader')
   })
 
-  test('commands wait for their commit whatever the mode says', async () => {
+  test('never apply to commands', async () => {
     const world = new World()
     world.mode = 'async'
     let isDone = false

@@ -25,7 +25,7 @@ function world(value: Early, early = 0): World {
   const told = {
     earlyTerm: () => group.early,
     tell(term: number) {
-      if (!group.isReachable) return Promise.reject(new Error('nobody leads'))
+      if (!group.isReachable) return Promise.reject(new Error('no leader'))
       group.early = term
       return Promise.resolve()
     },
@@ -34,10 +34,10 @@ function world(value: Early, early = 0): World {
   return { gate, file, group, saved, opened: () => opened }
 }
 
-/** Everything that is promised here is done at once. */
+/** Waits for all pending promise callbacks. */
 const done = (): Promise<void> => new Promise((resolve) => setImmediate(resolve))
 
-test('nothing is acknowledged early before it is on disk that it may be', async () => {
+test('stays closed until the term is recorded on disk', async () => {
   const { gate, opened } = world({ term: 0, all: false })
   expect(gate.isOpen(5, false)).toBe(false)
   await done()
@@ -47,7 +47,7 @@ test('nothing is acknowledged early before it is on disk that it may be', async 
   expect([gate.isOpen(5, true), opened()]).toEqual([true, 2])
 })
 
-test('nothing is acknowledged early before what was in an older term is accounted for', () => {
+test('stays closed until this node’s older term is accounted for', () => {
   const { gate, file, saved } = world({ term: 3, all: true })
   expect(gate.isOpen(5, false)).toBe(false)
   expect(saved).toEqual([])
@@ -56,30 +56,27 @@ test('nothing is acknowledged early before what was in an older term is accounte
   expect(saved).toEqual([{ term: 5, all: false }])
 })
 
-test.each([true, false])(
-  'nothing is acknowledged early before the group knows that it may be (all: %s)',
-  async (all) => {
-    const { gate, group, opened } = world({ term: 0, all: false })
-    group.isReachable = false
-    expect(gate.isOpen(5, all)).toBe(false)
-    await done()
-    expect([gate.isOpen(5, all), opened()]).toEqual([false, 0])
-    await done()
-    group.isReachable = true
-    expect(gate.isOpen(5, all)).toBe(false)
-    await done()
-    expect([gate.isOpen(5, all), opened(), group.early]).toEqual([true, 1, 5])
-  },
-)
+test.each([true, false])('stays closed until the term is announced to the group (all: %s)', async (all) => {
+  const { gate, group, opened } = world({ term: 0, all: false })
+  group.isReachable = false
+  expect(gate.isOpen(5, all)).toBe(false)
+  await done()
+  expect([gate.isOpen(5, all), opened()]).toEqual([false, 0])
+  await done()
+  group.isReachable = true
+  expect(gate.isOpen(5, all)).toBe(false)
+  await done()
+  expect([gate.isOpen(5, all), opened(), group.early]).toEqual([true, 1, 5])
+})
 
 test.each([true, false])(
-  'nothing is acknowledged early while what another leader lost is not declared (all: %s)',
+  'stays closed until the previous leader’s possible loss is declared (all: %s)',
   async (all) => {
     const { gate, group, saved } = world({ term: 0, all: false }, 4)
     expect(gate.isOpen(5, all)).toBe(false)
     await done()
     expect([group.early, saved]).toEqual([4, []])
-    // Its election is.
+    // The election's possible loss has now been declared.
     group.early = 0
     expect(gate.isOpen(5, all)).toBe(false)
     await done()

@@ -5,7 +5,7 @@ import { deferred, type Deferred } from '../../../src/lib/deferred.ts'
 interface Setup {
   readonly flush: FlushSwitch
   readonly did: string[]
-  /** Ends the step that is waited for, and lets so many turns pass. */
+  /** Completes the pending step and waits for `turns` microtasks. */
   readonly next: (turns?: number) => Promise<void>
 }
 
@@ -30,7 +30,7 @@ function setup(): Setup {
   return { flush, did, next }
 }
 
-test('async flush begins once the trust file knows; sync flush at once, and the file forgets after a flush', async () => {
+test('async flush starts after the trust file is written; sync flush starts immediately and clears it after a flush', async () => {
   const { flush, did, next } = setup()
   flush.set(false)
   expect(did).toEqual(['unsynced'])
@@ -43,7 +43,7 @@ test('async flush begins once the trust file knows; sync flush at once, and the 
   await flush.settled()
 })
 
-test('who changes his mind meanwhile gets what he wants last, and nothing is forgotten too early', async () => {
+test('the last requested mode wins, and the trust file is not cleared too early', async () => {
   const { flush, did, next } = setup()
   flush.set(false)
   flush.set(true)
@@ -57,7 +57,7 @@ test('who changes his mind meanwhile gets what he wants last, and nothing is for
   await flush.settled()
 })
 
-test('who changes his mind in the moment in which all is done is heard, too', async () => {
+test('applies a request that arrives just as the previous switch completes', async () => {
   for (let turns = 0; turns < 10; turns++) {
     const { flush, did, next } = setup()
     flush.set(true)

@@ -1,4 +1,4 @@
-/** The rule by which sends are refused, on a modelled log: one flush in flight that carries all that came before it. */
+/** Admission control on a simulated log with group commit and one flush in flight. */
 import { describe, expect, test } from 'vitest'
 import { LogBacklog } from '../../../src/broker/replication/log-backlog.ts'
 
@@ -13,17 +13,17 @@ interface Record {
 interface Seen {
   stored: number
   refused: number
-  /** Refused after they had waited in the queue. */
+  /** Rejected after waiting in the queue. */
   late: number
-  /** How long the last of those waited. */
+  /** The longest wait among those. */
   lateMs: number
   longestMs: number
 }
 
-/** Arrivals, queue, log and disk in steps of a millisecond. */
+/** Simulates arrivals, the queue, the log and the disk in steps of one millisecond. */
 class Model {
   readonly backlog = new LogBacklog(WAIT_MS)
-  /** What the disk writes in a second, and what each flush takes beside. */
+  /** The disk's throughput, and the fixed cost of each flush. */
   bytesPerSecond: number
   flushMs: number
   nowMs = 0
@@ -41,7 +41,7 @@ class Model {
     return this.#queue.length + this.#log.length
   }
 
-  /** Runs for `ms` with so many arrivals a second, or with so many kept in flight; tells what it saw meanwhile. */
+  /** Runs for `ms` at a fixed arrival rate or a fixed concurrency, and returns the statistics. */
   run(ms: number, load: { readonly perSecond?: number; readonly inFlight?: number }): Seen {
     this.#seen = nothing()
     let due = 0
@@ -107,13 +107,13 @@ class Model {
 }
 
 const nothing = (): Seen => ({ stored: 0, refused: 0, late: 0, lateMs: 0, longestMs: 0 })
-/** Takes 5,000 records a second. */
+/** Stores 5,000 records per second. */
 const slow = { bytesPerSecond: 5_000 * RECORD_BYTES, flushMs: 1 }
-/** Takes 100,000 a second. */
+/** Stores 100,000 records per second. */
 const fast = { bytesPerSecond: 100_000 * RECORD_BYTES, flushMs: 1 }
 
-describe('a log that is offered three times what it takes', () => {
-  test('stores what it can, refuses the rest at the door, and keeps nobody waiting', () => {
+describe('a log under threefold overload', () => {
+  test('stores at full throughput, rejects the excess on arrival and keeps latency bounded', () => {
     const model = new Model(slow)
     model.run(5_000, { perSecond: 15_000 })
     const seen = model.run(20_000, { perSecond: 15_000 })
@@ -123,13 +123,13 @@ describe('a log that is offered three times what it takes', () => {
     expect(seen.stored + seen.refused + seen.late).toBeGreaterThan(299_000)
   })
 
-  test('tells those that it does not take within 100 ms, from the first moment on', () => {
+  test('rejects within 100 ms from the start of the overload', () => {
     const model = new Model(slow)
     model.run(5_000, { perSecond: 2_000 })
     expect(model.run(20_000, { perSecond: 15_000 }).lateMs).toBeLessThan(100)
   })
 
-  test('leaves nobody undecided when that begins', () => {
+  test('resolves every admitted send before its deadline when the overload begins', () => {
     const model = new Model(slow)
     model.run(5_000, { perSecond: 2_000 })
     const seen = model.run(3_000, { perSecond: 15_000 })
@@ -137,7 +137,7 @@ describe('a log that is offered three times what it takes', () => {
     expect(seen.stored).toBeGreaterThan(0.9 * 15_000)
   })
 
-  test('is quick again soon after the load went back, and refuses nobody then', () => {
+  test('returns to low latency without rejections soon after the load drops', () => {
     const model = new Model(slow)
     model.run(20_000, { perSecond: 15_000 })
     model.run(1_000, { perSecond: 2_500 })
@@ -146,7 +146,7 @@ describe('a log that is offered three times what it takes', () => {
     expect(seen.longestMs).toBeLessThan(50)
   })
 
-  test('does not swing: every second of it stores as much as the disk takes', () => {
+  test('keeps throughput stable from second to second', () => {
     const model = new Model(slow)
     model.run(5_000, { perSecond: 15_000 })
     const seconds = Array.from({ length: 30 }, () => model.run(1_000, { perSecond: 15_000 }))
@@ -156,7 +156,7 @@ describe('a log that is offered three times what it takes', () => {
     }
   })
 
-  test('does the same for producers that keep many sends in flight', () => {
+  test('behaves the same after a load with high concurrency', () => {
     const model = new Model(slow)
     model.run(5_000, { inFlight: 7_000 })
     const seen = model.run(10_000, { perSecond: 15_000 })
@@ -166,7 +166,7 @@ describe('a log that is offered three times what it takes', () => {
 })
 
 describe('a log that keeps up', () => {
-  test('refuses nobody at full load, with 4,096 in flight and with 20,000', () => {
+  test('rejects nothing at full load with 4,096 or 20,000 sends in flight', () => {
     for (const inFlight of [4_096, 20_000]) {
       const seen = new Model(fast).run(10_000, { inFlight })
       expect(seen).toMatchObject({ refused: 0, late: 0 })
@@ -174,7 +174,7 @@ describe('a log that keeps up', () => {
     }
   })
 
-  test('takes a burst after quiet times, however low the rate was before', () => {
+  test('accepts a burst after a quiet period', () => {
     const model = new Model(fast)
     model.run(10_000, { perSecond: 20 })
     const seen = model.run(1, { perSecond: 20_000_000 })
@@ -183,12 +183,12 @@ describe('a log that keeps up', () => {
     expect(after.longestMs).toBeLessThan(300)
   })
 
-  test('refuses nobody for a round trip that is long', () => {
+  test('rejects nothing when round trips are long', () => {
     const seen = new Model({ ...fast, flushMs: 100 }).run(20_000, { perSecond: 5_000 })
     expect(seen).toMatchObject({ refused: 0, late: 0 })
   })
 
-  test('is believed again when a slow disk became fast', () => {
+  test('stops rejecting when a slow disk becomes fast', () => {
     const model = new Model(slow)
     model.run(10_000, { perSecond: 15_000 })
     model.bytesPerSecond = fast.bytesPerSecond
@@ -197,7 +197,7 @@ describe('a log that keeps up', () => {
     expect(model.backlog.isBehind).toBe(false)
   })
 
-  test('refuses nobody because the whole process stood still for a while, and the log with it', () => {
+  test('rejects nothing after a process pause', () => {
     const model = new Model({ ...fast, flushMs: 20 })
     model.run(1_000, { perSecond: 50_000 })
     model.nowMs += 10_000
@@ -205,8 +205,8 @@ describe('a log that keeps up', () => {
   })
 })
 
-describe('a log that stands still', () => {
-  test('refuses at once what it cannot take, tries a little, and goes on when it moves', () => {
+describe('a stalled log', () => {
+  test('rejects almost everything on arrival, admitting only a few probes', () => {
     const model = new Model(fast)
     model.run(1_000, { perSecond: 5_000 })
     model.bytesPerSecond = 0.001
@@ -216,7 +216,7 @@ describe('a log that stands still', () => {
     expect(still.late).toBeLessThan(1_250)
   })
 
-  test('refuses nobody who may wait for any time, also while nothing is known yet of how it drains', () => {
+  test('rejects nothing without a queue timeout, even before its drain rate is known', () => {
     const backlog = new LogBacklog(Infinity)
     backlog.queued(RECORD_BYTES, 0)
     backlog.logged(RECORD_BYTES, 0)
@@ -224,7 +224,7 @@ describe('a log that stands still', () => {
     expect([backlog.isBehind, backlog.admits(RECORD_BYTES, 1_000)]).toEqual([true, true])
   })
 
-  test('takes something of a slow load, whatever the disk does', () => {
+  test('keeps making progress on a very slow disk', () => {
     const seen = new Model({ bytesPerSecond: 10_000, flushMs: 0 }).run(60_000, { perSecond: 1_000 })
     expect(seen.stored).toBeGreaterThan((0.8 * 600_000) / RECORD_BYTES)
   })

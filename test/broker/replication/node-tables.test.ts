@@ -23,10 +23,10 @@ function nodeTables(): NodeTables {
 }
 
 test.each([
-  ['a change to sync replication leaves nothing of its leader to be declared', 4, { replication: 'sync' }, 0],
-  ['one of the leader behind it says nothing of who led before', 5, { replication: 'sync' }, 4],
-  ['one to sync flush says nothing of the replication', 4, { flush: 'sync' }, 4],
-  ['nor does one to async replication', 4, { replication: 'async' }, 4],
+  ['a switch to sync replication accounts for its leader’s early acknowledgements', 4, { replication: 'sync' }, 0],
+  ['a switch by a later leader does not account for the previous leader’s', 5, { replication: 'sync' }, 4],
+  ['a switch to sync flush does not account for early acknowledgements', 4, { flush: 'sync' }, 4],
+  ['a switch to async replication does not account for early acknowledgements', 4, { replication: 'async' }, 4],
 ] as const)('%s', (_what, term, mode, earlyTerm) => {
   const tables = nodeTables()
   const first = modeCommands.form({ flush: 'async', replication: 'async' })
@@ -42,11 +42,11 @@ test.each([
   expect(tables.losses.early.term).toBe(earlyTerm)
 })
 
-test('every table says which version of a node knows it first: the others are asked for nothing that they do not know', () => {
+test('every table has a minimum command version', () => {
   expect(Object.keys(firstVersions).sort()).toEqual([...nodeTables().byName.keys()].sort())
 })
 
-test('a topic takes the locks of its queues with it, and no other ones', () => {
+test('deleting a topic removes only its own queue locks', () => {
   const { locks, topics } = nodeTables()
   locks.apply('lock', ['CG', 'c1', ['T@0', 'T@1', 'Other@0']])
   const { op, args } = topics.commands.delete('T')
@@ -54,16 +54,19 @@ test('a topic takes the locks of its queues with it, and no other ones', () => {
   expect([...locks.rows()]).toEqual([['CG@Other@0', 'c1']])
 })
 
-test.each([true, false])('a group that is deleted takes what it popped with its offsets: %s', (withOffsets) => {
-  const { groups, checkpoints } = nodeTables()
-  const taken = { popTimeMs: 1, invisibleMs: 1, from: undefined, next: 1, offsets: [0] }
-  checkpoints.apply('apply', [[popChanges.pop({ topic: 'T', group: 'CG', queueId: 0 }, taken)]])
-  const { op, args } = groups.commands.delete('CG', withOffsets)
-  groups.apply(op, args, { timestampMs: 0 })
-  expect([...checkpoints.all()]).toHaveLength(withOffsets ? 0 : 1)
-})
+test.each([true, false])(
+  'deleting a group removes its POP checkpoints only together with its offsets: %s',
+  (withOffsets) => {
+    const { groups, checkpoints } = nodeTables()
+    const taken = { popTimeMs: 1, invisibleMs: 1, from: undefined, next: 1, offsets: [0] }
+    checkpoints.apply('apply', [[popChanges.pop({ topic: 'T', group: 'CG', queueId: 0 }, taken)]])
+    const { op, args } = groups.commands.delete('CG', withOffsets)
+    groups.apply(op, args, { timestampMs: 0 })
+    expect([...checkpoints.all()]).toHaveLength(withOffsets ? 0 : 1)
+  },
+)
 
-test.each(['topic', 'group'])('a %s that is deleted and made anew does not begin where a late commit was', (what) => {
+test.each(['topic', 'group'])('a recreated %s does not inherit an offset committed after its deletion', (what) => {
   const tables = nodeTables()
   const apply = ({ table, op, args }: Command): void => {
     tables.byName.get(table)?.apply(op, args, { timestampMs: 0 })

@@ -8,8 +8,8 @@ import { collectGarbage } from '../../support/collect-garbage.ts'
 import { record, setup } from './proposing.ts'
 import { recordDrafts } from '../../message/drafts.ts'
 
-describe('proposals', () => {
-  test('answers records at their commit, a command once it is applied, and much at once as it is applied', async () => {
+describe('LocalProposals', () => {
+  test('acknowledges records at commit, but commands and large entries after apply', async () => {
     const { proposals, send, heard, clock } = setup({ maxInFlightBytes: 2 ** 30, maxEntryBytes: 2 ** 21 })
     send('a')
     clock.turn()
@@ -29,7 +29,7 @@ describe('proposals', () => {
     expect(heard).toEqual(['stored 0', 'stored 1'])
   })
 
-  test('a send that waits for its fate holds no message in memory beside the log', async () => {
+  test('does not retain the draft of an in-flight send', async () => {
     const { proposals, clock, log } = setup()
     const send = (): WeakRef<RecordDraft> => {
       const draft = record('a')
@@ -44,7 +44,7 @@ describe('proposals', () => {
     expect(sent.deref()).toBeUndefined()
   })
 
-  test('what arrives in one turn leaves as one entry, and each queue counts on', () => {
+  test('batches one turn’s sends into one entry with consecutive queueOffsets per queue', () => {
     const { send, clock, log, proposals, heard } = setup()
     send('a')
     send('b')
@@ -58,13 +58,13 @@ describe('proposals', () => {
     expect(proposals.inFlightBytes).toBe(0)
   })
 
-  test('what another leader cut off is undecided as soon as this node is ready to lead again', () => {
+  test('fails truncated entries with an unknown outcome as soon as this node leads again', () => {
     const { send, clock, log, leadership, proposals, heard } = setup()
     for (const topic of ['a', 'b', 'c']) {
       send(topic)
       clock.turn()
     }
-    // Deposed; the next leader cuts its last two entries off and is gone before it commits any in their place.
+    // Deposed. The next leader truncates the last two entries and fails before committing any replacement.
     leadership.isReady = false
     proposals.roleChanged()
     log.entries.length = 1
@@ -80,7 +80,7 @@ describe('proposals', () => {
     expect(proposals.inFlightBytes).toBe(0)
   })
 
-  test('what another leader cut off takes no room in the log of a node that leads again', () => {
+  test('does not count truncated entries against the backlog after re-election', () => {
     const { send, clock, log, leadership, proposals, heard } = setup({
       queueWaitMs: 200,
       maxEntryBytes: 1_000_000,
@@ -91,7 +91,7 @@ describe('proposals', () => {
       clock.turn()
     }
     expect(log.entries).toHaveLength(4)
-    // Nobody else has it, nobody confirms it: the log is behind, and its end is cut off by the next leader.
+    // No follower acknowledges, so the log becomes backlogged. The next leader truncates its tail.
     clock.advance(400)
     leadership.isReady = false
     proposals.roleChanged()
@@ -107,14 +107,14 @@ describe('proposals', () => {
     expect(heard.at(-1)).toBe('stored 0')
   })
 
-  test('an entry keeps to its limit of bytes', () => {
+  test('limits an entry to maxEntryBytes', () => {
     const { send, clock, log } = setup()
     for (let at = 0; at < 5; at++) send('a', 1, 4_000)
     clock.turn()
     expect(log.entries.map((draft) => draft.entry.records.length)).toEqual([2, 2, 1])
   })
 
-  test('a command stands in an entry of its own, in order with the records around it', async () => {
+  test('puts a command in its own entry, in order with the surrounding records', async () => {
     const { send, clock, log, proposals } = setup()
     send('a')
     const made = proposals.command({ table: 't', op: 'o', args: [1] })
@@ -129,17 +129,17 @@ describe('proposals', () => {
     await expect(made).resolves.toBe('result')
   })
 
-  test('of two changes of the mode the second waits until what became of the first is known', async () => {
+  test('rejects a second mode change until the first is resolved', async () => {
     const { proposals, clock, log, heard } = setup()
     const first = proposals.command(modeCommands.set({ flush: 'sync' }))
-    await expect(proposals.command(modeCommands.set({ flush: 'async' }))).rejects.toThrow('is being changed')
+    await expect(proposals.command(modeCommands.set({ flush: 'async' }))).rejects.toThrow('is in progress')
     clock.turn()
     expect(log.proposing).toEqual(['mode'])
-    // Answered as undecided, it may still be in the log.
+    // The first change timed out, but may still be in the log.
     const undecided = first.catch(() => heard.push('undecided'))
     clock.advance(2600)
     await undecided
-    await expect(proposals.command(modeCommands.set({ flush: 'async' }))).rejects.toThrow('is being changed')
+    await expect(proposals.command(modeCommands.set({ flush: 'async' }))).rejects.toThrow('is in progress')
     proposals.applied({ index: 1, term: 3 }, undefined)
     const second = proposals.command(modeCommands.set({ flush: 'async' }))
     clock.turn()
@@ -148,10 +148,10 @@ describe('proposals', () => {
     expect(heard).toEqual(['undecided'])
   })
 
-  test('the mode is not changed while what a node lost is flushed with its word', async () => {
+  test('rejects a mode change while a loss report is in flight', async () => {
     const { proposals, clock } = setup()
     const told = proposals.command(lossCommands.seen(2, { node: 'n1', messages: 1, bytes: 1 }))
-    await expect(proposals.command(modeCommands.set({ flush: 'sync' }))).rejects.toThrow('or a node tells')
+    await expect(proposals.command(modeCommands.set({ flush: 'sync' }))).rejects.toThrow('a loss report is in progress')
     clock.turn()
     proposals.applied({ index: 1, term: 3 }, undefined)
     await told
@@ -161,13 +161,13 @@ describe('proposals', () => {
     await change
   })
 
-  test('a change of the mode that was never proposed is no longer under way', async () => {
+  test('allows a mode change after an earlier one was dropped without being proposed', async () => {
     const { proposals, clock, leadership } = setup()
     const first = proposals.command(modeCommands.set({ flush: 'sync' }))
     leadership.isReady = false
     proposals.roleChanged()
     clock.turn()
-    await expect(first).rejects.toThrow('leadership moved')
+    await expect(first).rejects.toThrow('leadership changed')
     leadership.isReady = true
     const second = proposals.command(modeCommands.set({ flush: 'sync' }))
     clock.turn()
@@ -175,7 +175,7 @@ describe('proposals', () => {
     await second
   })
 
-  test('admission is bounded in bytes: more is answered busy and never queued', () => {
+  test('rejects sends beyond maxInFlightBytes with BROKER_BUSY instead of queueing them', () => {
     const { send, heard, clock, log } = setup({ maxInFlightBytes: 500 })
     for (let at = 0; at < 10; at++) send('a', 1, 100)
     expect(heard.filter((code) => code === 'BROKER_BUSY')).toHaveLength(8)
@@ -183,7 +183,7 @@ describe('proposals', () => {
     expect(log.entries[0]?.entry.records).toHaveLength(2)
   })
 
-  test('what is larger than all that may be in flight is taken alone: no try of its sender would ever be stored', () => {
+  test('admits a single send larger than maxInFlightBytes, which could otherwise never be stored', () => {
     const { send, heard, clock, log } = setup({ maxInFlightBytes: 500 })
     for (const bytes of [600, 1]) send('a', 1, bytes)
     clock.turn()
@@ -193,7 +193,7 @@ describe('proposals', () => {
     expect(heard).toEqual(['BROKER_BUSY'])
   })
 
-  test('a node that does not lead refuses at once, and one that lost leadership before proposing says not stored', () => {
+  test('fails with BROKER_NOT_LEADER on a follower, or if leadership is lost before proposing', () => {
     const { send, heard, leadership, clock, proposals, log } = setup()
     send('a')
     leadership.isReady = false
@@ -205,7 +205,7 @@ describe('proposals', () => {
     expect(log.entries).toEqual([])
   })
 
-  test('while leadership is being transferred requests wait, and go to whoever leads then', () => {
+  test('holds requests during a leadership transfer, then fails them with BROKER_NOT_LEADER', () => {
     const { send, heard, clock, proposals, log, leadership } = setup()
     log.refusal = 'transferring'
     send('a')
@@ -217,7 +217,7 @@ describe('proposals', () => {
     expect(heard).toEqual(['BROKER_NOT_LEADER'])
   })
 
-  test('an entry that another leader overwrote was certainly not stored', () => {
+  test('reports an entry overwritten by another leader as not stored', () => {
     const { send, heard, clock, proposals, leadership } = setup()
     send('a')
     clock.turn()
@@ -228,7 +228,7 @@ describe('proposals', () => {
     expect(heard).toEqual(['BROKER_NOT_LEADER'])
   })
 
-  test('an entry of a deposed leader that the next one commits was stored', () => {
+  test('reports a deposed leader’s entry as stored if the next leader commits it', () => {
     const { send, heard, clock, proposals, leadership } = setup()
     send('a')
     clock.turn()
@@ -238,7 +238,7 @@ describe('proposals', () => {
     expect(heard).toEqual(['stored 0'])
   })
 
-  test('without a quorum a proposed request is undecided after 2.5 s, one that was never proposed is busy', () => {
+  test('without a quorum, a proposed request has an unknown outcome after 2.5 s and a queued one is busy', () => {
     const { send, heard, clock, log, proposals } = setup()
     send('a')
     clock.turn()
@@ -252,20 +252,20 @@ describe('proposals', () => {
     expect(heard).toEqual(['BROKER_BUSY'])
     clock.advance(100)
     expect(heard).toEqual(['BROKER_BUSY', 'BROKER_UNDECIDED'])
-    // The bytes of an undecided entry are still in the log, and still count.
+    // The unresolved entry is still in the log, so its bytes still count.
     expect(proposals.inFlightBytes).toBeGreaterThan(0)
     proposals.applied({ index: 1, term: 3 }, undefined)
     expect(proposals.inFlightBytes).toBe(0)
     expect(heard).toHaveLength(2)
   })
 
-  test('once something waited too long in the log, more than it drains is refused at the door, and commands are not', async () => {
+  test('a backlogged log rejects records beyond its drain rate on arrival, but admits commands', async () => {
     const { send, heard, clock, log, proposals } = setup({ maxInFlightBytes: 10_000_000, maxEntryBytes: 1_000_000 })
     send('a', 1, 500_000)
     clock.advance(350)
     proposals.applied({ index: 1, term: 3 }, undefined)
     expect(heard).toEqual(['stored 0'])
-    // 500,000 bytes in 350 ms: that is what 300 ms in the log and 50 ms before it allow.
+    // 500,000 bytes drained in 350 ms, which equals the allowance of 300 ms in the log plus 50 ms in the queue.
     for (let at = 0; at < 10; at++) send('a', 1, 100_000)
     expect(heard.filter((code) => code === 'BROKER_BUSY')).toHaveLength(6)
     expect(proposals.refusalOf(100_000)).toMatchObject({ code: 'BROKER_BUSY' })
@@ -281,7 +281,7 @@ describe('proposals', () => {
     expect(heard.filter((code) => code.startsWith('stored'))).toHaveLength(5)
   })
 
-  test('what waits for a log that takes nothing hears that it is busy within 100 ms, and what comes then at once', () => {
+  test('a stalled log rejects queued sends within 100 ms and new sends immediately', () => {
     const { send, heard, clock, log } = setup({ maxInFlightBytes: 100_000_000, maxEntryBytes: 4_000_000 })
     for (let at = 0; at < 3; at++) send('a', 1, 1_100_000)
     clock.advance(70)
@@ -293,7 +293,7 @@ describe('proposals', () => {
     expect(heard).toHaveLength(3)
   })
 
-  test('who waits while this process stands still is looked at only after what ended meanwhile was read', () => {
+  test('after a process pause, handles completed I/O before checking timeouts', () => {
     const { send, heard, clock, log, proposals } = setup({ maxInFlightBytes: 100_000_000, maxEntryBytes: 4_000_000 })
     for (let at = 0; at < 3; at++) send('a', 1, 1_100_000)
     clock.turn()
@@ -307,7 +307,7 @@ describe('proposals', () => {
     expect(heard).toEqual(['stored 0', 'stored 1', 'stored 2'])
   })
 
-  test('a record of any size finds its way into a log with nothing before it', () => {
+  test('appends a record of any size when the log has no backlog', () => {
     const { send, heard, clock, log, proposals } = setup({ maxInFlightBytes: 100_000_000 })
     send('a', 1, 4_000_000)
     send('a', 1, 4_000_000)
@@ -319,7 +319,7 @@ describe('proposals', () => {
     expect(heard).toEqual(['stored 0', 'stored 1'])
   })
 
-  test('a log that changes hands is not taken for one that is behind', () => {
+  test('does not mistake a leadership transfer for a backlog', () => {
     const { send, heard, clock, log, proposals } = setup({ maxInFlightBytes: 10_000_000 })
     send('a', 1, 1_000)
     clock.advance(20)
@@ -336,7 +336,7 @@ describe('proposals', () => {
     expect(heard.every((what) => what.startsWith('stored'))).toBe(true)
   })
 
-  test('records for a topic are refused until it is known what became of its deletion, however long that takes', async () => {
+  test('rejects records for a topic until its deletion is resolved', async () => {
     const { send, heard, clock, proposals } = setup()
     const deleted = (): Promise<unknown> => proposals.command({ table: 'topics', op: 'delete', args: ['a'] })
     const undecided = expect(deleted()).rejects.toMatchObject({ code: 'BROKER_UNDECIDED' })
@@ -346,7 +346,7 @@ describe('proposals', () => {
     clock.advance(2_600)
     await undecided
     send('a')
-    // Asked for again, it stands behind the first.
+    // A retried deletion is queued after the first.
     const again = deleted()
     for (const index of [1, 2]) proposals.applied({ index, term: 3 }, undefined)
     clock.turn()
@@ -358,7 +358,7 @@ describe('proposals', () => {
     expect(heard.filter((what) => what === 'BROKER_BUSY')).toHaveLength(3)
   })
 
-  test('async replication acknowledges what is stable here, commands only after their commit', async () => {
+  test('async replication acknowledges locally stable records, but commands only after their commit', async () => {
     const made = setup({ maxUnreplicatedBytes: 10_000 })
     const { send, heard, clock, proposals } = made
     made.mode = 'async'
@@ -374,7 +374,7 @@ describe('proposals', () => {
     await expect(command).resolves.toBeUndefined()
   })
 
-  test("async replication does not take another leader's stable entry for its own", () => {
+  test('async replication does not mistake another leader’s stable entry for its own', () => {
     const made = setup({ maxUnreplicatedBytes: 10_000 })
     const { send, heard, clock, proposals, leadership } = made
     made.mode = 'async'
@@ -388,7 +388,7 @@ describe('proposals', () => {
     expect(heard).toEqual([])
   })
 
-  test('async replication never acknowledges more than its bound of bytes or time unreplicated', () => {
+  test('async replication respects maxUnreplicatedBytes and maxUnreplicatedMs', () => {
     const made = setup({ maxUnreplicatedBytes: 1_000 })
     const { send, heard, clock, proposals } = made
     made.mode = 'async'
@@ -409,7 +409,7 @@ describe('proposals', () => {
     expect(heard).toHaveLength(2)
   })
 
-  test('wake the process only while something waits', () => {
+  test('runs its timer only while proposals are pending', () => {
     const { send, heard, clock, proposals } = setup()
     expect(clock.armed).toBe(0)
     send('a')
@@ -423,7 +423,7 @@ describe('proposals', () => {
     expect(heard).toEqual(['stored 0', 'BROKER_UNDECIDED'])
   })
 
-  test('a node that stops tells every waiter', () => {
+  test('fails every pending request on close', () => {
     const { send, heard, clock, proposals } = setup()
     send('a')
     clock.turn()
@@ -433,7 +433,7 @@ describe('proposals', () => {
   })
 })
 
-test('each message of a batch takes a place in its queue, and what comes behind it goes on from there', () => {
+test('assigns each message of a batch its own queueOffset, and continues after them', () => {
   const { proposals, clock, heard, send } = setup()
   const one = { flag: 0, body: Buffer.from('x'), properties: '' }
   const batch = encodeBatch([one, one, one])

@@ -1,4 +1,4 @@
-/** Proposals over a log that takes everything, and what was heard of them. */
+/** Proposals over a log that accepts everything, with a record of their outcomes. */
 import type { Draft } from '../../../src/broker/replication/proposal-flight.ts'
 import { LocalProposals } from '../../../src/broker/replication/proposals.ts'
 import { QueueCounters } from '../../../src/broker/replication/queue-counters.ts'
@@ -15,7 +15,7 @@ interface Setup {
   readonly proposals: LocalProposals
   readonly log: {
     entries: Draft[]
-    /** Tables of commands whose proposal was told before. */
+    /** The tables of the commands passed to the `proposing` hook. */
     proposing: string[]
     refusal: 'notLeader' | 'transferring' | 'busy' | undefined
     term: number

@@ -15,7 +15,7 @@ import { draftOf, openNode } from '../../store/commitlog/log-support.ts'
 const places = { n0: 'broker-0.brokers.production.svc.cluster.local:10912' }
 const membership = { voters: ['n0'], outgoing: [], learners: ['n1001'], places, clusterId: 'c'.repeat(32) }
 
-test('a membership that a thousand slaves have left has its place where the log starts, also by the word of an older leader', async () => {
+test('a membership with 1,000 removed slaves fits in the log start file, even if an older leader lists them individually', async () => {
   const removed = Array.from({ length: 1_000 }, (_, at) => `n${at + 1}`)
   const bytes = encodeMembership({ ...membership, removed })
   expect(decodeMembership(bytes)).toEqual({ ...membership, removed: [[1, 1_000]] })
@@ -24,7 +24,7 @@ test('a membership that a thousand slaves have left has its place where the log 
   expect(file.value?.membership?.bytes).toEqual(bytes)
 })
 
-test('so has one that slaves without a disk left in any order: each time such a one starts, it is another', async () => {
+test('a membership fits in the log start file after 1,000 slaves were replaced in random order', async () => {
   const random = seededRandom(1)
   let current: Membership = { ...membership, learners: Array.from({ length: 14 }, (_, at) => `n${at + 1}`) }
   for (let next = 15; next < 1_015; next++) {
@@ -41,7 +41,7 @@ test('so has one that slaves without a disk left in any order: each time such a 
   expect(file.value?.membership?.bytes).toEqual(bytes)
 })
 
-test('a group whose ids were given with gaps has a place there for all of them that may leave', async () => {
+test('a membership fits in the log start file with the maximum number of non-consecutive removed ids', async () => {
   const removed = Array.from({ length: 200 }, (_, at) => `n${1_000 + 2 * at}`)
   const learners = Array.from({ length: 14 }, (_, at) => `n${at + 1}`)
   const all = Object.fromEntries(['n0', ...learners].map((id) => [id, places.n0]))
@@ -51,7 +51,7 @@ test('a group whose ids were given with gaps has a place there for all of them t
   expect(file.value?.membership?.bytes).toEqual(bytes)
 })
 
-test('ids that left in any order are read, whatever they look like', () => {
+test('round-trips removed ids in any order and format', () => {
   const removed = ['n7', 'n3', 'n4', 'n5', 'n9', 'n8', 'n007']
   const read = decodeMembership(encodeMembership({ ...membership, removed }))
   expect(read.removed).toEqual(['n007', [3, 5], [7, 9]])
@@ -60,10 +60,10 @@ test('ids that left in any order are read, whatever they look like', () => {
 })
 
 function nothing(): never {
-  throw new Error('nobody asks this')
+  throw new Error('not used')
 }
 
-test('a full disk has one append wait for room: more would take what is made, before segments can go', async () => {
+test('on a full disk, lets one append wait for space and rejects further ones', async () => {
   const leader = await openNode(new FaultyFileSystem())
   for (let index = 1; index <= 3; index++) leader.log.append({ index, term: 1 }, draftOf(index, 100))
   const disk = new FaultyFileSystem()

@@ -20,7 +20,7 @@ function frame(kind: FrameKind, command: Uint8Array, trailingBytes = 0): Buffer 
   return bytes
 }
 
-test('entries that a leader writes are accepted', () => {
+test('accepts well-formed entries', () => {
   const frames = [
     frame(FrameKind.membership, encodeMembership(membership)),
     frame(FrameKind.data, pack([1, 'topics', 'form', [[]]])),
@@ -31,16 +31,16 @@ test('entries that a leader writes are accepted', () => {
 test.each([
   ['a membership that is not announced', frame(FrameKind.membership, encodeMembership(membership)), []],
   [
-    'another membership than announced',
+    'a membership that differs from the announced one',
     frame(FrameKind.membership, encodeMembership({ ...membership, voters: ['x'] })),
     announced,
   ],
-  ['a membership that does not decode', frame(FrameKind.membership, pack(7)), announced],
-  ['an announced membership that is missing', frame(FrameKind.empty, Buffer.alloc(0)), announced],
-  ['a command that does not decode', frame(FrameKind.data, Buffer.from([0xc1])), []],
+  ['an undecodable membership', frame(FrameKind.membership, pack(7)), announced],
+  ['a missing announced membership', frame(FrameKind.empty, Buffer.alloc(0)), announced],
+  ['an undecodable command', frame(FrameKind.data, Buffer.from([0xc1])), []],
   ['a command for an unknown table', frame(FrameKind.data, pack([1, 'nothing', 'x', []])), []],
-  ['bytes that are no record', frame(FrameKind.data, Buffer.alloc(0), 200), []],
-  ['a lost entry without its messages', frame(FrameKind.lost, pack('x'), 4), []],
-])('%s is refused', (_, bytes, memberships) => {
+  ['a malformed record', frame(FrameKind.data, Buffer.alloc(0), 200), []],
+  ['a lost-entry marker without its message list', frame(FrameKind.lost, pack('x'), 4), []],
+])('rejects %s', (_, bytes, memberships) => {
   expect(() => checkReceived([bytes], memberships)).toThrow(expect.objectContaining({ code: 'RAFT_BAD_ENTRIES' }))
 })

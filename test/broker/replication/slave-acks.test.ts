@@ -18,9 +18,9 @@ const slave = (match: number, given: Partial<FollowerStatus> = {}): FollowerStat
 interface Master {
   readonly acks: SlaveAcks
   readonly clock: ManualClock
-  /** The slaves are these from now on. */
+  /** Replaces the slaves' progress. */
   readonly become: (slaves: Readonly<Record<string, FollowerStatus>>) => void
-  /** What becomes of a send whose entry is `index`. */
+  /** The results reported so far for a send at `index`. */
   readonly send: (index: number) => SlaveAnswer[]
 }
 
@@ -52,28 +52,28 @@ function master(slaves: Readonly<Record<string, FollowerStatus>>, needed = 1): M
 }
 
 describe('a send to a SYNC_MASTER', () => {
-  test('is answered once the slave holds it', () => {
+  test('completes once the slave has replicated it', () => {
     const { send, become } = master({ n1: slave(10) })
-    expect(send(10)).toEqual(['held'])
+    expect(send(10)).toEqual(['replicated'])
     const [eleventh, twelfth] = [send(11), send(12)]
     expect(eleventh).toEqual([])
     become({ n1: slave(11) })
-    expect(eleventh).toEqual(['held'])
+    expect(eleventh).toEqual(['replicated'])
     expect(twelfth).toEqual([])
     become({ n1: slave(15) })
-    expect(twelfth).toEqual(['held'])
+    expect(twelfth).toEqual(['replicated'])
   })
 
   test.each([
-    ['there is none', {}],
-    ['its connection is broken', { n1: slave(10, { isLost: true }) }],
-    ['it was not heard since the master started', { n1: slave(0) }],
-    ['it is silent', { n1: slave(10, { lastContactMs: 20_001 }) }],
-  ])('is answered at once that the slave is not available when %s', (_why, slaves) => {
+    ['there is no slave', {}],
+    ['the slave is disconnected', { n1: slave(10, { isLost: true }) }],
+    ['the slave has not responded since the master started', { n1: slave(0) }],
+    ['the slave has stopped responding', { n1: slave(10, { lastContactMs: 20_001 }) }],
+  ])('completes immediately as unavailable when %s', (_why, slaves) => {
     expect(master(slaves).send(11)).toEqual(['unavailable'])
   })
 
-  test('does not wait for a slave that lacks too much, and waits again when it has caught up', () => {
+  test('does not wait for a slave that lags too far, until it has caught up', () => {
     const { send, become } = master({ n1: slave(10) })
     expect(send(110)).toEqual(['unavailable'])
     expect(send(109)).toEqual([])
@@ -81,33 +81,33 @@ describe('a send to a SYNC_MASTER', () => {
     expect(send(110)).toEqual([])
   })
 
-  test('that waits for a slave which goes is answered that it is not available', () => {
+  test('completes as unavailable if the slave disconnects during the wait', () => {
     const { send, become } = master({ n1: slave(10) })
     const answer = send(11)
     become({ n1: slave(10, { isLost: true }) })
     expect(answer).toEqual(['unavailable'])
   })
 
-  test('that a slave does not confirm in time is answered so', () => {
+  test('times out if the slave does not acknowledge it', () => {
     const { send, clock } = master({ n1: slave(10) })
     const answer = send(11)
     clock.advance(2_999)
     expect(answer).toEqual([])
     clock.advance(60)
-    expect(answer).toEqual(['late'])
+    expect(answer).toEqual(['timeout'])
   })
 
-  test('waits for as many slaves as inSyncReplicas says', () => {
+  test('waits for the number of slaves required by inSyncReplicas', () => {
     const { send, become } = master({ n1: slave(11), n2: slave(10) }, 2)
     const answer = send(11)
     expect(answer).toEqual([])
     become({ n1: slave(11), n2: slave(11) })
-    expect(answer).toEqual(['held'])
+    expect(answer).toEqual(['replicated'])
     become({ n1: slave(11), n2: slave(11, { isLost: true }) })
     expect(send(12)).toEqual(['unavailable'])
   })
 
-  test('that waits when the master stops is not left without an answer', () => {
+  test('completes as unavailable when the master stops', () => {
     const { send, acks } = master({ n1: slave(10) })
     const answer = send(11)
     acks.close()

@@ -39,7 +39,7 @@ function machine(entries: readonly AppliedEntry[], tablesIndex = 0, read?: Read)
       tables: new Map([['t', table(heard)]]),
       begin: () => {},
       dispatch: (one) => one.recordCount > 0 && heard.push(`queues ${one.id.index}`),
-      passedOver: (one, passed) => heard.push(`passed over ${one.id.index} ${passed.op}`),
+      passedOver: (one, passed) => heard.push(`skipped ${one.id.index} ${passed.op}`),
       applied: (one, command, result) => heard.push(`applied ${one.id.index} ${command?.op ?? ''} ${String(result)}`),
       settled: (index) => heard.push(`settled ${index}`),
       ease: () => undefined,
@@ -53,8 +53,8 @@ function machine(entries: readonly AppliedEntry[], tablesIndex = 0, read?: Read)
 
 const command = encodeCommand({ table: 't', op: 'put', args: [1] }, 1)
 
-describe('the state machine', () => {
-  test('stops at once while it waits for an entry that does not come, and what comes later changes nothing', async () => {
+describe('StateMachine', () => {
+  test('stops immediately during a pending read, and ignores that read’s result', async () => {
     const reads: ((entries: readonly AppliedEntry[]) => void)[] = []
     const { made, heard, clock } = machine([], 0, () => new Promise((resolve) => reads.push(resolve)))
     made.committed(2)
@@ -68,7 +68,7 @@ describe('the state machine', () => {
     expect(heard).toEqual(['applied 2  undefined', 'settled 2'])
   })
 
-  test("applies an entry's command before its records, and answers after both, once the turn has said what it has to say", () => {
+  test('applies an entry’s command, then its records, then notifies, all at the end of the turn', () => {
     const { made, heard, clock } = machine([entry(1, { command, recordCount: 2 })])
     made.committed(1)
     expect(heard).toEqual([])
@@ -76,7 +76,7 @@ describe('the state machine', () => {
     expect(heard).toEqual(['put 1', 'queues 1', 'applied 1 put did put', 'settled 1'])
   })
 
-  test('gives the event loop a turn between batches, and wakes who waits for an index', async () => {
+  test('yields to the event loop between batches and wakes callers waiting for an index', async () => {
     const { made, heard, clock } = machine([entry(1), entry(2), entry(3)])
     let woken = false
     const waiting = made.whenApplied(3).then(() => (woken = true))
@@ -89,12 +89,12 @@ describe('the state machine', () => {
     await expect(made.whenApplied(2)).resolves.toBeUndefined()
   })
 
-  test('does not repeat the commands that a snapshot holds, but fills the queues', () => {
+  test('skips commands covered by a snapshot, but still dispatches their records', () => {
     const { made, heard, clock } = machine([entry(1, { command, recordCount: 1 }), entry(2, { command })], 1)
     made.committed(2)
     clock.turn()
     expect(heard).toEqual([
-      'passed over 1 put',
+      'skipped 1 put',
       'queues 1',
       'applied 1  undefined',
       'put 1',
@@ -103,7 +103,7 @@ describe('the state machine', () => {
     ])
   })
 
-  test('an entry out of order ends the node instead of being applied', async () => {
+  test('treats an out-of-order entry as fatal', async () => {
     const { made, heard, clock } = machine([entry(2)])
     made.committed(1)
     clock.turn()

@@ -30,7 +30,7 @@ async function send(harness: Harness, text: string, level: number): Promise<void
 const delivered = (harness: Harness): string[] => harness.log.messages('T', 1).map(({ body }) => body.toString())
 
 describe('a delayed message', () => {
-  test('is delivered to its queue when its level’s time is over, not before', async () => {
+  test('is delivered to its queue after its level’s delay, and not before', async () => {
     const harness = scheduled()
     await send(harness, 'late', 2)
     await wait(harness, 4_900)
@@ -38,12 +38,12 @@ describe('a delayed message', () => {
     await wait(harness, 200)
     expect(delivered(harness)).toEqual(['late'])
     const properties = decodeProperties(harness.log.messages('T', 1)[0]?.properties ?? Buffer.alloc(0))
-    // As a stock broker delivers it.
+    // The same properties as from a stock broker.
     expect(properties.get('DELAY')).toBe('2')
     expect(properties.get('UNIQ_KEY')).toBe('late')
   })
 
-  test('is delivered in the entry that says so, and never again', async () => {
+  test('is not delivered again after a restart', async () => {
     const harness = scheduled()
     await send(harness, 'once', 1)
     await wait(harness, 5_000)
@@ -55,7 +55,7 @@ describe('a delayed message', () => {
     expect(delivered(harness)).toEqual(['once'])
   })
 
-  test('of a level that is not configured any more comes a second after it was stored', async () => {
+  test('is delivered after one second if its level is no longer configured', async () => {
     const harness = scheduled()
     await send(harness, 'left over', 3)
     harness.schedule.close()
@@ -64,7 +64,7 @@ describe('a delayed message', () => {
     expect(delivered(harness)).toEqual(['left over'])
   })
 
-  test('does not wait for one of a longer level that came before it', async () => {
+  test('does not wait for an earlier message with a longer delay', async () => {
     const harness = scheduled()
     await send(harness, 'long', 3)
     await send(harness, 'short', 1)
@@ -74,7 +74,7 @@ describe('a delayed message', () => {
     expect(delivered(harness)).toEqual(['short', 'long'])
   })
 
-  test('comes in the order of its level, many of them in few entries', async () => {
+  test('is delivered in order within its level, in batches', async () => {
     const harness = scheduled()
     const texts = Array.from({ length: 150 }, (_, at) => `m${at}`)
     for (const text of texts) await send(harness, text, 1)
@@ -84,7 +84,7 @@ describe('a delayed message', () => {
     expect(harness.log.commands.length - before).toBe(3)
   })
 
-  test('waits while nobody leads, and is delivered by the next leader', async () => {
+  test('waits while there is no leader, and is delivered by the next one', async () => {
     const harness = scheduled()
     await send(harness, 'm', 1)
     harness.leadership.isReady = false
@@ -96,7 +96,7 @@ describe('a delayed message', () => {
     expect(delivered(harness)).toEqual(['m'])
   })
 
-  test('that has rotted keeps back none behind it on a node by itself, and is waited for where others have it', async () => {
+  test('that is corrupt is skipped on a single node, but waited for if a peer may have a copy', async () => {
     const harness = scheduled()
     for (const text of ['before', 'lost', 'lost, too', 'behind']) await send(harness, text, 1)
     const waiting = harness.log.messages('SCHEDULE_TOPIC_XXXX', 0)
@@ -112,7 +112,7 @@ describe('a delayed message', () => {
     expect(harness.stats.sums('ROTTEN_NUMS')).toEqual([['SCHEDULE_TOPIC_XXXX', 2]])
   })
 
-  test('that a disk fails to give for a moment is delivered later, on a node by itself, too', async () => {
+  test('is delivered after a transient read failure, even on a single node', async () => {
     const harness = scheduled()
     await send(harness, 'm', 1)
     harness.store.rotten.add(harness.log.messages('SCHEDULE_TOPIC_XXXX', 0)[0]?.offset ?? -1)
@@ -124,7 +124,7 @@ describe('a delayed message', () => {
     expect(harness.stats.sums('ROTTEN_NUMS')).toEqual([])
   })
 
-  test('whose delivery found no room is tried again', async () => {
+  test('is retried if its delivery is rejected as busy', async () => {
     const harness = scheduled()
     await send(harness, 'm', 1)
     harness.log.failure = refusal('BROKER_BUSY', 'full')
@@ -134,13 +134,13 @@ describe('a delayed message', () => {
     expect(delivered(harness)).toEqual(['m'])
   })
 
-  test('whose delivery is undecided is not delivered a second time in the same term', async () => {
+  test('is not redelivered in the same term if the outcome of its delivery is unknown', async () => {
     const harness = scheduled()
     await send(harness, 'm', 1)
     harness.log.isHolding = true
     await wait(harness, 1_200)
     const [late] = harness.log.held.splice(0)
-    harness.log.failure = refusal('BROKER_UNDECIDED', 'no quorum in time')
+    harness.log.failure = refusal('BROKER_UNDECIDED', 'timed out waiting for a quorum')
     late?.()
     harness.log.failure = undefined
     harness.log.isHolding = false
@@ -151,7 +151,7 @@ describe('a delayed message', () => {
     expect(delivered(harness)).toEqual(['m'])
   })
 
-  test('is stored again before retention drops it, and comes once and in time, before those that stayed', async () => {
+  test('is rewritten before retention deletes it, and is still delivered once, on time and in order', async () => {
     const harness = scheduled()
     for (const text of ['first', 'second']) {
       await send(harness, text, 2)
@@ -169,7 +169,7 @@ describe('a delayed message', () => {
     expect(delivered(harness)).toEqual(['first', 'second'])
   })
 
-  test('goes with its topic when that is deleted, and does not hold up those behind it', async () => {
+  test('is dropped if its topic is deleted, without blocking later messages', async () => {
     const harness = scheduled()
     await send(harness, 'gone', 1)
     harness.topics.apply('create', [topicConfig('T2')], { timestampMs: 1 })
@@ -180,7 +180,7 @@ describe('a delayed message', () => {
     expect(harness.log.messages('T2', 0)).toHaveLength(1)
   })
 
-  test('comes in a queue that is read where its topic has fewer by then, and counts for that topic', async () => {
+  test('goes to a readable queue if its topic has shrunk, and counts in that topic’s statistics', async () => {
     const harness = scheduled()
     await send(harness, 'm', 1)
     harness.topics.apply('update', [[topicConfig('T', { readQueueNums: 1 })], [{}]], { timestampMs: 2 })
@@ -204,7 +204,7 @@ describe('a delayed message', () => {
     expect(delivered(harness)).toEqual(['m'])
   })
 
-  test('does not wait longer than its delay because the wall clock went back', async () => {
+  test('is not delayed further when the wall clock goes back', async () => {
     const harness = scheduled()
     await send(harness, 'm', 2)
     harness.clock.jumpWall(-3_600_000)
@@ -214,7 +214,7 @@ describe('a delayed message', () => {
     expect(delivered(harness)).toEqual(['m'])
   })
 
-  test('does not wait for its delay anew behind one from a moment before, where a clock had been a year ahead', async () => {
+  test('does not restart its delay after an earlier message when the clock was a year ahead', async () => {
     const harness = scheduled()
     const yearMs = 365 * 86_400_000
     harness.clock.jumpWall(yearMs)
@@ -228,7 +228,7 @@ describe('a delayed message', () => {
     expect(delivered(harness)).toEqual(['first', 'second'])
   })
 
-  test('does not wait for its delay anew behind each that came before it, where the wall clock went back', async () => {
+  test('does not restart its delay after each earlier message when the wall clock goes back', async () => {
     const harness = scheduled()
     const texts = ['a', 'b', 'c', 'd']
     for (const text of texts) await send(harness, text, 2)
@@ -240,8 +240,8 @@ describe('a delayed message', () => {
   })
 })
 
-describe('a message sent back', () => {
-  test('comes again over the group’s retry topic after 10 s, knowing where it came from', async () => {
+describe('a sent-back message', () => {
+  test('is redelivered through the retry topic after 10 s, with its original topic and id', async () => {
     const harness = await consumed()
     expect((await harness.ask(36, back({ offset: harness.offset }))).code).toBe(0)
     await wait(harness, 9_900)
@@ -259,7 +259,7 @@ describe('a message sent back', () => {
     })
   })
 
-  test('for the second time waits at the next level and keeps its first topic and id', async () => {
+  test('uses the next delay level on its second retry and keeps its original topic and id', async () => {
     const harness = await consumed()
     await harness.ask(36, back({ offset: harness.offset }))
     await wait(harness, 10_200)
@@ -276,16 +276,16 @@ describe('a message sent back', () => {
   })
 
   test.each([
-    ['too often', { maxReconsumeTimes: 0 }],
+    ['with no retries left', { maxReconsumeTimes: 0 }],
     ['with a negative delay', { delayLevel: -1 }],
-  ])('%s ends in the dead-letter topic at once', async (_what, given) => {
+  ])('%s goes directly to the dead-letter topic', async (_what, given) => {
     const harness = await consumed()
     expect((await harness.ask(36, back({ offset: harness.offset, ...given }))).code).toBe(0)
     expect(harness.log.messages('%DLQ%CG', 0)[0]?.reconsumeTimes).toBe(1)
     expect(harness.log.messages('SCHEDULE_TOPIC_XXXX', 2)).toEqual([])
   })
 
-  test('that is not in the log is SYSTEM_ERROR', async () => {
+  test('fails with SYSTEM_ERROR if it is not in the log', async () => {
     const harness = await consumed()
     expect(await harness.ask(36, back({ offset: 12_345 }))).toMatchObject({
       code: 1,
@@ -293,14 +293,14 @@ describe('a message sent back', () => {
     })
   })
 
-  test('whose fate is not known is answered so', async () => {
+  test('gets an UNKNOWN remark if the outcome is unknown', async () => {
     const harness = await consumed()
     await harness.ask(36, back({ offset: harness.offset }))
-    harness.log.failure = refusal('BROKER_UNDECIDED', 'no quorum in time')
+    harness.log.failure = refusal('BROKER_UNDECIDED', 'timed out waiting for a quorum')
     expect((await harness.ask(36, back({ offset: harness.offset }))).remark).toMatch(/^UNKNOWN/)
   })
 
-  test('shows in the delay offsets', async () => {
+  test('advances the delay offsets', async () => {
     const harness = await consumed()
     await harness.ask(36, back({ offset: harness.offset, delayLevel: 1 }))
     await wait(harness, 1_200)

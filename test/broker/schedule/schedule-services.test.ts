@@ -3,7 +3,7 @@ import { sendHeader } from '../../gateway/remoting/processors/harness.ts'
 import { wait, withTopic } from '../../gateway/remoting/processors/topic-harness.ts'
 import { COMMIT, endHeader, sendHalf, texts } from '../transaction/transaction-world.ts'
 
-test('of all that waits in old segments nothing keeps them: it is stored again, once, and comes in its time', async () => {
+test('rewrites each pending delayed, timer and half message once, and still delivers them on time', async () => {
   const harness = withTopic()
   const { timed, store } = harness
   timed.start()

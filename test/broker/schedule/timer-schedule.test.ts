@@ -26,12 +26,12 @@ function send(harness: Harness, properties: string, key = 'U1') {
 
 const delivered = (harness: Harness): string[] => harness.log.messages('T', 1).map(({ body }) => body.toString())
 
-describe('a message for a time of its own', () => {
+describe('a timer message', () => {
   test.each([
     ['TIMER_DELAY_SEC', '5', 5_000],
     ['TIMER_DELAY_MS', '2500', 2_500],
     ['TIMER_DELIVER_MS', String(1_700_000_000_000 + 3_300), 3_300],
-  ])('by %s=%s is delivered then, not before', async (name, value, delayMs) => {
+  ])('with %s=%s is delivered on time, and not before', async (name, value, delayMs) => {
     const harness = withTopic()
     const reply = await send(harness, `${name}\u0001${value}`)
     expect(reply).toMatchObject({ code: 0, fields: { queueId: 1, queueOffset: 0, transactionId: 'U1' } })
@@ -41,7 +41,7 @@ describe('a message for a time of its own', () => {
     await wait(harness, 200)
     expect(delivered(harness)).toEqual(['U1'])
     const properties = decodeProperties(harness.log.messages('T', 1)[0]?.properties ?? Buffer.alloc(0))
-    // As in a stock broker's record.
+    // The same properties as from a stock broker.
     for (const kept of ['REAL_TOPIC', 'REAL_QID', 'TIMER_ENQUEUE_MS', 'TIMER_DEQUEUE_MS'])
       expect(properties.has(kept)).toBe(true)
     expect(properties.get('TIMER_OUT_MS')).toBe(String(1_700_000_000_000 + delayMs))
@@ -49,7 +49,7 @@ describe('a message for a time of its own', () => {
     expect(delivered(harness)).toEqual(['U1'])
   })
 
-  test('that has rotted keeps back no other, and comes once a peer has brought it again', async () => {
+  test('that is corrupt does not block others, and is delivered after a repair from a peer', async () => {
     const harness = withTopic()
     harness.peers.push('n1')
     for (const key of ['U1', 'U2', 'U3']) await send(harness, 'TIMER_DELAY_MS\u00011000', key)
@@ -62,7 +62,7 @@ describe('a message for a time of its own', () => {
     expect(harness.stats.sums('ROTTEN_NUMS')).toEqual([])
   })
 
-  test('that has rotted on a node by itself is lost, and counted', async () => {
+  test('that is corrupt on a single node is skipped and counted', async () => {
     const harness = withTopic()
     for (const key of ['U1', 'U2']) await send(harness, 'TIMER_DELAY_MS\u00011000', key)
     harness.store.rotten.add(harness.log.messages(TIMER, 0)[0]?.offset ?? 0)
@@ -76,7 +76,7 @@ describe('a message for a time of its own', () => {
     expect(harness.stats.sums('ROTTEN_NUMS')).toEqual([[TIMER, 1]])
   })
 
-  test('whose time is over is delivered at once', async () => {
+  test('is delivered immediately if it is already due', async () => {
     const harness = withTopic()
     await send(harness, 'TIMER_DELIVER_MS\u00011000')
     await send(harness, 'TIMER_DELAY_MS\u0001-5', 'U2')
@@ -84,7 +84,7 @@ describe('a message for a time of its own', () => {
     expect(delivered(harness)).toEqual(['U1', 'U2', 'U3'])
   })
 
-  test('waits a year', async () => {
+  test('can be delayed by a year', async () => {
     const harness = withTopic()
     expect((await send(harness, `TIMER_DELAY_MS\u0001${YEAR_MS}`)).code).toBe(0)
     harness.clock.advance(0)
@@ -96,7 +96,7 @@ describe('a message for a time of its own', () => {
   })
 
   test.each(['abc', '1.5', '31622401', '9999999999999999999'])(
-    'after %j seconds is MESSAGE_ILLEGAL, and nothing is stored',
+    'with a delay of %j seconds is rejected with MESSAGE_ILLEGAL and not stored',
     async (value) => {
       const harness = withTopic()
       const reply = await send(harness, `TIMER_DELAY_SEC\u0001${value}`)
@@ -105,19 +105,19 @@ describe('a message for a time of its own', () => {
     },
   )
 
-  test('is refused where timers are off', async () => {
+  test('is rejected if timerWheelEnable is false', async () => {
     const harness = withTopic()
     harness.options.timerWheelEnable = false
     const reply = await send(harness, 'TIMER_DELAY_SEC\u00015')
     expect(reply).toMatchObject({ code: 1, remark: expect.stringContaining('timerWheelEnable is false') })
   })
 
-  test('cannot be stored as waiting by its sender', async () => {
+  test('cannot be sent directly to the timer topic', async () => {
     const harness = withTopic()
     expect((await harness.ask(10, sendHeader(TIMER), 'x')).code).toBe(16)
   })
 
-  test('is delivered in the order of the times, many of them in few entries', async () => {
+  test('is delivered in due time order, in batches', async () => {
     const harness = withTopic()
     const keys = Array.from({ length: 300 }, (_, at) => `m${at}`)
     for (const [at, key] of keys.entries()) await send(harness, `TIMER_DELAY_MS\u0001${2_000 - at}`, key)
@@ -127,7 +127,7 @@ describe('a message for a time of its own', () => {
     expect(harness.log.commands.length - before).toBeLessThan(20)
   })
 
-  test('goes with its topic when that is deleted', async () => {
+  test('is dropped if its topic is deleted', async () => {
     const harness = withTopic()
     await send(harness, 'TIMER_DELAY_SEC\u00011')
     harness.topics.apply('delete', ['T'], { timestampMs: 2 })
@@ -136,7 +136,7 @@ describe('a message for a time of its own', () => {
     expect(harness.timerIndex.pending.size).toBe(0)
   })
 
-  test('comes in a queue that is read where its topic has fewer by then', async () => {
+  test('goes to a readable queue if its topic has shrunk', async () => {
     const harness = withTopic()
     await send(harness, 'TIMER_DELAY_SEC\u00011')
     harness.topics.apply('update', [[topicConfig('T', { readQueueNums: 1 })], [{}]], { timestampMs: 2 })
@@ -144,7 +144,7 @@ describe('a message for a time of its own', () => {
     expect([0, 1].map((queueId) => harness.log.messages('T', queueId).length)).toEqual([1, 0])
   })
 
-  test('waits while nobody leads, and is delivered by the next leader', async () => {
+  test('waits while there is no leader, and is delivered by the next one', async () => {
     const harness = withTopic()
     await send(harness, 'TIMER_DELAY_SEC\u00011')
     harness.leadership.isReady = false
@@ -156,7 +156,7 @@ describe('a message for a time of its own', () => {
     expect(delivered(harness)).toEqual(['U1'])
   })
 
-  test('whose delivery found no room is tried again', async () => {
+  test('is retried if its delivery is rejected as busy', async () => {
     const harness = withTopic()
     await send(harness, 'TIMER_DELAY_SEC\u00011')
     harness.log.failure = refusal('BROKER_BUSY', 'full')
@@ -166,7 +166,7 @@ describe('a message for a time of its own', () => {
     expect(delivered(harness)).toEqual(['U1'])
   })
 
-  test('whose delivery finds no room is warned of once a minute, not with every try', async () => {
+  test('causes at most one warning a minute while its delivery keeps failing', async () => {
     const harness = withTopic()
     const log = new RecordedLog()
     harness.timers.close()
@@ -178,10 +178,10 @@ describe('a message for a time of its own', () => {
     expect(log.texts).toEqual(['failed to deliver timer messages; will retry'])
   })
 
-  test('whose delivery is undecided is not delivered a second time in the same term', async () => {
+  test('is not redelivered in the same term if the outcome of its delivery is unknown', async () => {
     const harness = withTopic()
     await send(harness, 'TIMER_DELAY_SEC\u00011')
-    harness.log.failure = refusal('BROKER_UNDECIDED', 'no quorum in time')
+    harness.log.failure = refusal('BROKER_UNDECIDED', 'timed out waiting for a quorum')
     await wait(harness, 1_200)
     harness.log.failure = undefined
     await wait(harness, 3_000)
@@ -191,7 +191,7 @@ describe('a message for a time of its own', () => {
     expect(delivered(harness)).toEqual(['U1'])
   })
 
-  test('is stored again before retention drops it, and still delivered once, in time', async () => {
+  test('is rewritten before retention deletes it, and is still delivered once and on time', async () => {
     const harness = withTopic()
     await send(harness, 'TIMER_DELAY_SEC\u00015')
     await send(harness, 'TIMER_DELAY_SEC\u00016', 'U2')
@@ -209,8 +209,8 @@ describe('a message for a time of its own', () => {
   })
 })
 
-describe('when the leader dies at a delivery', () => {
-  test.each(['lost', 'kept'] as const)('whose entry is %s, its messages are delivered once', async (fate) => {
+describe('when the leader crashes during a delivery', () => {
+  test.each(['lost', 'kept'] as const)('and the entry is %s, the messages are delivered once', async (fate) => {
     const harness = withTopic()
     harness.timers.close()
     const dying: Pick<Proposals, 'commandWithRecords'> = {
@@ -248,7 +248,7 @@ const handle = (given: Record<string, string | number> = {}): string =>
   })
 
 describe('a recall', () => {
-  test('by the handle of its send keeps the message from being delivered', async () => {
+  test('with the handle from the send prevents delivery', async () => {
     const harness = withTopic()
     const recallHandle = await waiting(harness)
     expect(Buffer.from(recallHandle, 'base64url').toString()).toBe('v1 T broker-a 1700000005001 U1')
@@ -259,7 +259,7 @@ describe('a recall', () => {
     expect(delivered(harness)).toEqual([])
   })
 
-  test('takes back what the sender sent twice, as the answer to the first was lost', async () => {
+  test('removes both copies of a message that was sent twice after a lost response', async () => {
     const harness = withTopic()
     const deliverAt = `TIMER_DELIVER_MS\u0001${1_700_000_000_000 + 5_000}`
     await send(harness, deliverAt)
@@ -270,7 +270,7 @@ describe('a recall', () => {
     expect(delivered(harness)).toEqual([])
   })
 
-  test('takes back also what waits for longer than messages may since then', async () => {
+  test('works for a pending message whose delay exceeds a since-lowered timerMaxDelaySec', async () => {
     const harness = withTopic()
     const recallHandle = await waiting(harness)
     harness.options.timerMaxDelaySec = 1
@@ -279,7 +279,7 @@ describe('a recall', () => {
     expect((await harness.ask(370, { topic: 'T', recallHandle: handle({ uniqueKey: 'U2' }) })).code).toBe(604)
   })
 
-  test('leaves the others that are due at the same time', async () => {
+  test('does not affect other messages due at the same time', async () => {
     const harness = withTopic()
     const recallHandle = await waiting(harness)
     await send(harness, 'TIMER_DELAY_MS\u00015000', 'U2')
@@ -288,7 +288,7 @@ describe('a recall', () => {
     expect(delivered(harness)).toEqual(['U2'])
   })
 
-  test('finds its message among many of the same millisecond, and reads no record of another', async () => {
+  test('finds its message among many due in the same millisecond without reading the others', async () => {
     const harness = withTopic()
     const keys = Array.from({ length: 500 }, (_, at) => `m${at}`)
     let recallHandle: unknown
@@ -300,9 +300,9 @@ describe('a recall', () => {
     expect(delivered(harness)).toEqual(keys.slice(0, -1))
   })
 
-  test('takes back its message alone where the keys of others have the same hash', async () => {
+  test('removes only its own message when keys have the same hash', async () => {
     const harness = withTopic()
-    // 'Aa' and 'BB' are one to Java's hash code, and so are all that are put together from them.
+    // 'Aa' and 'BB' have the same Java hash code, as do all equal-length concatenations of them.
     const keys = Array.from({ length: 256 }, (_, at) =>
       at.toString(2).padStart(8, '0').replaceAll('0', 'Aa').replaceAll('1', 'BB'),
     )
@@ -313,7 +313,7 @@ describe('a recall', () => {
     expect(delivered(harness)).toEqual(keys.filter((_, at) => at !== 200))
   })
 
-  test('takes back a message that was acknowledged and is not applied yet', async () => {
+  test('removes a message that was acknowledged but is not yet applied', async () => {
     const harness = withTopic()
     harness.log.isHolding = true
     harness.send(
@@ -332,14 +332,14 @@ describe('a recall', () => {
     expect(delivered(harness)).toEqual([])
   })
 
-  test('that comes upon the delivery of its message is no success', async () => {
+  test('fails if the delivery of its message is already in flight', async () => {
     const harness = withTopic()
     const recallHandle = await waiting(harness, 1_000)
     await wait(harness, 900)
     harness.log.isHolding = true
     harness.clock.advance(100)
     for (let i = 0; i < 4; i++) await harness.turn()
-    // The millisecond at which it is due still counts as before its time.
+    // At the exact due millisecond, the handle's timestamp is still valid.
     expect(harness.log.held).toHaveLength(1)
     const replies = harness.send(370, { topic: 'T', recallHandle })
     await harness.turn()
@@ -350,7 +350,7 @@ describe('a recall', () => {
     expect(delivered(harness)).toEqual(['U1'])
   })
 
-  test('that was proposed before the message was due keeps a delivery from being proposed', async () => {
+  test('proposed before the message is due prevents a delivery from being proposed', async () => {
     const harness = withTopic()
     const recallHandle = await waiting(harness, 1_000)
     await wait(harness, 900)
@@ -367,21 +367,26 @@ describe('a recall', () => {
   })
 
   test.each([
-    ['that is no base64', '!!', 604, 'recall handle is invalid'],
-    ['that says nothing', Buffer.from('v1').toString('base64url'), 604, 'recall handle is invalid'],
+    ['that is not base64', '!!', 604, 'recall handle is invalid'],
+    ['that is incomplete', Buffer.from('v1').toString('base64url'), 604, 'recall handle is invalid'],
     ['of another version', Buffer.from('v2 T broker-a 1 U').toString('base64url'), 604, 'recall handle is invalid'],
     ['of another topic', handle({ topic: 'X' }), 604, 'recall failed, topic not match'],
     ['of another broker', handle({ brokerName: 'broker-b' }), 604, 'recall failed, broker service not available'],
-    ['for a time that is over', handle({ timestampMs: 5 }), 604, 'recall failed, timestamp invalid'],
-    ['without a time', Buffer.from('v1 T broker-a x U').toString('base64url'), 604, 'recall failed, timestamp invalid'],
-  ])('by a handle %s is refused', async (_what, recallHandle, code, remark) => {
+    ['with a past timestamp', handle({ timestampMs: 5 }), 604, 'recall failed, timestamp invalid'],
+    [
+      'without a timestamp',
+      Buffer.from('v1 T broker-a x U').toString('base64url'),
+      604,
+      'recall failed, timestamp invalid',
+    ],
+  ])('with a handle %s is rejected', async (_what, recallHandle, code, remark) => {
     const harness = withTopic()
     await waiting(harness)
     expect(await harness.ask(370, { topic: 'T', recallHandle })).toMatchObject({ code, remark })
     expect(harness.timerIndex.pending.size).toBe(1)
   })
 
-  test('for an unknown topic, and where recalls are off, is refused', async () => {
+  test('is rejected for an unknown topic, or if recallMessageEnable is false', async () => {
     const harness = withTopic()
     expect((await harness.ask(370, { topic: 'X', recallHandle: handle({ topic: 'X' }) })).code).toBe(17)
     harness.options.recallMessageEnable = false

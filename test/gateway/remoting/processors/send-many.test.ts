@@ -174,9 +174,9 @@ describe('a send to many queues', () => {
   })
 
   test.each([
-    ['held', 0],
+    ['replicated', 0],
     ['unavailable', 11],
-    ['late', 12],
+    ['timeout', 12],
   ] as const)('to a SYNC_MASTER whose slaves’ answer is %s is answered %i', async (answer, code) => {
     const slaveAcks = { confirm: (_index: number, done: (answer: SlaveAnswer) => void): void => done(answer) }
     const reply = await withTopics({ slaveAcks }).ask(CODE, HEADER, partsOf(['T', 0, 'a'], ['U', 0, 'b']))

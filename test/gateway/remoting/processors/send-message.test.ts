@@ -70,9 +70,9 @@ describe('a send', () => {
   })
 
   test.each([
-    ['held', 0],
+    ['replicated', 0],
     ['unavailable', 11],
-    ['late', 12],
+    ['timeout', 12],
   ] as const)('to a SYNC_MASTER whose slaves’ answer is %s is stored, and answered %i', async (answer, code) => {
     const indexes: number[] = []
     const slaveAcks = {
