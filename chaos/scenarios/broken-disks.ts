@@ -15,7 +15,7 @@ async function breakDisk(scene: Scene, node: NodeProcess, faults: readonly DiskF
   }
 }
 
-/** `slowDiskForMs` by default, and 1 s. */
+/** `slowDiskWindowMs` by default, and 1 s. */
 const SLOW_LEADER_GONE_WITHIN_MS = 3_000
 
 const follower = (scene: Scene): NodeProcess => present(scene.cluster.followers[0], 'a follower')

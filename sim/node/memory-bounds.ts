@@ -40,7 +40,7 @@ const held: readonly Held[] = [
     of: (rows) => numberOf(rows, 'raftmq.inFlightBytes'),
   },
   { what: 'sends waiting', bound: 'maxWaitingSends', of: (rows) => numberOf(rows, 'sendThreadPoolQueueSize') },
-  { what: 'pulls waiting', bound: 'maxParkedPulls', of: (rows) => numberOf(rows, 'pullRequestsParked') },
+  { what: 'pulls waiting', bound: 'maxHeldPulls', of: (rows) => numberOf(rows, 'pullRequestsParked') },
   {
     what: 'bytes of the log in memory beside those that are not written',
     bound: 'tailCacheBytes',

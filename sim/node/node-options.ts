@@ -17,9 +17,9 @@ export const memoryBounds = {
 } as const
 
 const MIB = 2 ** 20
-const roomy = { tailCacheBytes: MIB, maxInFlightBytes: 32 * MIB, maxWaitingSends: 200_000, maxParkedPulls: 200_000 }
+const roomy = { tailCacheBytes: MIB, maxInFlightBytes: 32 * MIB, maxWaitingSends: 200_000, maxHeldPulls: 200_000 }
 /** Of runs with a crowd: it reaches them. */
-const narrow = { tailCacheBytes: 65_536, maxInFlightBytes: 131_072, maxWaitingSends: 20, maxParkedPulls: 20 }
+const narrow = { tailCacheBytes: 65_536, maxInFlightBytes: 131_072, maxWaitingSends: 20, maxHeldPulls: 20 }
 
 export type MemoryBounds = typeof memoryBounds & Readonly<typeof roomy>
 

@@ -160,7 +160,7 @@ export class BrokerNode implements RunningBroker {
       if (leader === undefined) throw error
       const message = 'the tables are lost: the data is moved to former/ and this node is refilled from its leader'
       this.#parts.log.error({ leader: leader.id, reason: errorMessage(error) }, message)
-      throw refusal('BROKER_OUTVOTED', message)
+      throw refusal('BROKER_LOG_DIVERGED', message)
     }
   }
 

@@ -43,7 +43,7 @@ export function proposalOptionsOf(options: BrokerOptions): ProposalOptions {
     maxInFlightBytes: options.maxInFlightBytes,
     maxEntryBytes: Math.min(options.raftMaxAppendBytes, ENTRY_BYTES_MAX),
     queueWaitMs: options.brokerFastFailureEnable ? options.waitTimeMillsInSendQueue : Infinity,
-    decideWithinMs: options.decideWithinMs,
+    proposalTimeoutMs: options.proposalTimeoutMs,
     maxUnreplicatedBytes: options.maxUnreplicatedBytes,
     maxUnreplicatedMs: options.maxUnreplicatedMs,
   }
@@ -55,7 +55,7 @@ export function slaveAckOptionsOf(options: BrokerOptions): SlaveAcksDeps['option
   return {
     // RocketMQ counts the master among inSyncReplicas.
     needed: Math.max(options.inSyncReplicas, 2) - 1,
-    timeoutMs: Math.min(options.slaveTimeout, options.decideWithinMs),
+    timeoutMs: Math.min(options.slaveTimeout, options.proposalTimeoutMs),
     maxGapBytes: options.haMaxGapNotInSync,
     silentMs: options.haHousekeepingInterval,
   }

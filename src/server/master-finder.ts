@@ -51,7 +51,7 @@ export class MasterFinder {
     this.#deps = deps
   }
 
-  /** Rejects with `BROKER_REFUSED` when no name server knows a master now. */
+  /** Rejects with `BROKER_REJECTED` when no name server knows a master now. */
   async find(): Promise<Master> {
     const { namesrvClient, self, namesrvs, timeoutMs } = this.#deps
     const request = registerRequest(self, { brokerId: self.followerId, ...nothing })
@@ -64,12 +64,12 @@ export class MasterFinder {
     }
     const remark = answers.flatMap((answer) => (answer.status === 'fulfilled' ? (answer.value.remark ?? []) : [])).at(0)
     throw refusal(
-      'BROKER_REFUSED',
+      'BROKER_REJECTED',
       `no name server knows a master of ${self.brokerName}${remark === undefined ? '' : `: ${remark}`}`,
     )
   }
 
-  /** Resolves with the id that the master knows the slave by. Rejects with `BROKER_REFUSED` and what the master said. */
+  /** Resolves with the id that the master knows the slave by. Rejects with `BROKER_REJECTED` and what the master said. */
   async join({ address }: Master, { id, clusterId }: Comer): Promise<string> {
     const { client, self, timeoutMs } = this.#deps
     const header = {
@@ -80,7 +80,7 @@ export class MasterFinder {
     const answer = await client.invoke(address, { code: RaftmqCode.JOIN_MASTER, header }, timeoutMs)
     if (answer.code !== ResponseCode.SUCCESS) {
       throw refusal(
-        'BROKER_REFUSED',
+        'BROKER_REJECTED',
         `the master at ${address} did not take it: ${answer.remark ?? `code ${answer.code}`}`,
       )
     }

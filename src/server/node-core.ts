@@ -46,7 +46,7 @@ export interface NodeCoreDeps {
   readonly applied: (entry: AppliedEntry, command: Command | undefined) => void
   /** The log says, for good, that this node is no member any more. */
   readonly removed: () => void
-  /** The group has gone on without what is committed here behind `index`: the node ends with `BROKER_OUTVOTED`. */
+  /** The group has gone on without what is committed here behind `index`: the node ends with `BROKER_LOG_DIVERGED`. */
   readonly outvoted: (index: number) => void
   /** Messages arrived: who waits for them is woken. */
   readonly settled: () => void
@@ -95,7 +95,7 @@ export class NodeCore {
       locator: network.locator,
       peers: network.peers,
       ownId,
-      timeoutMs: options.forwardWithinMs,
+      timeoutMs: options.forwardTimeoutMs,
     })
     leadership.onChange(() => {
       if (leadership.isReady) this.counters.clear()
@@ -296,7 +296,7 @@ export class NodeCore {
 
 function outvoted(id: string, index: number): Error {
   return refusal(
-    'BROKER_OUTVOTED',
+    'BROKER_LOG_DIVERGED',
     `the leader's log lacks what ${id} has committed behind entry ${index}: others lost it with their power; ${id} keeps those ` +
       'messages (raftmq lost list) and its data (the folder former), and begins anew',
   )

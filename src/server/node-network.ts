@@ -103,7 +103,7 @@ export class NodeNetwork {
       isDiskFull: deps.isDiskFull,
       clock,
       options: {
-        withinMs: options.forwardWithinMs,
+        withinMs: options.forwardTimeoutMs,
         maxInFlight: options.forwardMaxInFlight,
         maxInFlightBytes: options.forwardMaxInFlightBytes,
       },
@@ -129,7 +129,7 @@ export class NodeNetwork {
         options.authenticationEnabled || options.aclEnable ? options.maxUnauthenticatedBufferBytes : undefined,
       // What waits for the log is these same bytes; a little more for everything else.
       requestBytesInFlightMax:
-        options.maxInFlightBytes + OTHER_REQUESTS_BYTES + options.maxParkedPulls * PARKED_PULL_BYTES,
+        options.maxInFlightBytes + OTHER_REQUESTS_BYTES + options.maxHeldPulls * PARKED_PULL_BYTES,
     })
     const { metricsExporterType, metricsPromExporterHost: said, metricsPromExporterPort: port } = options
     const at = said === undefined ? { host: options.brokerIP1, otherwise: options.bindAddress } : { host: said }

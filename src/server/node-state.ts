@@ -119,7 +119,7 @@ export async function openNodeState(folder: DataFolder, deps: NodeStateDeps): Pr
     await tableStore.load(tables.byName.values())
     tables.loaded(tableStore.appliedIndex)
   }
-  const slowDisk = new SlowDisk({ limitMs: options.slowDiskLimitMs, forMs: options.slowDiskForMs })
+  const slowDisk = new SlowDisk({ limitMs: options.slowDiskLimitMs, forMs: options.slowDiskWindowMs })
   const log = await openNodeLog({ ...deps, folder, files, slowDisk, installReset: install }).catch(
     async (error: unknown) => {
       await Promise.allSettled([trust, early, hardState, tableStore, timers].map((file) => file.close()))

@@ -1,5 +1,5 @@
 /**
- * A node that begins anew by itself where its group has gone on without what it had committed (`BROKER_OUTVOTED`): to its
+ * A node that begins anew by itself where its group has gone on without what it had committed (`BROKER_LOG_DIVERGED`): to its
  * process it is one node, which follows again after a moment.
  */
 import { deferred } from '../lib/deferred.ts'
@@ -42,7 +42,7 @@ export class ResyncingNode implements RunningBroker {
   /** Rejects as `BrokerNode.start`. */
   async start(): Promise<void> {
     await this.#node.start().catch((error: unknown) => {
-      if (errorCode(error) !== 'BROKER_OUTVOTED') throw error
+      if (errorCode(error) !== 'BROKER_LOG_DIVERGED') throw error
       this.#node = new BrokerNode(this.#configuration, this.#parts)
       return this.#node.start()
     })
@@ -61,7 +61,7 @@ export class ResyncingNode implements RunningBroker {
   }
 
   #nodeEnded(reason: Error | undefined): void {
-    if (errorCode(reason) !== 'BROKER_OUTVOTED' || this.#isOver) return this.#ended.resolve(reason)
+    if (errorCode(reason) !== 'BROKER_LOG_DIVERGED' || this.#isOver) return this.#ended.resolve(reason)
     this.#node = new BrokerNode(this.#configuration, this.#parts)
     this.#beginning = this.start().then(
       () => {

@@ -71,14 +71,14 @@ export class SingleNodeRecovery {
   }
 
   /**
-   * Takes the folder and opens what is in it, as a start of its node does. Rejects as that (`STORE_*`), and with `BROKER_REFUSED`
+   * Takes the folder and opens what is in it, as a start of its node does. Rejects as that (`STORE_*`), and with `BROKER_REJECTED`
    * where the node could not go on alone, or does already.
    */
   static async open(options: BrokerOptions, parts: BrokerParts): Promise<SingleNodeRecovery> {
     const { storePathRootDir: path, nodeId: id } = options
     const owner = await DataFolder.ownerOf(parts.fileSystem ?? nodeFileSystem, path)
     if (owner === undefined) throw storeErrors.create('STORE_NOT_DATA_DIRECTORY', `no node has its data in ${path}`)
-    if (options.role === 'slave') throw refusal('BROKER_REFUSED', whyNoSlave(owner.nodeId, options))
+    if (options.role === 'slave') throw refusal('BROKER_REJECTED', whyNoSlave(owner.nodeId, options))
     const folder = await openFolder(options, parts)
     let state: NodeState | undefined
     try {
@@ -168,21 +168,21 @@ function noted(log: Log): Pick<NodeStateDeps, 'onDiskFull' | 'onRot' | 'fatal'> 
 
 type Contents = Pick<SingleNodeRecovery, 'membership' | 'lacks'>
 
-/** What its log ends with, and lacks. Throws `BROKER_REFUSED` where there is nothing to go on with, or nothing to be done for it. */
+/** What its log ends with, and lacks. Throws `BROKER_REJECTED` where there is nothing to go on with, or nothing to be done for it. */
 async function contentsOf(
   { log, store, givenUp }: NodeState,
   { id, appliedIndex }: { readonly id: string; readonly appliedIndex: number },
 ): Promise<Contents> {
   const bytes = log.state().memberships.at(-1)?.bytes
   if (bytes === undefined)
-    throw refusal('BROKER_REFUSED', `${id} never had the log of its group: there is nothing to go on with`)
+    throw refusal('BROKER_REJECTED', `${id} never had the log of its group: there is nothing to go on with`)
   const membership = decodeMembership(bytes)
   const rotten = await rottenBehind(log, Math.min(appliedIndex, store.appliedIndex))
   const lacks = rotten.filter(
     ({ first, last }) => !givenUp.ranges.some((one) => one.first <= first && one.last >= last),
   )
   if (isOnlyVoter(membership, id) && lacks.length === 0)
-    throw refusal('BROKER_REFUSED', `${id} is the only voter of its group already: start it`)
+    throw refusal('BROKER_REJECTED', `${id} is the only voter of its group already: start it`)
   return { membership, lacks }
 }
 

@@ -162,7 +162,7 @@ export class SlaveNode implements RunningBroker {
     }
     void node.ended.then((reason) => {
       // Its master went on without what it had: as one whose disk was replaced, it joins under another id.
-      if (errorCode(reason) === 'BROKER_OUTVOTED' && !this.#isClosed) {
+      if (errorCode(reason) === 'BROKER_LOG_DIVERGED' && !this.#isClosed) {
         this.#node = undefined
         return
       }

@@ -325,7 +325,7 @@ describe('lost', () => {
     for (const dir of [node?.dir ?? '', join(folder, 'nowhere')]) {
       expect(await lostIn(dir)).toMatchObject({
         out: '',
-        error: `${dir} is no data folder of a node (its storePathRootDir): there is no file identity in it`,
+        error: `${dir} is not a node's data directory (storePathRootDir): it has no identity file`,
       })
     }
   })

@@ -321,8 +321,8 @@ test.each([
   [1, ['broker', '-c', '.'], 'raftmq: . is a directory, not a file'],
   [1, ['namesrv', '-c', main], `raftmq: ${main} is not a valid configuration file`],
   [1, ['broker', '-c', 'nowhere.conf'], 'raftmq: nowhere.conf does not exist'],
-  [1, ['lost', 'list', '--dir', 'nowhere'], 'raftmq: nowhere is no data folder of a node (its storePathRootDir)'],
-  [1, ['lost', 'resend', '--dir', '.'], 'raftmq: . is no data folder of a node (its storePathRootDir)'],
+  [1, ['lost', 'list', '--dir', 'nowhere'], "raftmq: nowhere is not a node's data directory"],
+  [1, ['lost', 'resend', '--dir', '.'], "raftmq: . is not a node's data directory"],
 ] as const)('exits with code %i and an explanation for raftmq %j', async (code, args, message) => {
   const run = raftmq(...args)
   expect(await run.exit).toBe(code)

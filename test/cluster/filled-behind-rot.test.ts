@@ -105,7 +105,7 @@ test('a single node with a corrupt message grows to three, and the new nodes ser
   const of = await damaged((bytes) => bytes.write('X', bytes.indexOf('9 of many') + 2))
   await of.add('n1')
   await until('the leader reports the unrecoverable entry', () =>
-    warnings.some((text) => text.includes('no member has them: the disk')),
+    warnings.some((text) => text.includes('rereading them from disk')),
   )
   expect(await of.isFilled('n1')).toBe(false)
   aheadMs += 60_000
@@ -138,7 +138,7 @@ test('a corrupt topic creation blocks the initial sync until the operator delete
   const of = await damaged((bytes) => bytes.write('X', bytes.indexOf('traffic')))
   await of.add('n1')
   await until('the leader reports the unrecoverable entry', () =>
-    warnings.some((text) => text.includes('no member has them: the disk')),
+    warnings.some((text) => text.includes('rereading them from disk')),
   )
   aheadMs += 60_000
   await until('the leader logs the reason', () => warnings.some((text) => text.includes('may have changed topics')))

@@ -438,7 +438,7 @@ describe('master and slave configured by RocketMQ files', () => {
         5_000,
       ),
     )
-    expect(told.remark).toContain('the slave holds a log of cluster the old one')
+    expect(told.remark).toContain('log belongs to cluster the old one')
     await slave.running?.close()
     expect((await logOf(slave)).includes('kept')).toBe(true)
     expect(await followers()).toBe('n0 voter synced')

@@ -89,7 +89,7 @@ test('the master is told where the slave is reached and what it knows of itself,
 test('a master that does not take it says why', async () => {
   const { finder } = world({ '10.0.0.1:10911': { code: 1, remark: 'another cluster' } })
   await expect(finder.join(master, { id: 'n1', clusterId: 'c' })).rejects.toMatchObject({
-    code: 'BROKER_REFUSED',
+    code: 'BROKER_REJECTED',
     message: 'the master at 10.0.0.1:10911 did not take it: another cluster',
   })
 })

@@ -60,10 +60,10 @@ describe('an untidy broker file', () => {
     ['aclEnable＝true', 'safety setting aclEnable'],
     ['enableDLedgerCommitLog=true', 'safety setting enableDLegerCommitLog'],
     ['storePathRootDir=C:\\\\store\\\naclEnable=true', 'contains the setting aclEnable'],
-    ['brokerIP1=0.0.0.0', 'others can connect to'],
+    ['brokerIP1=0.0.0.0', 'a single reachable host'],
     ['brokerIP1=10.0.0.1:10911', 'without a port'],
-    ['brokerIP1=10.0.0.300', 'others can connect to'],
-    [group('n0-localhost:1;n1-127.0.0.1:1'), 'addresses that differ'],
+    ['brokerIP1=10.0.0.300', 'a single reachable host'],
+    [group('n0-localhost:1;n1-127.0.0.1:1'), 'unique ids and addresses'],
   ])('%j is refused', (text, message) => {
     expect(() => read(text)).toThrow(message)
   })

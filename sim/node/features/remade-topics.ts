@@ -24,7 +24,7 @@ import { Stage } from './stage.ts'
 
 const GROUP = 'gardeners'
 /**
- * By then nothing is on its way any more that a node asked for (`forwardWithinMs`, `decideWithinMs`): a making that was not answered
+ * By then nothing is on its way any more that a node asked for (`forwardTimeoutMs`, `proposalTimeoutMs`): a making that was not answered
  * may come behind the next.
  */
 const ANSWERED_MS = 5_000

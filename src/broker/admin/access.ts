@@ -36,7 +36,7 @@ export function accessAdminHandlers({ access: { users, acls }, proposals, leader
       const outcome = await proposals.command(
         userCommands.create({ username, password, userType, userStatus }, isSuper(principal)),
       )
-      if (outcome === 'onlyBySuper') throw refusal('BROKER_REFUSED', 'The super user can only be create by super user')
+      if (outcome === 'onlyBySuper') throw refusal('BROKER_REJECTED', 'The super user can only be create by super user')
       checkOutcome(outcome)
     },
 
@@ -68,7 +68,7 @@ export function accessAdminHandlers({ access: { users, acls }, proposals, leader
     },
 
     async updateAcl({ subject, policies }) {
-      if (policies.length === 0) throw refusal('BROKER_REFUSED', 'The body of acl is null')
+      if (policies.length === 0) throw refusal('BROKER_REJECTED', 'The body of acl is null')
       const username = parseSubject(subject)
       const outcome = await proposals.command(aclCommands.update(username, policies.map(parsePolicy)))
       if (outcome !== 'done') throw denied(`The subject of User:${username} is not exist.`)

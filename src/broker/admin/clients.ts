@@ -47,7 +47,7 @@ export function clientAdminHandlers({ authorizer, topics, groups, clients, relay
 
     describeProducers({ producerGroup }) {
       const members = clients.producers(producerGroup)
-      if (members === undefined) throw refusal('BROKER_REFUSED', `the producer group[${producerGroup}] not exist`)
+      if (members === undefined) throw refusal('BROKER_REJECTED', `the producer group[${producerGroup}] not exist`)
       return members.map(infoOf)
     },
 
@@ -59,7 +59,7 @@ export function clientAdminHandlers({ authorizer, topics, groups, clients, relay
 
     async consumeMessageDirectly({ group, clientId, topic, messageId, fields }, context) {
       const record = await store.recordAt(decodeOffsetMessageId(messageId).offset)
-      if (record === undefined) throw refusal('BROKER_REFUSED', `can not find message by the id, ${messageId}`)
+      if (record === undefined) throw refusal('BROKER_REJECTED', `can not find message by the id, ${messageId}`)
       authorizer.checkMessage('consumeMessageDirectly', context, record, (message) =>
         toConsume({ topic: consumedTopic(message), group }),
       )
@@ -83,7 +83,7 @@ export function clientAdminHandlers({ authorizer, topics, groups, clients, relay
         .consumers(group)
         .filter((member) => clientId === undefined || member.clientId === clientId)
       if (members.length === 0)
-        throw refusal('BROKER_REFUSED', `No Any Consumer online in the consumer group: [${group}]`)
+        throw refusal('BROKER_REJECTED', `No Any Consumer online in the consumer group: [${group}]`)
       const replies = await Promise.all(
         members.map((member) =>
           relay.ask(member, { kind: 'offsets', topic, group }, QUERY_TIMEOUT_MS).catch(() => undefined),
@@ -98,7 +98,7 @@ export function clientAdminHandlers({ authorizer, topics, groups, clients, relay
 
   function consumer(group: string, clientId: string | undefined): Member {
     const member = clientId === undefined ? clients.consumers(group)[0] : clients.consumer(group, clientId)
-    if (member === undefined) throw refusal('BROKER_REFUSED', `The Consumer <${group}> <${clientId ?? ''}> not online`)
+    if (member === undefined) throw refusal('BROKER_REJECTED', `The Consumer <${group}> <${clientId ?? ''}> not online`)
     return member
   }
 }

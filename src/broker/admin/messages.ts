@@ -27,7 +27,7 @@ export function messageAdminHandlers({ authorizer, clients, store, leadership, i
 
   return {
     async queryMessages({ topic, by, key, maxCount, beginMs, endMs }) {
-      if (maxCount < 0) throw refusal('BROKER_REFUSED', `maxNum must be non-negative, got ${maxCount}`)
+      if (maxCount < 0) throw refusal('BROKER_REJECTED', `maxNum must be non-negative, got ${maxCount}`)
       // Keys and unique keys share one index.
       const found = await store.byKey({
         topic,
@@ -48,7 +48,7 @@ export function messageAdminHandlers({ authorizer, clients, store, leadership, i
 
     async viewMessage({ offset }, context) {
       const record = await store.recordAt(offset)
-      if (record === undefined) throw refusal('BROKER_REFUSED', `can not find message by the offset, ${offset}`)
+      if (record === undefined) throw refusal('BROKER_REJECTED', `can not find message by the offset, ${offset}`)
       authorizer.checkMessage('viewMessage', context, record, (message) => onTopic(originalTopic(message), 'Get'))
       return asServed(record)
     },
@@ -56,7 +56,7 @@ export function messageAdminHandlers({ authorizer, clients, store, leadership, i
     async readConsumeQueue({ topic, queueId, queueOffset, count, group }) {
       await leadership.readBarrier()
       const bounds = store.queueBounds(topic, queueId)
-      if (bounds === undefined) throw refusal('BROKER_REFUSED', `${queueId}@${topic} is not exist!`)
+      if (bounds === undefined) throw refusal('BROKER_REJECTED', `${queueId}@${topic} is not exist!`)
       const subscription = group === undefined ? undefined : clients.subscription(group, topic)?.data
       const entries = await store.units(topic, queueId, {
         from: queueOffset,

@@ -56,7 +56,7 @@ export function nodeAdminHandlers(deps: NodeAdminDeps) {
 
     getStatistic({ name, key }) {
       const report = deps.stats.report(name, key)
-      if (report === undefined) throw refusal('BROKER_REFUSED', `The stats <${name}> <${key}> not exist`)
+      if (report === undefined) throw refusal('BROKER_REJECTED', `The stats <${name}> <${key}> not exist`)
       return report
     },
 
@@ -68,7 +68,7 @@ export function nodeAdminHandlers(deps: NodeAdminDeps) {
 
     transferLeadership: ({ to }) =>
       deps.transferLeadership(to).catch((error: unknown) => {
-        throw refusal('BROKER_REFUSED', errorMessage(error))
+        throw refusal('BROKER_REJECTED', errorMessage(error))
       }),
 
     acceptDoubt: ({ voters }) => deps.acceptDoubt(voters),

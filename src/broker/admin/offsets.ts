@@ -137,11 +137,11 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
       for (let id = 0; id < count; id++) targets.set(id, await offsetAtTime(request, id))
       return targets
     }
-    if (queueId >= config.readQueueNums) throw refusal('BROKER_REFUSED', `${topic} has no readable queue ${queueId}`)
+    if (queueId >= config.readQueueNums) throw refusal('BROKER_REJECTED', `${topic} has no readable queue ${queueId}`)
     if (queueOffset === -1) return new Map([[queueId, await offsetAtTime(request, queueId)]])
     const { min, max } = store.queueBounds(topic, queueId) ?? { min: 0, max: 0 }
     if (queueOffset < min || queueOffset > max + 1) {
-      throw refusal('BROKER_REFUSED', `Target offset ${queueOffset} not in consume queue range [${min}-${max}]`)
+      throw refusal('BROKER_REJECTED', `Target offset ${queueOffset} not in consume queue range [${min}-${max}]`)
     }
     return new Map([[queueId, queueOffset]])
   }
@@ -153,7 +153,7 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
         : await store.queueOffsetByTime(topic, queueId, timestampMs, 'lower')
     if (options.useServerSideResetOffset) return target
     const consumed = deps.commits.pending(topic, group, queueId) ?? offsets.get(topic, group, queueId)
-    if (consumed === undefined) throw refusal('BROKER_REFUSED', `THe consumer group <${group}> not exist`)
+    if (consumed === undefined) throw refusal('BROKER_REJECTED', `THe consumer group <${group}> not exist`)
     return force === true ? target : Math.min(target, consumed)
   }
 
@@ -171,7 +171,7 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
       await commit(topic, group, targets)
     } catch (error) {
       // An undecided reset may still commit, and then no consumer must undo it.
-      if (errorCode(error) !== 'BROKER_UNDECIDED') deps.resets.forget(matcher(topic, group, targets))
+      if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') deps.resets.forget(matcher(topic, group, targets))
       throw error
     }
     deps.hold.wakeAll(topic)

@@ -3,7 +3,7 @@
  * encodes the outcome. The broker authorizes, forwards to the leader where necessary, executes and audits.
  *
  * Error codes say what happened to a write:
- * - `BROKER_UNDECIDED`: the outcome is unknown; it may or may not be stored.
+ * - `BROKER_OUTCOME_UNKNOWN`: the outcome is unknown; it may or may not be stored.
  * - `BROKER_NOT_LEADER`, `BROKER_BUSY`, `BROKER_DISK_FULL`: it is not stored, and a retry may succeed.
  * - Other `BROKER_*` codes: the request was rejected.
  */

@@ -23,7 +23,7 @@ export function forwardCommands(deps: ForwardedCommandsDeps): Proposals {
   const { local, leadership, locator, peers, ownId, timeoutMs } = deps
   peers.handle(METHOD, async (_from, _meta, payload) => {
     const command = readCommand(payload, META_VALUES_MAX)
-    if (!isForwardable(command)) throw refusal('BROKER_REFUSED', `invalid command for ${command.table} from a peer`)
+    if (!isForwardable(command)) throw refusal('BROKER_REJECTED', `invalid command for ${command.table} from a peer`)
     return { meta: await local.command(command) }
   })
   return {

@@ -149,7 +149,7 @@ export class Members {
     const { leadership, replica, clock, isOfMaster } = this.#deps
     if (isOfMaster && (change.kind === 'promote' || change.kind === 'replace')) {
       throw refusal(
-        'BROKER_REFUSED',
+        'BROKER_REJECTED',
         'slaves cannot vote; a group with voting members requires enableDLegerCommitLog=true',
       )
     }
@@ -194,7 +194,7 @@ export class Members {
     for (const id of [...target.voters, ...target.learners]) {
       const place = places[id] ?? this.#placeOf(members, id)
       if (place === undefined) {
-        throw refusal('BROKER_REFUSED', `${id} has no peer address; start it with dLegerPeers and dLegerSelfId`)
+        throw refusal('BROKER_REJECTED', `${id} has no peer address; start it with dLegerPeers and dLegerSelfId`)
       }
       places[id] = place
     }

@@ -71,12 +71,12 @@ export class SlaveJoins {
     const { isMaster, clusterId } = this.#deps
     if (!isMaster)
       throw refusal(
-        'BROKER_REFUSED',
+        'BROKER_REJECTED',
         'this is a Raft group and does not accept slaves; add nodes with raftmq member add',
       )
     if (slave.clusterId !== undefined && slave.clusterId !== clusterId()) {
       throw refusal(
-        'BROKER_REFUSED',
+        'BROKER_REJECTED',
         `the slave's log belongs to cluster ${slave.clusterId}, but the master's cluster is ${clusterId() ?? '?'}`,
       )
     }

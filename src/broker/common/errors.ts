@@ -16,7 +16,7 @@ export const brokerErrors = defineErrors({
     doc: 'No quorum of the group has disk space for the request. Nothing was stored. Reads continue, and writes resume when space is freed.',
     retriable: true,
   },
-  BROKER_UNDECIDED: {
+  BROKER_OUTCOME_UNKNOWN: {
     doc: 'The request was proposed, but its outcome was not known before the timeout. It may or may not have been stored.',
     retriable: true,
   },
@@ -84,11 +84,11 @@ export const brokerErrors = defineErrors({
     doc: 'This node was permanently removed from its group. Its data directory cannot be used to rejoin.',
     retriable: false,
   },
-  BROKER_OUTVOTED: {
+  BROKER_LOG_DIVERGED: {
     doc: 'After a power loss with async flush, the group elected a leader that lacks entries this node had committed; or the node lost its tables. The node archives its data and resyncs from the leader.',
     retriable: false,
   },
-  BROKER_REFUSED: {
+  BROKER_REJECTED: {
     doc: 'The request was rejected. The error message gives the reason.',
     retriable: false,
   },

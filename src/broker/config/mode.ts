@@ -4,13 +4,13 @@ import type { BrokerOptions } from './options.ts'
 export type Promptness = 'sync' | 'async'
 
 export interface Mode {
-  /** When a node holds an entry: `sync` once it is on stable storage, `async` once it is written. */
+  /** When a replica counts an entry as stored: after fsync (`sync`) or after the write (`async`). */
   readonly flush: Promptness
-  /** Who must hold it before it is acknowledged: `sync` a majority, `async` the leader. */
+  /** Which replicas must store it before it is acknowledged: a majority (`sync`) or only the leader (`async`). */
   readonly replication: Promptness
 }
 
-/** The mode that a node's configuration asks for. */
+/** The mode in a node's configuration. */
 export function modeOf(options: Pick<BrokerOptions, 'flushDiskType' | 'raftReplication'>): Mode {
   return { flush: flushOf(options.flushDiskType), replication: options.raftReplication }
 }

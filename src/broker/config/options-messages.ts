@@ -44,13 +44,13 @@ export const messageOptions = {
     max: 60_000,
     doc: 'Maximum time a send waits to be appended to the log; a quarter of this while the log is backlogged. With brokerFastFailureEnable, sends that would wait longer are rejected with SYSTEM_BUSY.',
   }),
-  decideWithinMs: integer({
+  proposalTimeoutMs: integer({
     default: 2500,
     min: 100,
     max: 60_000,
     doc: 'Time after which a send gets a response even if its outcome is unknown. Keep it below the 3 s timeout of stock clients.',
   }),
-  forwardWithinMs: integer({
+  forwardTimeoutMs: integer({
     default: 2500,
     min: 100,
     max: 60_000,
@@ -174,7 +174,7 @@ export const messageOptions = {
     isLive: true,
     doc: 'Holds a pull that finds no messages for as long as the consumer allows. When disabled, it is held for shortPollingTimeMills.',
   }),
-  maxParkedPulls: integer({
+  maxHeldPulls: integer({
     default: 200_000,
     min: 1,
     doc: 'Maximum number of held long-polling pulls. Further pulls are rejected with SYSTEM_BUSY, and clients retry after at least a second.',

@@ -42,7 +42,7 @@ export interface ClientServicesDeps {
   readonly isElectedInDoubt: () => boolean
   readonly clock: Clock
   readonly log: Log
-  readonly options: Pick<BrokerOptions, 'maxParkedPulls' | 'slaveReadEnable'> & ClientSessionsDeps['options']
+  readonly options: Pick<BrokerOptions, 'maxHeldPulls' | 'slaveReadEnable'> & ClientSessionsDeps['options']
 }
 
 /** From a consumer's first pull to its heartbeat on the same new connection, with room for a busy machine. */
@@ -64,9 +64,9 @@ export class ClientServices {
   constructor(deps: ClientServicesDeps) {
     this.#deps = deps
     const { topics, groups, offsets, requestModes: modes } = deps.tables
-    const { maxParkedPulls } = deps.options
-    this.hold = new PullHold({ clock: deps.clock, maxParked: maxParkedPulls })
-    this.subscriptionWaits = new SubscriptionWaits({ ...deps, maxWaiting: maxParkedPulls, waitMs: HEARTBEAT_WITHIN_MS })
+    const { maxHeldPulls } = deps.options
+    this.hold = new PullHold({ clock: deps.clock, maxParked: maxHeldPulls })
+    this.subscriptionWaits = new SubscriptionWaits({ ...deps, maxWaiting: maxHeldPulls, waitMs: HEARTBEAT_WITHIN_MS })
     this.resets = new PullResets((group) => hasToTellMembers(deps, group))
     this.goneTopics = new MissingTopics(this.resets)
     this.#nextStarts = new RecreatedTopicNotifier({ ...deps, topics, modes })

@@ -54,7 +54,7 @@ export function sendBackHandlers(deps: SendBackDeps): Pick<Handlers, 'sendBack'>
       if (!isWritable(retries))
         throw refusal('BROKER_NO_PERMISSION', `the topic[${retries.topicName}] sending message is forbidden`)
       const record = await deps.store.recordAt(request.offset)
-      if (record === undefined) throw refusal('BROKER_REFUSED', `look message by offset failed, ${request.offset}`)
+      if (record === undefined) throw refusal('BROKER_REJECTED', `look message by offset failed, ${request.offset}`)
       deps.authorizer.checkMessage('sendBack', context, record, (stored) =>
         toConsume({ topic: consumedTopic(stored), group: request.group }),
       )

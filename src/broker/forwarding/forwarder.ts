@@ -4,7 +4,7 @@
  * so the request is retried until the deadline.
  *
  * A request that reached a leader and got no response may have been executed. It is retried only if that is safe, and
- * otherwise fails with `BROKER_UNDECIDED`.
+ * otherwise fails with `BROKER_OUTCOME_UNKNOWN`.
  */
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
@@ -109,7 +109,7 @@ export class Forwarder {
       if (response !== undefined) return this.#release(pending).succeed(response)
       const wasNotSent = ['PEER_UNREACHABLE', 'PEER_BUSY'].includes(errorCode(error) ?? '')
       if (wasNotSent || !isUnsafe) return this.#retry(pending, leader)
-      this.#release(pending).fail(refusal('BROKER_UNDECIDED', 'the leader did not answer'))
+      this.#release(pending).fail(refusal('BROKER_OUTCOME_UNKNOWN', 'the leader did not answer'))
     })
   }
 

@@ -84,5 +84,5 @@ export function alterAttributes(current: Attributes, changes: AttributeChanges):
 }
 
 function bad(why: string): Error {
-  return refusal('BROKER_REFUSED', why)
+  return refusal('BROKER_REJECTED', why)
 }

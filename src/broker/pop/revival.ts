@@ -126,7 +126,7 @@ export class PopRevival {
       stats.delivered(drafts)
     } catch (error) {
       // What may be in the log is not proposed again by this leader: the claim stays.
-      if (errorCode(error) !== 'BROKER_UNDECIDED') release()
+      if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') release()
       throw error
     }
   }

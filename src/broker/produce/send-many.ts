@@ -17,8 +17,8 @@ import { type SendDeps, type PreparedSend, SendValidator, SendWriter } from './s
 
 export type SendManyDeps = SendDeps & {
   readonly clock: Clock
-  /** After `decideWithinMs`, parts that are still undecided fail with `BROKER_UNDECIDED`. */
-  readonly options: { readonly decideWithinMs: number }
+  /** After `proposalTimeoutMs`, parts that are still undecided fail with `BROKER_OUTCOME_UNKNOWN`. */
+  readonly options: { readonly proposalTimeoutMs: number }
 }
 
 /** The client's largest `batch.maxBytes`, which is accepted even where `maxMessageSize` is smaller. */
@@ -72,8 +72,8 @@ export function sendManyHandlers(deps: SendManyDeps): Pick<Handlers, 'sendMany'>
       // If all parts fail together, the whole request fails and can be retried elsewhere like any send.
       store(prepared, results, prepared.sends.length === parts.length ? done : undefined)
       if (unresolved.length > 0) {
-        timeout = clock.after(options.decideWithinMs, () =>
-          results.settleRest(failedPart(refusal('BROKER_UNDECIDED', 'not every part was decided in time'))),
+        timeout = clock.after(options.proposalTimeoutMs, () =>
+          results.settleRest(failedPart(refusal('BROKER_OUTCOME_UNKNOWN', 'not every part was decided in time'))),
         )
         void resolveAndStore(request, session, unresolved, results)
       }

@@ -334,16 +334,16 @@ export interface SendWriterDeps {
 }
 
 const STATUS_OF_SLAVE_ANSWER: Readonly<Record<SlaveAnswer, SendStatus>> = {
-  held: 'stored',
+  replicated: 'stored',
   unavailable: 'slaveUnavailable',
-  late: 'slaveTimeout',
+  timeout: 'slaveTimeout',
 }
 
 /** Failures caused by the state of the broker rather than by the request, which operators need to know about. */
 const WARNINGS: ReadonlyMap<string | undefined, string> = new Map([
   ['BROKER_BUSY', 'sends are refused: the broker is busy'],
   ['BROKER_DISK_FULL', 'sends are refused: disk full'],
-  ['BROKER_UNDECIDED', 'sends timed out: their producers do not know whether they were stored'],
+  ['BROKER_OUTCOME_UNKNOWN', 'sends timed out: their producers do not know whether they were stored'],
 ])
 
 /** Admits prepared sends, proposes them, and waits for a slave where the master must. */

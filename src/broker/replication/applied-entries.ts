@@ -69,7 +69,7 @@ export function entryReader(log: EntryLog, clock: Clock): StateMachineDeps['read
 }
 
 function split(entries: { readonly bytes: readonly Uint8Array[] } | undefined, first: number): readonly AppliedEntry[] {
-  if (entries === undefined) throw refusal('BROKER_REFUSED', `committed entry ${first} is not in the log`)
+  if (entries === undefined) throw refusal('BROKER_REJECTED', `committed entry ${first} is not in the log`)
   const applied: AppliedEntry[] = []
   for (const bytes of entries.bytes) {
     const buffer = Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)

@@ -41,7 +41,7 @@ export interface ProposalOptions {
   /** Queue timeout for records, or Infinity (see `LogBacklog`; RocketMQ waitTimeMillsInSendQueue). */
   readonly queueWaitMs: number
   /** Time after which a request completes even if its outcome is unknown. Below the stock client's 3 s timeout. */
-  readonly decideWithinMs: number
+  readonly proposalTimeoutMs: number
   /**
    * Limits on acknowledged, uncommitted data in async replication. Beyond either, acknowledgements wait for the commit.
    */
@@ -190,7 +190,7 @@ export class LocalProposals implements Proposals {
     if (refusal !== undefined) return done(refusal, undefined, undefined)
     this.#exclusive.began(command)
     const nowMs = clock.monotonicMs()
-    const deadlineMs = nowMs + options.decideWithinMs
+    const deadlineMs = nowMs + options.proposalTimeoutMs
     const item: Item = { drafts, records, command, bytes, queuedMs: nowMs, deadlineMs, when, done }
     this.#queue.push(item)
     this.#backlog.queued(bytes, nowMs)

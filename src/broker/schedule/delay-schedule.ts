@@ -240,7 +240,7 @@ export class DelaySchedule {
       stats.delivered(drafts)
       return true
     } catch (error) {
-      if (errorCode(error) !== 'BROKER_UNDECIDED') throw error
+      if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') throw error
       level.undecided = { term, next }
       return false
     }

@@ -90,5 +90,5 @@ function levelOf(text: string | undefined): number {
   const level = /^[+-]?\d{1,10}$/.test(text) ? Number(text) : Number.NaN
   // RocketMQ parses the level with Integer.parseInt.
   if (level >= -2_147_483_648 && level <= 2_147_483_647) return level
-  throw refusal('BROKER_REFUSED', `For input string: "${text}" as the delay level`)
+  throw refusal('BROKER_REJECTED', `For input string: "${text}" as the delay level`)
 }

@@ -268,7 +268,7 @@ export class TimerSchedule {
       await this.#deps.proposals.commandWithRecords(removeTimers(timers), drafts)
     } catch (error) {
       // Keep the claim while the outcome is unknown, so that the removal is not proposed twice.
-      if (errorCode(error) !== 'BROKER_UNDECIDED') release()
+      if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') release()
       throw error
     }
     release()

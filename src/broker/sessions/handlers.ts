@@ -29,7 +29,7 @@ export function sessionHandlers({ sessions, clients, leadership, options }: Sess
     async listConsumerIds({ group }) {
       await leadership.readBarrier()
       const ids = clients.clientIds(group)
-      if (ids.length === 0) throw refusal('BROKER_REFUSED', `no consumer for this group, ${group}`)
+      if (ids.length === 0) throw refusal('BROKER_REJECTED', `no consumer for this group, ${group}`)
       return ids
     },
   } satisfies Partial<Handlers>

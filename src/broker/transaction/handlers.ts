@@ -42,7 +42,7 @@ export function transactionHandlers(
         return { wasAlreadyEnded: !isEnded }
       } catch (error) {
         // Ending is idempotent, so an attempt that lost its leader is retried at the next one.
-        if (errorCode(error) !== 'BROKER_UNDECIDED' || deps.leadership.isReady) throw error
+        if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN' || deps.leadership.isReady) throw error
         throw refusal('BROKER_NOT_LEADER', errorMessage(error))
       }
     },
@@ -57,7 +57,7 @@ export function transactionHandlers(
       const message = record === undefined ? undefined : decodeRecord(record, 0)
       // A pending half message is checked anyway, and an ended one must not start again.
       if (message?.topic !== SystemTopic.transactionCheckMax) {
-        throw refusal('BROKER_REFUSED', 'Exception was thrown when putting message back to RMQ_SYS_TRANS_HALF_TOPIC.')
+        throw refusal('BROKER_REJECTED', 'Exception was thrown when putting message back to RMQ_SYS_TRANS_HALF_TOPIC.')
       }
       const properties = removeProperty(message.properties, PropertyName.TRAN_PREPARED_QUEUE_OFFSET)
       const draft: RecordDraft = {

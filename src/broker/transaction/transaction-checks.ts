@@ -245,7 +245,7 @@ export class TransactionChecks {
       return stored
     } catch (error) {
       // What may be in the log is not proposed again before its fate is known.
-      if (errorCode(error) !== 'BROKER_UNDECIDED') release()
+      if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') release()
       throw error
     }
   }

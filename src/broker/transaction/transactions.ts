@@ -68,7 +68,7 @@ export class Transactions {
   }
 
   /**
-   * Ends the half. Returns whether this was what ended it: false, it had ended before. Rejects with BROKER_REFUSED for a
+   * Ends the half. Returns whether this was what ended it: false, it had ended before. Rejects with BROKER_REJECTED for a
    * half that is not there or not this group's, BROKER_ILLEGAL_OPERATION for an end that came after the half's own time
    * limit, BROKER_TOPIC_NOT_EXIST, or as `Proposals` does.
    */
@@ -93,7 +93,7 @@ export class Transactions {
     const record = await this.#deps.store.recordAt(offset)
     const half = record === undefined ? undefined : decodeRecord(record, 0)
     if (half?.topic !== SystemTopic.transactionHalf) {
-      throw refusal('BROKER_REFUSED', 'Find prepared transaction message failed')
+      throw refusal('BROKER_REJECTED', 'Find prepared transaction message failed')
     }
     const { clock, options } = this.#deps
     const ownMs = immunityMs(half)
@@ -103,10 +103,10 @@ export class Transactions {
       throw refusal('BROKER_ILLEGAL_OPERATION', 'the half’s own time for its end is over: wait for the check')
     }
     if (findProperty(half.properties, PropertyName.PGROUP) !== group) {
-      throw refusal('BROKER_REFUSED', 'The producer group wrong')
+      throw refusal('BROKER_REJECTED', 'The producer group wrong')
     }
     if (half.queueOffset !== queueOffset) {
-      throw refusal('BROKER_REFUSED', 'The transaction state table offset wrong')
+      throw refusal('BROKER_REJECTED', 'The transaction state table offset wrong')
     }
     return half
   }
@@ -177,7 +177,7 @@ export class Transactions {
     }
     for (const { release, done } of endings) {
       // What may be in the log is not proposed again before its fate is known.
-      if (errorCode(failure) !== 'BROKER_UNDECIDED') release()
+      if (errorCode(failure) !== 'BROKER_OUTCOME_UNKNOWN') release()
       done(failure)
     }
   }

@@ -115,7 +115,7 @@ test('rejects a removed slave, a slave of another cluster, and any slave of a Ra
   const { joins } = world([], ['n1'])
   await expect(joins.join({ id: 'n1', clusterId: 'c', place: 's:1' })).rejects.toMatchObject({ code: 'BROKER_REMOVED' })
   await expect(joins.join({ id: 'n2', clusterId: 'other', place: 's:1' })).rejects.toMatchObject({
-    code: 'BROKER_REFUSED',
+    code: 'BROKER_REJECTED',
     message: "the slave's log belongs to cluster other, but the master's cluster is c",
   })
   const group = world([], [], false)

@@ -134,7 +134,7 @@ describe('after another node has led', () => {
     lead(false, 2)
     expect(heard).toEqual(['leadership moved before it was committed'])
     // What was on its way is undecided.
-    proposed[0]?.reject(refusal('BROKER_UNDECIDED', 'timed out waiting for a quorum'))
+    proposed[0]?.reject(refusal('BROKER_OUTCOME_UNKNOWN', 'timed out waiting for a quorum'))
     await settle()
     clock.advance(1_000)
     await settle()

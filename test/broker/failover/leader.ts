@@ -120,7 +120,7 @@ export class Leader implements Proposals {
   follow(): void {
     this.catchUp()
     for (const { done } of this.#flights.splice(0))
-      done(refusal('BROKER_UNDECIDED', 'another node is the leader'), [], undefined)
+      done(refusal('BROKER_OUTCOME_UNKNOWN', 'another node is the leader'), [], undefined)
   }
 
   catchUp(): void {

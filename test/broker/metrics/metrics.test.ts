@@ -227,9 +227,9 @@ describe('figures for Prometheus', () => {
       return [response.status, await response.text()]
     }
     expect(await told()).toEqual([503, 'the node is not open yet\n'])
-    const lacks = ['nobody leads', undefined]
+    const lacks = ['no leader', undefined]
     server.serve({ figures: () => Promise.resolve(''), lack: () => Promise.resolve(lacks.shift()) })
-    expect(await told()).toEqual([503, 'nobody leads\n'])
+    expect(await told()).toEqual([503, 'no leader\n'])
     expect(await told()).toEqual([200, 'ready\n'])
   })
 

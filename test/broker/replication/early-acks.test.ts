@@ -67,7 +67,7 @@ class World {
       options: {
         maxInFlightBytes: 100_000,
         maxEntryBytes: 4_000,
-        decideWithinMs: 2_500,
+        proposalTimeoutMs: 2_500,
         queueWaitMs: 1_000,
         maxUnreplicatedBytes: MAX_BYTES,
         maxUnreplicatedMs: MAX_MS,

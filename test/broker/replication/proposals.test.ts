@@ -72,7 +72,7 @@ describe('LocalProposals', () => {
     leadership.isReady = true
     leadership.term = log.term = 5
     proposals.roleChanged()
-    expect(heard).toEqual(['stored 0', 'BROKER_UNDECIDED', 'BROKER_UNDECIDED'])
+    expect(heard).toEqual(['stored 0', 'BROKER_OUTCOME_UNKNOWN', 'BROKER_OUTCOME_UNKNOWN'])
     send('d')
     clock.turn()
     proposals.applied({ index: 2, term: 5 }, undefined)
@@ -251,7 +251,7 @@ describe('LocalProposals', () => {
     clock.advance(2_350)
     expect(heard).toEqual(['BROKER_BUSY'])
     clock.advance(100)
-    expect(heard).toEqual(['BROKER_BUSY', 'BROKER_UNDECIDED'])
+    expect(heard).toEqual(['BROKER_BUSY', 'BROKER_OUTCOME_UNKNOWN'])
     // The unresolved entry is still in the log, so its bytes still count.
     expect(proposals.inFlightBytes).toBeGreaterThan(0)
     proposals.applied({ index: 1, term: 3 }, undefined)
@@ -339,7 +339,7 @@ describe('LocalProposals', () => {
   test('rejects records for a topic until its deletion is resolved', async () => {
     const { send, heard, clock, proposals } = setup()
     const deleted = (): Promise<unknown> => proposals.command({ table: 'topics', op: 'delete', args: ['a'] })
-    const undecided = expect(deleted()).rejects.toMatchObject({ code: 'BROKER_UNDECIDED' })
+    const undecided = expect(deleted()).rejects.toMatchObject({ code: 'BROKER_OUTCOME_UNKNOWN' })
     send('a')
     send('b')
     expect(heard).toEqual(['BROKER_BUSY'])
@@ -420,7 +420,7 @@ describe('LocalProposals', () => {
     expect([heard, clock.armed]).toEqual([['stored 0'], 0])
     send('b')
     clock.advance(2_600)
-    expect(heard).toEqual(['stored 0', 'BROKER_UNDECIDED'])
+    expect(heard).toEqual(['stored 0', 'BROKER_OUTCOME_UNKNOWN'])
   })
 
   test('fails every pending request on close', () => {
@@ -429,7 +429,7 @@ describe('LocalProposals', () => {
     clock.turn()
     send('b')
     proposals.close()
-    expect(heard.toSorted()).toEqual(['BROKER_NOT_LEADER', 'BROKER_UNDECIDED'])
+    expect(heard.toSorted()).toEqual(['BROKER_NOT_LEADER', 'BROKER_OUTCOME_UNKNOWN'])
   })
 })
 

@@ -72,7 +72,7 @@ export function setup(options: Partial<ConstructorParameters<typeof LocalProposa
       maxInFlightBytes: 100_000,
       maxEntryBytes: 10_000,
       queueWaitMs: 200,
-      decideWithinMs: 2500,
+      proposalTimeoutMs: 2500,
       maxUnreplicatedBytes: 1_000,
       maxUnreplicatedMs: 1_000,
       ...options,

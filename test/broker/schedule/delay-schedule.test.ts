@@ -140,7 +140,7 @@ describe('a delayed message', () => {
     harness.log.isHolding = true
     await wait(harness, 1_200)
     const [late] = harness.log.held.splice(0)
-    harness.log.failure = refusal('BROKER_UNDECIDED', 'timed out waiting for a quorum')
+    harness.log.failure = refusal('BROKER_OUTCOME_UNKNOWN', 'timed out waiting for a quorum')
     late?.()
     harness.log.failure = undefined
     harness.log.isHolding = false
@@ -296,7 +296,7 @@ describe('a sent-back message', () => {
   test('gets an UNKNOWN remark if the outcome is unknown', async () => {
     const harness = await consumed()
     await harness.ask(36, back({ offset: harness.offset }))
-    harness.log.failure = refusal('BROKER_UNDECIDED', 'timed out waiting for a quorum')
+    harness.log.failure = refusal('BROKER_OUTCOME_UNKNOWN', 'timed out waiting for a quorum')
     expect((await harness.ask(36, back({ offset: harness.offset }))).remark).toMatch(/^UNKNOWN/)
   })
 

@@ -181,7 +181,7 @@ describe('a timer message', () => {
   test('is not redelivered in the same term if the outcome of its delivery is unknown', async () => {
     const harness = withTopic()
     await send(harness, 'TIMER_DELAY_SEC\u00011')
-    harness.log.failure = refusal('BROKER_UNDECIDED', 'timed out waiting for a quorum')
+    harness.log.failure = refusal('BROKER_OUTCOME_UNKNOWN', 'timed out waiting for a quorum')
     await wait(harness, 1_200)
     harness.log.failure = undefined
     await wait(harness, 3_000)

@@ -186,7 +186,7 @@ describe('the end of a transaction', () => {
   test('that is undecided is not proposed again in the same term, and ends in the next', async () => {
     const world = begin()
     const half = await sendHalf(world)
-    world.log.failure = refusal('BROKER_UNDECIDED', 'no quorum in time')
+    world.log.failure = refusal('BROKER_OUTCOME_UNKNOWN', 'no quorum in time')
     expect((await world.ask(37, endHeader(half, COMMIT))).remark).toMatch(/^UNKNOWN/)
     world.log.failure = undefined
     const again = world.send(37, endHeader(half, COMMIT))
@@ -204,7 +204,7 @@ describe('the end of a transaction', () => {
   test('goes to the next leader when its fate went with this one’s leadership', async () => {
     const world = begin()
     const half = await sendHalf(world)
-    world.log.failure = refusal('BROKER_UNDECIDED', 'no quorum in time')
+    world.log.failure = refusal('BROKER_OUTCOME_UNKNOWN', 'no quorum in time')
     world.log.isHolding = true
     const replies = world.send(37, endHeader(half, COMMIT))
     await world.turn(3)

@@ -124,7 +124,7 @@ export const produceBindings: readonly Binding[] = [
     decode({ producerGroup, topic, commitLogOffset, tranStateTableOffset, commitOrRollback, fromTransactionCheck }) {
       const outcome = TRANSACTION_OUTCOMES.get(commitOrRollback)
       if (outcome === undefined)
-        throw refusal('BROKER_REFUSED', `commitOrRollback must be 0, 8 or 12, got ${commitOrRollback}`)
+        throw refusal('BROKER_REJECTED', `commitOrRollback must be 0, 8 or 12, got ${commitOrRollback}`)
       return {
         producerGroup,
         topic,

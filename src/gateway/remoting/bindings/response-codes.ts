@@ -17,7 +17,7 @@ const brokerReplies: Readonly<Record<BrokerErrorCode, ErrorReply>> = {
     remark: (message) => `[PC_SYNCHRONIZED]broker busy, start flow control for a while, not stored: ${message}`,
   },
   BROKER_DISK_FULL: { code: ResponseCode.SYSTEM_BUSY, remark: (message) => `disk full, not stored: ${message}` },
-  BROKER_UNDECIDED: {
+  BROKER_OUTCOME_UNKNOWN: {
     code: ResponseCode.SYSTEM_ERROR,
     remark: (message) => `UNKNOWN, may or may not be stored: ${message}`,
   },
@@ -37,8 +37,8 @@ const brokerReplies: Readonly<Record<BrokerErrorCode, ErrorReply>> = {
   BROKER_UNSUPPORTED: { code: ResponseCode.SYSTEM_ERROR },
   BROKER_ILLEGAL_OPERATION: { code: ResponseCode.ILLEGAL_OPERATION },
   BROKER_REMOVED: { code: ResponseCode.SERVICE_NOT_AVAILABLE },
-  BROKER_OUTVOTED: { code: ResponseCode.SERVICE_NOT_AVAILABLE },
-  BROKER_REFUSED: { code: ResponseCode.SYSTEM_ERROR },
+  BROKER_LOG_DIVERGED: { code: ResponseCode.SERVICE_NOT_AVAILABLE },
+  BROKER_REJECTED: { code: ResponseCode.SYSTEM_ERROR },
 }
 
 /** Error code → reply: for the router, and for handlers that answer by `call.respond`. */

@@ -186,7 +186,7 @@ describe('a send to many queues', () => {
   test.each([
     ['BROKER_NOT_LEADER', 14],
     ['BROKER_BUSY', 2],
-    ['BROKER_UNDECIDED', 1],
+    ['BROKER_OUTCOME_UNKNOWN', 1],
   ] as const)('that all fails as %s is answered so as a whole', async (error, code) => {
     const harness = withTopics()
     harness.log.failure = refusal(error, 'no')

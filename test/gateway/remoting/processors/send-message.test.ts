@@ -203,7 +203,7 @@ describe('a send', () => {
   test.each([
     ['BROKER_NOT_LEADER', 14, 'not stored'],
     ['BROKER_BUSY', 2, 'broker busy'],
-    ['BROKER_UNDECIDED', 1, 'UNKNOWN'],
+    ['BROKER_OUTCOME_UNKNOWN', 1, 'UNKNOWN'],
   ] as const)('that fails with %s is answered %d', async (error, code, remark) => {
     const harness = withTopic()
     harness.log.failure = refusal(error, 'why')
@@ -224,14 +224,17 @@ describe('a send', () => {
   test('that is refused as the broker is busy, or is not decided in time, is in its log, once a minute', async () => {
     const log = new RecordedLog()
     const harness = withTopic('T', {}, { log })
-    const fail = async (code: 'BROKER_BUSY' | 'BROKER_UNDECIDED' | 'BROKER_NOT_LEADER', why: string): Promise<void> => {
+    const fail = async (
+      code: 'BROKER_BUSY' | 'BROKER_OUTCOME_UNKNOWN' | 'BROKER_NOT_LEADER',
+      why: string,
+    ): Promise<void> => {
       harness.log.failure = refusal(code, why)
       await harness.ask(10, sendHeader('T'), 'x')
     }
     await fail('BROKER_BUSY', 'the log is behind')
     await fail('BROKER_BUSY', 'the log is behind still')
     await fail('BROKER_NOT_LEADER', 'it moved')
-    await fail('BROKER_UNDECIDED', 'no quorum')
+    await fail('BROKER_OUTCOME_UNKNOWN', 'no quorum')
     expect(log.warnings.map(({ fields }) => fields)).toEqual([{ reason: 'the log is behind' }, { reason: 'no quorum' }])
     harness.clock.advance(60_000)
     await fail('BROKER_BUSY', 'the disk is full')
