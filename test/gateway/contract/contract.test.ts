@@ -1,0 +1,295 @@
+/** The behaviour of a broker that every protocol must expose, on every node. Runs against a real three-node group. */
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { thisMachine } from '../../../src/host/machine.ts'
+import { freePorts } from '../../../testkit/ports.ts'
+import { opened } from '../../support/open.ts'
+import { until } from '../../support/until.ts'
+import { type Driver, drivers, PASSWORD, type Queue, TestSession } from './drivers.ts'
+import type { RunningBroker } from '../../../src/server/running-broker.ts'
+import { present } from '../../../src/lib/assert.ts'
+import type { OperationName, RequestOf, ResultOf } from '../../../src/broker/api/operations.ts'
+import { callAsync } from '../../../src/broker/api/broker-api.ts'
+import { ClusterSecret } from '../../../src/lib/cluster-secret.ts'
+import { silentLog } from '../../../src/lib/log.ts'
+import { systemClock } from '../../../src/lib/clock.ts'
+import { systemRandom } from '../../../src/lib/prng.ts'
+import { startBroker } from '../../../src/server/main.ts'
+import { readBrokerOptions } from '../../../src/broker/config/options.ts'
+import { propertiesOf } from '../../../src/lib/properties.ts'
+import { type StoredMessage, decodeRecord } from '../../../src/message/record.ts'
+import { decodeOffsetMessageId } from '../../../src/message/message-id.ts'
+import { topicConfig } from '../../../src/broker/metadata/topics.ts'
+
+const MAX_MESSAGE_BYTES = 4_096
+let directory: string
+let nodes: RunningBroker[] = []
+let names = 0
+
+function nodeIn(role: string): RunningBroker {
+  return present(
+    nodes.find(({ status }) => status.role === role),
+    'a node has that role',
+  )
+}
+
+function call<Name extends OperationName>(
+  role: string,
+  operation: Name,
+  request: RequestOf<Name>,
+  session = new TestSession(),
+): Promise<ResultOf<Name>> {
+  return callAsync(nodeIn(role).api, operation, { principal: { username: 'root' }, session }, request)
+}
+
+beforeAll(async () => {
+  directory = mkdtempSync(join(tmpdir(), 'raftmq-contract-'))
+  const port = await freePorts(6)
+  const clusterSecret = new ClusterSecret('0123456789abcdef0123456789abcdef', 'the test')
+  const parts = { log: silentLog, clock: systemClock, random: systemRandom, pid: process.pid, clusterSecret }
+  const ids = [0, 1, 2]
+  nodes = await Promise.all(
+    ids.map((id) => {
+      const properties = {
+        brokerName: 'broker-a',
+        enableDLegerCommitLog: true,
+        dLegerSelfId: `n${id}`,
+        dLegerPeers: ids.map((peer) => `n${peer}-127.0.0.1:${port + 3 + peer}`).join(';'),
+        storePathRootDir: join(directory, `n${id}`),
+        namesrvAddr: '127.0.0.1:1',
+        brokerIP1: '127.0.0.1',
+        bindAddress: '127.0.0.1',
+        listenPort: port + id,
+        vipChannel: false,
+        autoCreateTopicEnable: false,
+        maxMessageSize: MAX_MESSAGE_BYTES,
+        authenticationEnabled: true,
+        authorizationEnabled: true,
+        initAuthenticationUser: JSON.stringify({ username: 'root', password: PASSWORD }),
+      }
+      return startBroker(readBrokerOptions(propertiesOf(properties, 'a test'), thisMachine()), parts)
+    }),
+  )
+  await until(
+    'the root user exists',
+    async () =>
+      nodes.some(({ status }) => status.role === 'leader') &&
+      call('leader', 'getUser', { username: 'root' }).catch(() => undefined),
+  )
+  await call('leader', 'createUser', { username: 'app', password: PASSWORD })
+  const entries = [{ resource: 'Topic:allowed*', actions: ['Pub'], sourceIps: [], decision: 'Allow' }]
+  await call('leader', 'updateAcl', { subject: 'User:app', policies: [{ entries }] })
+  await replicated()
+})
+
+afterAll(async () => {
+  for (const node of nodes) node.kill()
+  await Promise.all(nodes.map((node) => node.ended))
+  rmSync(directory, { recursive: true, force: true })
+})
+
+/** Waits until every node has applied the leader's metadata. */
+async function replicated(): Promise<void> {
+  const context = { principal: { username: 'root' }, session: new TestSession() }
+  await until('all nodes have the same metadata', async () => {
+    const states = await Promise.all(
+      nodes.map(({ api }) => callAsync(api, 'getMetadataDigest', context, {}).catch(() => undefined)),
+    )
+    return states.every((state) => state !== undefined && state.digest === states[0]?.digest)
+  })
+}
+
+const bodies = (messages: readonly StoredMessage[]): string[] => messages.map(({ body }) => body.toString())
+
+describe.each(
+  Object.entries(drivers).flatMap(([name, connect]) => ['leader', 'follower'].map((role) => ({ name, role, connect }))),
+)('$name on a $role', ({ role, connect }) => {
+  async function setUp(prefix = 'topic'): Promise<{ readonly client: Driver; readonly queue: Queue }> {
+    const client = opened(connect(nodeIn(role), 'root'))
+    const queue = { topic: `${prefix}-${++names}`, group: `group-${names}` }
+    await client.createTopic(queue.topic)
+    await client.createGroup(queue.group)
+    await replicated()
+    return { client, queue }
+  }
+
+  /** A follower may learn of a commit after the send is acknowledged. */
+  const pullAll = (client: Driver, queue: Queue, count: number): Promise<StoredMessage[]> =>
+    until(`${count} messages are readable`, async () => {
+      const messages = await client.pull(queue, 0).catch(() => [])
+      return messages.length >= count && messages
+    })
+
+  test('stores messages in order and filters them by tag', async () => {
+    const { client, queue } = await setUp()
+    const sent = [
+      await client.send(queue.topic, 'a', 'TAGS\u0001x\u0002'),
+      await client.send(queue.topic, 'b', 'TAGS\u0001y\u0002'),
+    ]
+    expect(sent.map(({ queueOffset }) => queueOffset)).toEqual([0, 1])
+    const messages = await pullAll(client, queue, 2)
+    expect(bodies(messages)).toEqual(['a', 'b'])
+    expect(messages.map(({ offset }) => offset)).toEqual(
+      sent.map(({ messageId }) => decodeOffsetMessageId(messageId).offset),
+    )
+    expect(bodies(await client.pull(queue, 0, { tags: 'y' }))).toEqual(['b'])
+  })
+
+  test('completes a waiting pull when a message arrives', async () => {
+    const { client, queue } = await setUp()
+    const pulled = client.pull(queue, 0, { waitMs: 50_000 })
+    await client.send(queue.topic, 'a')
+    expect(bodies(await pulled)).toEqual(['a'])
+  })
+
+  test('rejects invalid sends without storing them', async () => {
+    const { client, queue } = await setUp()
+    await expect(client.send('missing', 'a')).rejects.toMatchObject({ code: 'BROKER_TOPIC_NOT_EXIST' })
+    await expect(client.send(queue.topic, 'x'.repeat(MAX_MESSAGE_BYTES + 1))).rejects.toMatchObject({
+      code: 'BROKER_MESSAGE_ILLEGAL',
+    })
+    expect(await client.send(queue.topic, 'a')).toMatchObject({ queueOffset: 0 })
+  })
+
+  test('returns the committed offset', async () => {
+    const { client, queue } = await setUp()
+    await client.send(queue.topic, 'a')
+    await expect(client.committedOffset(queue)).rejects.toMatchObject({ code: 'BROKER_NOT_FOUND' })
+    await client.commitOffset(queue, 1)
+    expect(await client.committedOffset(queue)).toBe(1)
+  })
+
+  test('hides popped messages, and redelivers only those that are not acknowledged', async () => {
+    const { client, queue } = await setUp()
+    for (const body of ['a', 'b']) await client.send(queue.topic, body)
+    const { bodies: popped, receipt } = await client.pop(queue, 600_000)
+    expect(popped).toEqual(['a', 'b'])
+    expect((await client.pop(queue, 600_000)).bodies).toEqual([])
+    await client.ack(queue, 0, receipt)
+    for (const queueOffset of [0, 1]) await client.changeInvisibility(queue, queueOffset, receipt, 0)
+    const again = await until('a message is redelivered', async () => {
+      const delivery = await client.pop(queue, 600_000)
+      return delivery.bodies.length > 0 && delivery.bodies
+    })
+    expect(again).toEqual(['b'])
+  })
+
+  test('delivers a half message only if its transaction commits', async () => {
+    const { client, queue } = await setUp()
+    for (const outcome of ['rollback', 'commit'] as const) {
+      const { messageId, queueOffset } = await client.send(
+        queue.topic,
+        outcome,
+        'TRAN_MSG\u0001true\u0002PGROUP\u0001producers\u0002',
+      )
+      expect(await client.pull(queue, 0)).toEqual([])
+      await client.endTransaction({ offset: decodeOffsetMessageId(messageId).offset, queueOffset }, outcome)
+    }
+    expect(bodies(await pullAll(client, queue, 1))).toEqual(['commit'])
+  })
+
+  test('moves a rejected message to the dead-letter topic', async () => {
+    const { client, queue } = await setUp()
+    const { messageId } = await client.send(queue.topic, 'a')
+    await client.deadLetter(queue.group, decodeOffsetMessageId(messageId).offset)
+    expect(bodies(await pullAll(client, { ...queue, topic: `%DLQ%${queue.group}` }, 1))).toEqual(['a'])
+  })
+
+  test('grants a queue lock to one client', async () => {
+    const { client, queue } = await setUp()
+    expect([await client.lock(queue, 'a'), await client.lock(queue, 'b'), await client.lock(queue, 'a')]).toEqual([
+      true,
+      false,
+      true,
+    ])
+  })
+
+  test('tracks group members across nodes and notifies them of changes', async () => {
+    const { client, queue } = await setUp()
+    const other = opened(connect(nodeIn('leader'), 'root'))
+    const hasMembers = (ids: string) =>
+      until(
+        `the members are ${ids}`,
+        async () => (await client.consumerIds(queue.group).catch(() => [])).join() === ids,
+      )
+    await client.join(queue, 'a')
+    await other.join(queue, 'b')
+    await hasMembers('a,b')
+    await until('the join is announced', () => client.rebalances.includes(queue.group))
+    other.close()
+    await hasMembers('a')
+  })
+
+  test('enforces permissions', async () => {
+    const [allowed, denied] = [await setUp('allowed'), await setUp('denied')]
+    const app = opened(connect(nodeIn(role), 'app'))
+    const denial = { code: 'BROKER_NO_PERMISSION' }
+    expect(await app.send(allowed.queue.topic, 'a')).toMatchObject({ queueOffset: 0 })
+    await expect(app.send(denied.queue.topic, 'a')).rejects.toMatchObject(denial)
+    await expect(app.pull(allowed.queue, 0)).rejects.toMatchObject(denial)
+    await expect(app.createTopic('allowed-new')).rejects.toMatchObject(denial)
+    expect(await denied.client.send(denied.queue.topic, 'a')).toMatchObject({ queueOffset: 0 })
+  })
+})
+
+describe('a forwarded operation', () => {
+  test("keeps the client's address", async () => {
+    await call('follower', 'updateTopics', {
+      topics: [topicConfig('addresses', { readQueueNums: 1, writeQueueNums: 1, perm: 6 })],
+    })
+    const { messageId } = await call('follower', 'send', {
+      topic: 'addresses',
+      queueId: 0,
+      body: Buffer.from('a'),
+      bornMs: 1,
+    })
+    const record = await call('leader', 'viewMessage', { offset: decodeOffsetMessageId(messageId).offset })
+    const { ip, port } = decodeRecord(record, 0).bornHost
+    expect([[...ip], port]).toEqual([[10, 1, 2, 3], 4567])
+  })
+
+  test.each([
+    'listTopics',
+    'listGroups',
+    'listSystemTopics',
+    'listConsumerOffsets',
+    'listDelayOffsets',
+    'listUsers',
+    'listAcls',
+  ] as const)('%s returns the same result as on the leader', async (operation) => {
+    expect(await call('follower', operation, {})).toEqual(await call('leader', operation, {}))
+  })
+
+  test('is validated by the leader', async () => {
+    const request = { topic: 'addresses', queueId: 0.5, body: Buffer.from('a'), bornMs: 1 }
+    await expect(call('follower', 'send', request)).rejects.toMatchObject({ code: 'BROKER_INVALID_PARAMETER' })
+  })
+
+  test('can query a session that is connected to a follower', async () => {
+    const session = opened(new TestSession())
+    const consumer = {
+      groupName: 'queried',
+      consumeType: 'CONSUME_PASSIVELY',
+      messageModel: 'CLUSTERING',
+      subscriptionDataSet: [],
+      unitMode: false,
+    }
+    const heartbeat = {
+      clientId: 'a',
+      language: 0,
+      version: 479,
+      address: session.remoteAddress,
+      producerGroups: [],
+      consumers: [consumer],
+      withoutSubscriptions: false,
+    }
+    await call('follower', 'heartbeat', heartbeat, session)
+    const request = { group: 'queried', clientId: 'a', fields: {}, body: Buffer.alloc(0) }
+    const reply = await until('the client replies', () =>
+      call('follower', 'getConsumerRunningInfo', request).catch(() => undefined),
+    )
+    expect(reply.body.toString()).toBe('runningInfo')
+  })
+})
