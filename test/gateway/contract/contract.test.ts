@@ -103,6 +103,13 @@ async function replicated(): Promise<void> {
 
 const bodies = (messages: readonly StoredMessage[]): string[] => messages.map(({ body }) => body.toString())
 
+/** A follower may learn of a commit after the send is acknowledged. */
+const pullAll = (client: Driver, queue: Queue, count: number): Promise<StoredMessage[]> =>
+  until(`${count} messages are readable`, async () => {
+    const messages = await client.pull(queue, 0).catch(() => [])
+    return messages.length >= count && messages
+  })
+
 describe.each(
   Object.entries(drivers).flatMap(([name, connect]) => ['leader', 'follower'].map((role) => ({ name, role, connect }))),
 )('$name on a $role', ({ role, connect }) => {
@@ -114,13 +121,6 @@ describe.each(
     await replicated()
     return { client, queue }
   }
-
-  /** A follower may learn of a commit after the send is acknowledged. */
-  const pullAll = (client: Driver, queue: Queue, count: number): Promise<StoredMessage[]> =>
-    until(`${count} messages are readable`, async () => {
-      const messages = await client.pull(queue, 0).catch(() => [])
-      return messages.length >= count && messages
-    })
 
   test('stores messages in order and filters them by tag', async () => {
     const { client, queue } = await setUp()

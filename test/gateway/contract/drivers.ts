@@ -181,6 +181,10 @@ const NOT_ERRORS: ReadonlySet<number> = new Set([
   ResponseCode.POLLING_TIMEOUT,
 ])
 
+const of = ({ topic, group }: Queue) => ({ topic, consumerGroup: group, queueId: 0 })
+
+const extraInfo = ({ start, popTimeMs }: Receipt): string => `${start} ${popTimeMs} 0 0 0 ${BROKER_NAME} 0`
+
 function remotingDriver({ listens }: RunningBroker, accessKey: string): Driver {
   const rebalances: string[] = []
   const onRebalance = route({
@@ -201,8 +205,6 @@ function remotingDriver({ listens }: RunningBroker, accessKey: string): Driver {
     if (NOT_ERRORS.has(response.code)) return response
     throw refusal(ERROR_CODES.get(response.code) ?? 'BROKER_REFUSED', response.remark ?? '')
   }
-  const of = ({ topic, group }: Queue) => ({ topic, consumerGroup: group, queueId: 0 })
-  const extraInfo = ({ start, popTimeMs }: Receipt): string => `${start} ${popTimeMs} 0 0 0 ${BROKER_NAME} 0`
   return {
     createTopic: (topic) =>
       invoke(RequestCode.UPDATE_AND_CREATE_TOPIC, { topic, readQueueNums: 1, writeQueueNums: 1, perm: 6 }),

@@ -40,9 +40,9 @@ function doorOf({ leads }: { readonly leads: boolean }) {
     log: silentLog,
   })
   const state = { isKnown: false, asked: 0 }
+  const check = () => (state.asked++, state.isKnown ? undefined : refusal)
   const open = (): void => {
     const routes = [OF_LEADER, OF_ANYBODY].map((code) => route({ code, request: EmptyHeader, handle: () => done }))
-    const check = () => (state.asked++, state.isKnown ? undefined : refusal)
     door.open(routes, { authenticate: check, precheck: check })
   }
   const ask = (code: number): Reply[] => {

@@ -110,6 +110,14 @@ function connectionBody({ address, clientId, language, version }: ClientInfo): C
   return { clientAddr: address, clientId, language: languageName(language), version }
 }
 
+const producerBody = ({ clientId, language, lastHeartbeatAtMs, address, version }: ClientInfo) => ({
+  clientId,
+  language: languageName(language),
+  lastUpdateTimestamp: lastHeartbeatAtMs,
+  remoteIP: address,
+  version,
+})
+
 const nestedMap = <Key, Inner>(entries: readonly (readonly [Key, readonly (readonly [Inner, number])[]])[]) =>
   new Map(entries.map(([key, inner]) => [key, new Map(inner)]))
 const split = (list: string | undefined, separator: string): string[] =>
@@ -411,13 +419,6 @@ const clientBindings: readonly Binding[] = [
     header: EmptyHeader,
     decode: () => ({}),
     encode(groups) {
-      const producerBody = ({ clientId, language, lastHeartbeatAtMs, address, version }: ClientInfo) => ({
-        clientId,
-        language: languageName(language),
-        lastUpdateTimestamp: lastHeartbeatAtMs,
-        remoteIP: address,
-        version,
-      })
       return withBody(
         ProducerTableInfo.encode({
           data: new Map(groups.map(([group, members]) => [group, members.map(producerBody)])),

@@ -38,9 +38,12 @@ async function withConsumer(harness: Harness, clientID: string, origin = new Fak
   return origin
 }
 
+const placementOf = (code: number) => policyOf(code)?.placement
+
+const mayRepeat = (code: number): boolean => policyOf(code)?.isUnsafeToRetry !== true
+
 describe('every request code', () => {
   test('that reads committed messages is answered locally, everything that writes by the leader', () => {
-    const placementOf = (code: number) => policyOf(code)?.placement
     expect([11, 361, 12, 33, 28].map(placementOf)).toEqual(['replica', 'replica', 'node', 'node', 'node'])
     expect([10, 310, 320, 14, 15, 36, 41, 42, 17, 200].every((code) => placementOf(code) === 'leader')).toBe(true)
     expect([34, 35].map(placementOf)).toEqual(['session', 'session'])
@@ -48,7 +51,6 @@ describe('every request code', () => {
   })
 
   test('that would store a message twice is not repeated', () => {
-    const mayRepeat = (code: number): boolean => policyOf(code)?.isUnsafeToRetry !== true
     expect([10, 310, 320, 36].some(mayRepeat)).toBe(false)
     expect([14, 15, 17, 41].every(mayRepeat)).toBe(true)
   })

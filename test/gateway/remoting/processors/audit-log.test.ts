@@ -50,7 +50,7 @@ test('every operation that needs Update on the cluster is audited, except no-ops
 })
 
 /** Operations that reject an empty request name topics or groups instead. */
-function updatesCluster<Name extends OperationName>(name: Name): boolean {
+function updatesCluster(name: OperationName): boolean {
   try {
     const required: readonly Permission[] = Reflect.apply(operations[name].permissions, undefined, [{}, 'c'])
     return required.some(({ type, actions }) => type === 'Cluster' && actions.includes('Update'))
