@@ -1,17 +1,17 @@
-/** Processes that end with this one: whatever ends it, Ctrl-C included, none is left behind. */
+/** Tracks child processes and temporary directories, and cleans them up on any exit, including Ctrl-C. */
 import { type ChildProcess, spawn, type SpawnOptions } from 'node:child_process'
 import { rmSync } from 'node:fs'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 
-/** From being asked to end until it is made to. */
+/** Time between SIGTERM and SIGKILL. */
 const GRACE_MS = 10_000
 
 export class Children {
   readonly #children = new Set<ChildProcess>()
   readonly #folders: string[] = []
 
-  /** On SIGINT and SIGTERM everything ends: children, folders, this process with 130. */
+  /** On SIGINT or SIGTERM, stops the children, removes the directories and exits with code 130. */
   static untilInterrupted(): Children {
     const children = new Children()
     let isEnding = false
@@ -25,12 +25,12 @@ export class Children {
     return children
   }
 
-  /** A folder that is removed at the end. */
+  /** Registers a directory for removal by `close`. */
   keepFolder(folder: string): void {
     this.#folders.push(folder)
   }
 
-  /** As `spawn`. */
+  /** Like `spawn`, but tracks the child. */
   start(command: string, args: readonly string[], options: SpawnOptions): ChildProcess {
     const child = spawn(command, args, options)
     this.#children.add(child)
@@ -39,7 +39,7 @@ export class Children {
     return child
   }
 
-  /** Ends a child: asked first, made to after ten seconds. */
+  /** Stops a child with SIGTERM, then SIGKILL after the grace period. */
   async stop(child: ChildProcess): Promise<void> {
     if (!this.#children.has(child)) return
     const exit = once(child, 'exit')
@@ -59,7 +59,7 @@ export class Children {
   }
 }
 
-/** Whether `holds` became true within `withinMs`; looked at every `everyMs`. */
+/** Polls `condition` until it is true or the timeout expires, and returns the outcome. */
 export async function eventually(
   holds: () => Promise<boolean> | boolean,
   { withinMs, everyMs }: { readonly withinMs: number; readonly everyMs: number },

@@ -1,14 +1,14 @@
-/** Where and on what a result was measured: no figure is given without it. */
+/** The machine and commit on which a result was measured. */
 import { execFileSync } from 'node:child_process'
 import { machineFacts } from '../src/host/machine-facts.ts'
 import type { MachineFacts } from '../src/tools/report/machine.ts'
 
 export interface Environment extends MachineFacts {
-  /** Of the sources; `+` behind it: with changes that are not committed. */
+  /** Short commit hash, followed by `+` if there are uncommitted changes. */
   readonly commit: string
 }
 
-/** `dir`: where the scenarios write. */
+/** `dir` is the directory that the scenarios write to. */
 export function environmentOf(root: string, dir: string): Environment {
   return { commit: commitOf(root), ...machineFacts(dir) }
 }

@@ -1,4 +1,4 @@
-/** How long nodes take to answer a request, over time. */
+/** Samples the request latency of nodes over time. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { systemClock } from '../src/lib/clock.ts'
 import { silentLog } from '../src/lib/log.ts'
@@ -14,11 +14,13 @@ export interface Pings {
   /** A RequestCode. */
   readonly code: number
   readonly everyMs: number
-  /** Of so many answers a point is the mean. */
+  /** Responses averaged per point. */
   readonly together: number
 }
 
-/** No broker knows it, and says so in the turn in which it reads it: that takes what its event loop is behind, and a little more. */
+/**
+ * An unknown request code is rejected in the iteration that reads it, so its latency approximates the event loop delay.
+ */
 export const UNKNOWN_CODE = 32_767
 
 const TIMEOUT_MS = 10_000
@@ -38,7 +40,7 @@ export class PingSampler {
     for (const node of nodes) void this.#watch(node)
   }
 
-  /** Seconds since the sampler was made → milliseconds until the answer; one that never came counts as ten seconds. */
+  /** Series of (seconds since creation, latency in milliseconds). A failed request counts as ten seconds. */
   stop(): readonly Series[] {
     this.#isStopped = true
     this.#client.close()

@@ -1,8 +1,8 @@
-/** Processor time and memory of another process, where the system says it in files (Linux); undefined elsewhere. */
+/** Reads the CPU time and memory of another process from /proc. The functions return undefined on other platforms. */
 import { execFileSync } from 'node:child_process'
 import { readdirSync, readFileSync } from 'node:fs'
 
-/** Processor time of the process so far, its threads and the system's work for it included, in microseconds. */
+/** User and system CPU time of all threads of the process, in microseconds. */
 export function cpuMicrosOf(pid: number): number | undefined {
   const stat = readProc(pid, 'stat')
   return stat === undefined ? undefined : cpuTicks(stat) * (1_000_000 / ticksPerSecond())
@@ -11,11 +11,11 @@ export function cpuMicrosOf(pid: number): number | undefined {
 export interface Thread {
   readonly id: number
   readonly name: string
-  /** Its processor time so far. */
+  /** CPU time in clock ticks. */
   readonly ticks: number
 }
 
-/** None of a process that is gone. */
+/** Empty if the process has exited. */
 export function threadsOf(pid: number): readonly Thread[] {
   return threadIdsOf(pid).flatMap((id) => {
     const stat = readProc(pid, `task/${id}/stat`)
@@ -32,7 +32,7 @@ function threadIdsOf(pid: number): readonly number[] {
   }
 }
 
-/** Memory of the process that is in RAM, in MB. */
+/** Resident set size in MB. */
 export function rssMegabytesOf(pid: number): number | undefined {
   const status = readProc(pid, 'status')
   return status === undefined ? undefined : rssMegabytes(status)
@@ -40,17 +40,19 @@ export function rssMegabytesOf(pid: number): number | undefined {
 
 export interface Memory {
   readonly rssMegabytes: number
-  /** The same without what is mapped from files: stores, programs, libraries. */
+  /** RSS without file-backed mappings such as stores, executables and libraries. */
   readonly unmappedMegabytes: number
 }
 
-/** What of the process is in RAM, with and without files that it maps. */
 export function memoryOf(pid: number): Memory | undefined {
   const smaps = readProc(pid, 'smaps')
   return smaps === undefined ? undefined : memory(smaps)
 }
 
-/** Of a `/proc/PID/smaps`: mappings with a head `FROM-TO PERMISSIONS OFFSET DEVICE INODE PATH`, inode 0 where no file is behind. */
+/**
+ * Parses `/proc/PID/smaps`. Each mapping starts with `FROM-TO PERMISSIONS OFFSET DEVICE INODE PATH`; inode 0 means
+ * anonymous.
+ */
 export function memory(smaps: string): Memory {
   let [all, unmapped] = [0, 0]
   let isFile = false
@@ -65,13 +67,13 @@ export function memory(smaps: string): Memory {
   return { rssMegabytes: (all * 1024) / 1e6, unmappedMegabytes: (unmapped * 1024) / 1e6 }
 }
 
-/** utime + stime of a `/proc/PID/stat`. The name in parentheses may hold blanks and parentheses. */
+/** Returns utime + stime from `/proc/PID/stat`. The command name may contain spaces and parentheses. */
 export function cpuTicks(stat: string): number {
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
   return Number(fields[11]) + Number(fields[12])
 }
 
-/** VmRSS of a `/proc/PID/status`. */
+/** Returns VmRSS from `/proc/PID/status`. */
 export function rssMegabytes(status: string): number | undefined {
   const kibibytes = /^VmRSS:\s+(\d+) kB$/m.exec(status)?.[1]
   return kibibytes === undefined ? undefined : (Number(kibibytes) * 1024) / 1e6

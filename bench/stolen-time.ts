@@ -1,10 +1,12 @@
 /**
- * What the host of a virtual machine keeps back: time in which a processor had work and was not run. No load average shows it,
- * and it comes and goes within minutes.
+ * CPU steal time: time in which a virtual CPU was runnable but the hypervisor did not run it. The load average does not
+ * show it.
  */
 import { readFileSync } from 'node:fs'
 
-/** Gives the percentage of all processors' time that was stolen since this call; undefined where the system does not say. */
+/**
+ * Returns a function that reports the percentage of CPU time stolen since this call, or undefined if it is unavailable.
+ */
 export function stolenFromNow(readStat: () => string | undefined = readProcStat): () => number | undefined {
   const before = ticksOf(readStat())
   return () => {
@@ -14,7 +16,10 @@ export function stolenFromNow(readStat: () => string | undefined = readProcStat)
   }
 }
 
-/** proc_stat(5), first line: `cpu user nice system idle iowait irq softirq steal`; guests, behind these, are part of the first two. */
+/**
+ * Parses the first line of proc_stat(5): `cpu user nice system idle iowait irq softirq steal`. Guest time is already
+ * part of user and nice.
+ */
 function ticksOf(stat: string | undefined): { readonly all: number; readonly stolen: number } | undefined {
   const ticks = /^cpu +((?:\d+ ){7}\d+)/
     .exec(stat ?? '')?.[1]

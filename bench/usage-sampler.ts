@@ -1,4 +1,4 @@
-/** Processor share, memory and open files of processes over time. */
+/** Samples the CPU usage, memory and open files of processes over time. */
 import { readdirSync } from 'node:fs'
 import { performance } from 'node:perf_hooks'
 import type { Series } from '../src/tools/report/chart.ts'
@@ -33,7 +33,7 @@ export class UsageSampler {
     this.#timer = setInterval(() => this.#sample(), everyMs)
   }
 
-  /** From now on; what ended is simply not sampled any more. */
+  /** Starts sampling these processes. Exited processes are skipped. */
   watch(watched: readonly Watched[]): void {
     for (const one of watched) {
       this.#tracks.push({ ...one, cpu: [], rss: [], files: [], lastMicros: cpuMicrosOf(one.pid) })
@@ -70,7 +70,7 @@ export class UsageSampler {
   }
 }
 
-/** Descriptors of the process, sockets included; undefined where the system does not say. */
+/** The number of open descriptors, sockets included, or undefined if it is unavailable. */
 export function openFilesOf(pid: number): number | undefined {
   try {
     return readdirSync(`/proc/${pid}/fd`).length

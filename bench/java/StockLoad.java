@@ -18,9 +18,9 @@ import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 
 /**
- * A load with the stock Java client. Arguments: NAMESRV TOPIC WORKLOAD…, each workload as {@code bench/load/workload.ts}
- * writes it. Prints a line of JSON when a workload's measured time begins, and one with its figures when it ends.
- * Sends go on warming up beyond their time, which a line says, until a line comes in or the input ends.
+ * Load generator for the stock Java client. Arguments: NAMESRV TOPIC WORKLOAD…, each workload as {@code bench/load/workload.ts}
+ * writes it. Prints a JSON line when a workload's measured phase begins, and one with the result when it ends.
+ * After the warm-up time it prints a "warmed" line and keeps warming up until stdin delivers a line or closes.
  */
 public final class StockLoad {
     private static final long READY_WITHIN_MS = 120_000;
@@ -50,7 +50,7 @@ public final class StockLoad {
         System.exit(0);
     }
 
-    /** The first send makes the topic; a broker that has just started may refuse some. */
+    /** The first send creates the topic. A broker that has just started may reject a few attempts. */
     private static void makeTopic(DefaultMQProducer producer, String topic) throws Exception {
         long end = System.currentTimeMillis() + READY_WITHIN_MS;
         for (;;) {
@@ -88,7 +88,7 @@ public final class StockLoad {
         load.free.acquire(workload.clients * workload.inFlight);
     }
 
-    /** Stores messages until there are so many, then reads them from the first with a new group. */
+    /** Stores the requested number of messages, then consumes them from the start with a new group. */
     private static void consume(DefaultMQProducer producer, String namesrv, String topic, Workload workload) throws Exception {
         String own = topic + "Consume";
         makeTopic(producer, own);
@@ -131,7 +131,7 @@ public final class StockLoad {
         System.out.flush();
     }
 
-    /** NAME:CLIENTS:IN_FLIGHT:SIZE:RATE:WARM_MS:RUN_MS:CONSUME:CONNECTIONS. This client has one connection, and takes no other number. */
+    /** NAME:CLIENTS:IN_FLIGHT:SIZE:RATE:WARM_MS:RUN_MS:CONSUME:CONNECTIONS. This client supports only one connection. */
     private static final class Workload {
         final String name;
         final int clients;
@@ -174,7 +174,7 @@ public final class StockLoad {
             free = new Semaphore(workload.clients * workload.inFlight);
         }
 
-        /** One thread of many with one synchronous send at a time. */
+        /** The loop of one thread that sends synchronously. */
         void oneByOne() {
             while (running) {
                 long due = System.nanoTime();
@@ -186,7 +186,7 @@ public final class StockLoad {
             }
         }
 
-        /** So many asynchronous sends in flight. */
+        /** Keeps a fixed number of asynchronous sends in flight. */
         void pipelined() {
             while (running) {
                 free.acquireUninterruptibly();
@@ -194,7 +194,7 @@ public final class StockLoad {
             }
         }
 
-        /** Asynchronous sends at fixed times; each is timed from when it was due, however late it could be sent. */
+        /** Sends asynchronously at a fixed rate. Latency counts from each send's due time. */
         void paced() {
             long first = System.nanoTime();
             for (long sequence = 0; running; sequence++) {
@@ -224,14 +224,14 @@ public final class StockLoad {
             }
         }
 
-        /** Stored on one disk only, or not flushed, is not what was asked for. */
+        /** Only SEND_OK counts as success; flush and replication timeouts are failures. */
         private void took(SendResult result, long due) {
             if (result.getSendStatus() == SendStatus.SEND_OK) meter.record(System.nanoTime() - due);
             else meter.failed.incrementAndGet();
         }
     }
 
-    /** Latencies in buckets of 1/64 of their value, in microseconds inside, milliseconds outside. */
+    /** A latency histogram with 1/64 precision. It stores microseconds and reports milliseconds. */
     private static final class Meter {
         private static final int SUB = 64;
         final AtomicLong failed = new AtomicLong();
@@ -249,7 +249,7 @@ public final class StockLoad {
             return sum;
         }
 
-        /** The upper end of the bucket that holds the value which this share of all do not exceed. */
+        /** The upper bound of the bucket that contains the quantile. */
         double at(double share) {
             long wanted = Math.max(1, (long) Math.ceil(count() * share));
             long sum = 0;
@@ -261,7 +261,7 @@ public final class StockLoad {
         }
 
         private static double upper(int index) {
-            // Values below 128 have a bucket each; above, each shift has the upper half of its 128.
+            // Values below 128 have one bucket each; every higher power of two has 64 buckets.
             if (index < 2 * SUB) return index;
             int shift = index / SUB - 1;
             long mantissa = index - (long) shift * SUB;

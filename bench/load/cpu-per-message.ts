@@ -1,8 +1,8 @@
-/** Processor time of processes over a workload, for each of its messages. */
+/** Measures the CPU time per message of a set of processes. */
 import { cpuMicrosOf } from '../process-usage.ts'
 
 export interface NamedProcess {
-  /** `leader` and `follower` where it is known who leads; else what it is. */
+  /** `leader`, `follower`, or a generic name if the role is unknown. */
   readonly role: string
   readonly pid: number
 }
@@ -24,7 +24,7 @@ export class CpuPerMessage {
     this.#before = this.#processes.map(({ pid }) => cpuMicrosOf(pid))
   }
 
-  /** Of each process since `begin`, in microseconds; empty where the system does not say or there were no messages. */
+  /** CPU microseconds per message since `begin`. Empty if the platform does not report CPU time or `messages` is 0. */
   end(messages: number): readonly CpuOfRole[] {
     return this.#processes.flatMap(({ role, pid }, at) => {
       const [begun, now] = [this.#before[at], cpuMicrosOf(pid)]
@@ -35,7 +35,7 @@ export class CpuPerMessage {
   }
 }
 
-/** The mean of those in a role; nothing where there is none. */
+/** The mean over the processes with a matching role, or an empty array. */
 export function meanOfRole(cpu: readonly CpuOfRole[], role: RegExp): readonly number[] {
   const micros = cpu.filter((one) => role.test(one.role)).map((one) => one.micros)
   return micros.length === 0 ? [] : [micros.reduce((sum, value) => sum + value, 0) / micros.length]

@@ -1,19 +1,19 @@
-/** A load program as a process: told what to do, listened to while it does it. */
+/** Runs a load generator as a child process and collects its results. */
 import type { ChildProcess, SpawnOptions } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
 import { errorMessage } from '../../src/lib/errors.ts'
 import { type LoadFigures, readLoadLine, type Workload, workloadArgument } from './workload.ts'
 
-/** A load program with all but its last arguments: address, topic and workloads come behind. */
+/** The command line of a load generator. The address, topic and workloads are appended. */
 export interface LoadCommand {
   readonly command: string
   readonly args: readonly string[]
 }
 
 /**
- * Our own client's load program, compiled beside this one. Up to 128,000 messages are on their way; they outlive a young
- * generation of the usual 16 MB, and would be moved again and again.
+ * The load generator that uses the RaftMQ client. It has up to 128,000 messages in flight, which would survive a
+ * default 16 MB young generation and be copied repeatedly.
  */
 export const ownLoad: LoadCommand = {
   command: process.execPath,
@@ -26,18 +26,20 @@ export interface LoadRun {
   readonly address: string
   readonly topic: string
   readonly workloads: readonly Workload[]
-  /** A program that asks is kept warming up until this resolves, and is ended if it rejects. It bounds its own time. */
+  /** Extends the warm-up until the promise resolves. A rejection kills the generator. Must enforce its own timeout. */
   readonly untilWarm?: (name: string, pid: number) => Promise<void>
-  /** The measured time of a workload begins. */
+  /** Called when the measured phase of a workload begins. */
   readonly onBegin?: (name: string, pid: number) => void
   readonly onEnd?: (name: string, figures: LoadFigures, pid: number) => void
 }
 
-/** A load program that says nothing for so long beyond a workload's own time hangs. */
+/** A generator that prints nothing for this long beyond a workload's duration is considered hung. */
 const SILENT_MS = 300_000
 const LAST_WORDS = 4_096
 
-/** Resolves with the figures by workload. Rejects with what the program said when it fails, hangs or says too little. */
+/**
+ * Resolves with the results by workload name. Rejects with the generator's stderr if it fails, hangs or omits a result.
+ */
 export async function runLoad(run: LoadRun): Promise<ReadonlyMap<string, LoadFigures>> {
   const { program, address, topic, workloads } = run
   const args = [...program.args, address, topic, ...workloads.map(workloadArgument)]
@@ -48,7 +50,7 @@ export async function runLoad(run: LoadRun): Promise<ReadonlyMap<string, LoadFig
   let timer = watch()
   let said = ''
   child.stderr?.on('data', (chunk: Buffer) => (said = (said + chunk.toString()).slice(-LAST_WORDS)))
-  // Why a program reads no more is told by its end.
+  // The exit handler reports why the generator stopped reading.
   child.stdin?.on('error', () => undefined)
   const beginWhenWarm = async (name: string): Promise<void> => {
     clearTimeout(timer)
@@ -61,7 +63,7 @@ export async function runLoad(run: LoadRun): Promise<ReadonlyMap<string, LoadFig
       child.kill('SIGKILL')
     }
   }
-  if (child.stdout === null) throw new Error('the load program has no output')
+  if (child.stdout === null) throw new Error('the load generator has no stdout')
   createInterface({ input: child.stdout }).on('line', (text) => {
     clearTimeout(timer)
     timer = watch()
@@ -77,6 +79,7 @@ export async function runLoad(run: LoadRun): Promise<ReadonlyMap<string, LoadFig
     child.once('close', resolve)
   }).finally(() => clearTimeout(timer))
   const missing = workloads.find(({ name }) => !results.has(name))
-  if (code !== 0 || missing !== undefined) throw new Error(`the load program ended with ${code}: ${said.trim()}`)
+  if (code !== 0 || missing !== undefined)
+    throw new Error(`the load generator exited with code ${code}: ${said.trim()}`)
   return results
 }

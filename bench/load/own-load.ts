@@ -1,6 +1,6 @@
 /**
- * Our own client as a load program, with the arguments and the lines of the others (`workload.ts`):
- * NAMESRV TOPIC WORKLOAD… A topic `NAME*N` is N topics, `NAME-0` to `NAME-(N-1)`, sent to in turns.
+ * Load generator for the RaftMQ client, with the protocol of `workload.ts`. Arguments: NAMESRV TOPIC WORKLOAD… The
+ * topic `NAME*N` stands for `NAME-0` to `NAME-(N-1)`, used round-robin.
  */
 import { Producer } from '../../src/client/index.ts'
 import { sleep, systemClock as clock } from '../../src/lib/clock.ts'
@@ -8,7 +8,7 @@ import { SendLoad } from '../../src/tools/load/send-load.ts'
 import { topicNames } from './topic-names.ts'
 import { readWorkloadArgument, type Workload } from './workload.ts'
 
-/** Producers of one workload that are made ready at the same time. */
+/** Producers that are started concurrently. */
 const STARTING = 50
 
 const [namesrv = '', topic = '', ...workloads] = process.argv.slice(2)
@@ -30,7 +30,7 @@ async function measure({
   ...time
 }: Workload): Promise<void> {
   if (consume !== undefined) throw new Error(`${name}: this program only sends`)
-  // Clients that share a connection share a producer; each has its own messages in flight there.
+  // Clients that share a connection share a producer, so their in-flight limits add up.
   const inFlight = Math.ceil((inFlightOfClient * clients) / connections)
   await haveProducers(connections, inFlight)
   const body = Buffer.alloc(bodyBytes, 'x')
@@ -40,8 +40,8 @@ async function measure({
   const begin = (): SendLoad => new SendLoad({ clock, producers, inFlight, ratePerSecond, message })
   let load = begin()
   await sleep(clock, time.warmSeconds * 1_000)
-  // At saturation a load that began anew would have the work for all that is in flight at the end, and no count of it. At a fixed
-  // rate one that went on would still have to send what fell due while it was cold.
+  // A saturating load keeps running: restarting it would measure the ramp-up without counting the sends still in flight
+  // at the end. A fixed-rate load restarts, to drop the backlog from its warm-up.
   if (ratePerSecond === undefined) load.measureAnew()
   else {
     await load.stop()
@@ -54,7 +54,7 @@ async function measure({
   await load.stop()
 }
 
-/** Those of the workload before, if they fit; otherwise new ones, each connected and with the routes it needs. */
+/** Reuses the previous workload's producers if they match. Otherwise creates new ones and warms up their routes. */
 async function haveProducers(clients: number, inFlight: number): Promise<void> {
   if (producers.length === clients && inFlightEach === inFlight) return
   await closeAll()

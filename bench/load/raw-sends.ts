@@ -1,6 +1,6 @@
 /**
- * Sends as a stock client writes them (310, JSON headers), each one once: what a broker says to a request shows here, and
- * not what a producer makes of it. An open loop: latency counts from the time a send was due.
+ * An open-loop load of raw SEND_MESSAGE_V2 requests with JSON headers and no retries, which shows the broker's own
+ * responses. Latency counts from each send's due time.
  */
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
@@ -25,14 +25,14 @@ export interface RawReport {
   readonly seconds: number
   readonly stored: number
   readonly busy: number
-  /** Everything else: undecided, refused for another reason, unanswered. */
+  /** Counts of all other outcomes: unknown, rejected for another reason, or timed out. */
   readonly other: Readonly<Record<string, number>>
   readonly storedMs: LatencySummary
   readonly busyMs: LatencySummary
   readonly longestGapMs: number
 }
 
-/** Longer than a broker takes to answer anything. */
+/** Longer than any broker-side timeout. */
 const TIMEOUT_MS = 5_000
 const MAX_IN_FLIGHT = 60_000
 
@@ -98,7 +98,7 @@ export class RawSends {
     }
   }
 
-  /** Latencies are measured anew from here; counts go on. */
+  /** Resets the latency histograms but not the counts. */
   resetLatency(): void {
     this.#storedMs.reset()
     this.#busyMs.reset()
@@ -121,7 +121,7 @@ export class RawSends {
       this.#busy++
       this.#busyMs.record(nowMs - dueMs)
     } else {
-      const what = code === undefined ? (error?.message ?? 'no answer').slice(0, 60) : `code ${code}`
+      const what = code === undefined ? (error?.message ?? 'no response').slice(0, 60) : `code ${code}`
       this.#other.set(what, (this.#other.get(what) ?? 0) + 1)
     }
   }

@@ -1,4 +1,4 @@
-/** `NAME*N` → `NAME-0` … `NAME-(N-1)`; a name alone is itself. Pure. */
+/** Expands `NAME*N` to `NAME-0` … `NAME-(N-1)`. Any other name is returned unchanged. */
 export function topicNames(pattern: string): readonly string[] {
   const [, name, count] = /^(.*)\*(\d+)$/.exec(pattern) ?? []
   if (name === undefined) return [pattern]

@@ -1,26 +1,28 @@
-/** What every load program is asked to do, and how it is told: one table for the Java, the Go and our own client. Pure. */
+/** The arguments and output lines shared by the Java, Go and RaftMQ load generators. */
 
 export interface Workload {
-  /** Short, without ":"; the load program repeats it. */
+  /** A short id without ":", which the generator echoes. */
   readonly name: string
-  /** As a reader sees it. */
+  /** The name shown in reports. */
   readonly title: string
-  /** Who sends, each with its own messages in flight. The Java client's are threads, and share its one connection. */
+  /** Concurrent senders. In the Java client they are threads that share one connection. */
   readonly clients: number
-  /** Over how many connections they all send; undefined: each has its own, where the client can do that. */
+  /** Total connections. By default each sender has its own, if the client supports that. */
   readonly connections?: number
-  /** Messages in flight of each; 1: one synchronous send after the other. */
+  /** Messages in flight per sender. 1 means synchronous sends. */
   readonly inFlight: number
   readonly bodyBytes: number
-  /** Sends are due at this rate altogether, and timed from when they were due; undefined: as fast as `inFlight` allows. */
+  /** Total offered rate; latency counts from each send's due time. By default the load is closed-loop. */
   readonly ratePerSecond?: number
-  /** Instead of sending: so many messages are stored first, unmeasured, and then read from the start. */
+  /** Stores this many messages, then measures consuming them from the start. */
   readonly consume?: number
   readonly warmSeconds: number
   readonly seconds: number
 }
 
-/** One argument of a load program: `NAME:CLIENTS:IN_FLIGHT:SIZE:RATE:WARM_MS:RUN_MS:CONSUME:CONNECTIONS`, 0 for what is not asked. */
+/**
+ * Encodes a workload as `NAME:CLIENTS:IN_FLIGHT:SIZE:RATE:WARM_MS:RUN_MS:CONSUME:CONNECTIONS`, with 0 for unset values.
+ */
 export function workloadArgument(workload: Workload): string {
   const { name, clients, inFlight, bodyBytes, ratePerSecond = 0, warmSeconds, seconds } = workload
   const { consume = 0, connections = 0 } = workload
@@ -29,14 +31,14 @@ export function workloadArgument(workload: Workload): string {
   return [name, ...numbers].join(':')
 }
 
-/** Reads what `workloadArgument` wrote; the title is the name. Throws where it is something else. */
+/** Parses the output of `workloadArgument`, using the name as the title. Throws on invalid input. */
 export function readWorkloadArgument(text: string): Workload {
   const [name = '', ...rest] = text.split(':')
   const numbers = rest.map(Number)
   const [clients = 0, inFlight = 0, bodyBytes = 0, rate = 0, warmMs = 0, runMs = 0, consume = 0, connections = 0] =
     numbers
   if (name === '' || numbers.length !== 8 || !numbers.every((number) => Number.isInteger(number) && number >= 0)) {
-    throw new Error(`this is no workload: ${text}`)
+    throw new Error(`invalid workload: ${text}`)
   }
   return {
     name,
@@ -52,7 +54,7 @@ export function readWorkloadArgument(text: string): Workload {
   }
 }
 
-/** For `--quick`: long enough to see that it works. */
+/** Shortens a workload for `--quick`. */
 export function quickWorkload(workload: Workload): Workload {
   const { consume } = workload
   return {
@@ -63,7 +65,7 @@ export function quickWorkload(workload: Workload): Workload {
   }
 }
 
-/** What a load program measured of one workload, in its own words. */
+/** The result that a load generator reports for one workload. */
 export interface LoadFigures {
   readonly messages: number
   readonly failed: number
@@ -76,14 +78,14 @@ export interface LoadFigures {
 }
 
 export type LoadLine =
-  /** Of a program that goes on warming up until it reads a line. */
+  /** The generator keeps warming up until it reads a line on stdin. */
   | { readonly event: 'warmed'; readonly name: string }
   | { readonly event: 'begin'; readonly name: string }
   | { readonly event: 'end'; readonly name: string; readonly figures: LoadFigures }
 
 const FIGURES = ['messages', 'failed', 'seconds', 'p50', 'p99', 'p999', 'max'] as const
 
-/** A line of a load program; undefined for what a library printed in between. */
+/** Parses a generator's output line. Returns undefined for unrelated output, such as library logs. */
 export function readLoadLine(line: string): LoadLine | undefined {
   if (!line.startsWith('{"')) return undefined
   const value: unknown = JSON.parse(line)
@@ -95,7 +97,7 @@ export function readLoadLine(line: string): LoadLine | undefined {
   if (typeof end !== 'string') return undefined
   const number = (name: string): number => {
     const found = fields.get(name)
-    if (typeof found !== 'number') throw new Error(`the load program says no ${name}: ${line}`)
+    if (typeof found !== 'number') throw new Error(`the load generator's result lacks "${name}": ${line}`)
     return found
   }
   const [messages, failed, seconds, p50, p99, p999, max] = FIGURES.map(number)

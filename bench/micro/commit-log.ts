@@ -1,6 +1,6 @@
 /**
- * The CommitLog alone on this machine's disk: entries of 1,000 records of 128 bytes, appended and made stable as a leader
- * does it, some entries ahead; then the log read back; then the time to open it after a clean stop and after a kill.
+ * CommitLog micro-benchmarks: pipelined appends of entries with 1,000 records of 128 bytes, sequential reads, and the
+ * time to open the log after a clean stop and after a kill.
  */
 import { systemClock } from '../../src/lib/clock.ts'
 import type { EntryDraft } from '../../src/message/entry-frame.ts'
@@ -17,7 +17,7 @@ export interface CommitLogResult {
   readonly recordsPerSecond: number
   readonly megabytesPerSecond: number
   readonly flushMs: { readonly p50: number; readonly p99: number }
-  /** Of the whole process, threads included. */
+  /** CPU time of all threads of the process. */
   readonly cpuMicrosPerRecord: number
   readonly bytes: number
 }
@@ -27,11 +27,11 @@ export interface AppendCase {
   readonly mode: FlushMode
   readonly entries: number
   readonly recordsPerEntry?: number
-  /** Entries that are not stable yet, at most. */
+  /** Maximum number of entries that are not yet durable. */
   readonly ahead: number
 }
 
-/** Appends to the log in `folder`, which it leaves closed in order. */
+/** Appends to the log in `directory` and closes it cleanly. */
 export async function benchAppend(bench: AppendCase): Promise<CommitLogResult> {
   const { mode, entries, recordsPerEntry = RECORDS_PER_ENTRY } = bench
   const { log, folder } = await openAt(bench.folder, { mode })
@@ -70,14 +70,14 @@ export async function benchAppend(bench: AppendCase): Promise<CommitLogResult> {
   }
 }
 
-/** Reads the whole log of `folder` as a peer that is behind does. */
+/** Reads the whole log, like a leader that serves a lagging follower. */
 export async function benchRead(path: string): Promise<{ megabytesPerSecond: number }> {
   const { log, folder } = await openAt(path, {})
   const startMs = systemClock.monotonicMs()
   let bytes = 0
   for (let index = log.start.index + 1; index <= log.end.index; ) {
     const found = await log.read(index, log.end.index, 1 << 20)
-    if (found === undefined) throw new Error(`entry ${index} is gone`)
+    if (found === undefined) throw new Error(`entry ${index} is missing`)
     for (const part of found.bytes) bytes += part.length
     index = found.last + 1
   }
@@ -87,7 +87,7 @@ export async function benchRead(path: string): Promise<{ megabytesPerSecond: num
   return { megabytesPerSecond: Math.round(bytes / elapsedMs / 1000) }
 }
 
-/** Milliseconds to open the log of `path`; left as a killed process leaves it unless `isClean`. */
+/** Measures the time to open the log. Unless `isClean`, leaves the log as a killed process would. */
 export async function benchOpen(path: string, isClean: boolean): Promise<{ openMs: number; scannedBytes: number }> {
   const startMs = systemClock.monotonicMs()
   const { log, folder } = await openAt(path, {})

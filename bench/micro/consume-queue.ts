@@ -1,6 +1,5 @@
 /**
- * Consume queues: dispatching committed records into queues and key index, and putting pull responses together, all in
- * memory.
+ * In-memory micro-benchmark of dispatching records to consume queues and the key index, and of building pull responses.
  */
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'

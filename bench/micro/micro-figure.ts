@@ -1,4 +1,4 @@
-/** What one operation costs, sample by sample. */
+/** The cost of one operation, with one value per sample. */
 export interface MicroFigure {
   readonly name: string
   readonly nanoseconds: readonly number[]

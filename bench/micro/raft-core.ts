@@ -1,6 +1,6 @@
 /**
- * What Raft costs by itself: three replicas (core and driver) in one process over ports that do nothing. Every turn the
- * leader proposes some entries; processor time is that of all three nodes together, until the entry is committed on the leader.
+ * Raft micro-benchmark: three replicas in one process with no-op storage and transport. Measures the CPU time of all
+ * three until the leader commits the entries.
  */
 import type { Clock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
@@ -17,7 +17,7 @@ const ids = ['n0', 'n1', 'n2']
 const payload = [Buffer.alloc(4096)]
 const done = Promise.resolve()
 
-/** Turns of an event loop, without waiting for anything. */
+/** A minimal event loop whose timers fire on the next iteration. */
 class Loop {
   #now: (() => void)[] = []
   readonly clock: Clock = {
@@ -63,8 +63,8 @@ function store(): LogStore<number> & StableStore {
     durableIndex: () => Infinity,
     read: (first, last): EntryBytes => ({ first, last, bytes: payload }),
     byteLength: (first, last) => (last - first + 1) * 4096,
-    openReset: () => Promise.reject(new Error('no resets here')),
-    applyReset: () => Promise.reject(new Error('no resets here')),
+    openReset: () => Promise.reject(new Error('snapshots are not supported here')),
+    applyReset: () => Promise.reject(new Error('snapshots are not supported here')),
   }
 }
 
@@ -102,13 +102,13 @@ async function group(): Promise<{ loop: Loop; leader: Replica<number>; committed
     )
   }
   const leader = replicas.get('n0')
-  if (leader === undefined) throw new Error('there is a first node')
+  if (leader === undefined) throw new Error('expected node n0')
   for (const replica of [...replicas.values()].toReversed()) replica.start()
   while (leader.status().role !== 'leader' || committed.index === 0) await loop.turn()
   return { loop, leader, committed: () => committed.index }
 }
 
-/** Nanoseconds of processor time for an entry, by entries proposed in a turn. */
+/** CPU nanoseconds per entry, for several numbers of proposals per event loop iteration. */
 export async function benchRaftCore(deps: { readonly samples: number }): Promise<readonly MicroFigure[]> {
   const figures: MicroFigure[] = []
   for (const perTurn of [1, 8, 32]) {
@@ -126,7 +126,7 @@ export async function benchRaftCore(deps: { readonly samples: number }): Promise
       const { user, system } = process.cpuUsage(started)
       if (sample >= 0) values.push(((user + system) * 1000) / (turns * perTurn))
     }
-    figures.push({ name: `raft: an entry, three replicas, ${perTurn} a turn`, nanoseconds: values })
+    figures.push({ name: `raft: one entry on three replicas, ${perTurn} per iteration`, nanoseconds: values })
   }
   return figures
 }

@@ -1,4 +1,4 @@
-/** What a stored record costs by itself: encoding it where it will lie, and reading it back. */
+/** Micro-benchmark of encoding a record in place and decoding it. */
 import { decodeRecord, type RecordDraft } from '../../src/message/record.ts'
 import { recordLength, writeRecord } from '../../src/message/record-writer.ts'
 import type { MicroFigure } from './micro-figure.ts'
@@ -22,7 +22,7 @@ const draft: RecordDraft = {
   properties: Buffer.from('UNIQ_KEY\u0001AC110001000118B4AAC2123456780000\u0002WAIT\u0001false\u0002'),
 }
 
-/** A record of 128 B, written over and over an arena, and read from it. */
+/** Repeatedly writes a record with a 128-byte body into a buffer and reads it back. */
 export function benchRecord({ samples }: { readonly samples: number }): readonly MicroFigure[] {
   const arena = Buffer.alloc(ARENA_BYTES)
   const length = recordLength(draft)
@@ -39,7 +39,7 @@ export function benchRecord({ samples }: { readonly samples: number }): readonly
   ]
 }
 
-/** Nanoseconds of processor time for one `run`. */
+/** CPU nanoseconds per call of `run`. */
 function measure(samples: number, run: (round: number) => number): readonly number[] {
   let sum = 0
   const values = Array.from({ length: samples + WARM_UPS }, () => {
@@ -48,6 +48,6 @@ function measure(samples: number, run: (round: number) => number): readonly numb
     const { user, system } = process.cpuUsage(started)
     return ((user + system) * 1_000) / ROUNDS
   })
-  if (sum === 0) throw new Error('a record has a length')
+  if (sum === 0) throw new Error('expected a non-zero record length')
   return values.slice(WARM_UPS)
 }

@@ -1,4 +1,4 @@
-/** What headers and frames cost, in processor time, so that a busy machine disturbs little. */
+/** Micro-benchmark of headers and frames. It measures CPU time, which a busy machine affects little. */
 import { present } from '../../src/lib/assert.ts'
 import { SerializeType } from '../../src/remoting/codes.ts'
 import { decodeCommand } from '../../src/remoting/command.ts'
@@ -12,7 +12,7 @@ import type { MicroFigure } from './micro-figure.ts'
 const ROUNDS = 200_000
 const WARM_UPS = 2
 
-/** Nanoseconds of processor time for one `run`. */
+/** CPU nanoseconds per call of `run`. */
 function measure(samples: number, run: (i: number) => unknown): readonly number[] {
   const values: number[] = []
   let sink = 0
@@ -22,15 +22,15 @@ function measure(samples: number, run: (i: number) => unknown): readonly number[
     const { user, system } = process.cpuUsage(started)
     if (sample >= 0) values.push(((user + system) * 1000) / ROUNDS)
   }
-  // Whoever reads the results makes the work needed, so that the compiler cannot leave it out.
+  // Use the results, so that the compiler cannot eliminate the work.
   if (sink === Infinity) throw new Error('never')
   return values
 }
 
-/** One after the other of some that are made beforehand: the very same header again costs less than any that a broker meets. */
+/** Cycles through 64 prepared values, because a constant input is unrealistically cheap. */
 function inTurn<T>(make: (i: number) => T): (i: number) => T {
   const made = Array.from({ length: 64 }, (_, i) => make(i))
-  return (i) => present(made[i % made.length], 'one of those made')
+  return (i) => present(made[i % made.length], 'a prepared value')
 }
 
 const { short } = SendMessageRequestHeader
@@ -69,20 +69,20 @@ const body = Buffer.alloc(128, 'x')
 const head = { code: 310, language: 0, version: 479, opaque: 77, flag: 0 }
 
 /**
- * A broker's writer has met strings of every kind that V8 has: joined, sliced and decoded ones, of one byte a character and of two.
- * Code that has met constants alone is faster than it ever is there.
+ * Exposes the writer to every V8 string representation (cons, sliced, one-byte, two-byte), as in a real broker. Code
+ * that has seen only constants would be unrealistically fast.
  */
 function meetAllKindsOfText(form: SerializeType): void {
   const writer = new FrameWriter()
   for (let i = 0; i < ROUNDS / 100; i++) {
-    const decoded = Buffer.from(`${i % 2 === 0 ? 'a' : '€'} text that came by the wire`).toString()
+    const decoded = Buffer.from(`${i % 2 === 0 ? 'a' : '€'} text decoded from the wire`).toString()
     const header = { decoded, sliced: decoded.slice(1, 20), joined: `${decoded.slice(0, 14)}${i}`, short: `${i}` }
     writer.write({ ...head, form }, header, undefined, undefined)
     writer.take()
   }
 }
 
-/** Both forms of a header: reading, writing, splitting. */
+/** Measures reading, writing and splitting in both header formats. */
 export function benchRemoting({ samples }: { readonly samples: number }): readonly MicroFigure[] {
   return Object.entries(SerializeType).flatMap(([form, value]) => {
     const figure = (name: string, run: (i: number) => unknown): MicroFigure => ({
@@ -115,7 +115,7 @@ export function benchRemoting({ samples }: { readonly samples: number }): readon
     return [
       figure('read a send, command only', (i) => fieldsOf(sent(i))),
       figure('read a send, command and V2 header', (i) => short.decode(fieldsOf(sent(i)))),
-      figure('read a send of another length than the last', (i) => short.decode(fieldsOf(unlike(i)))),
+      figure('read sends of alternating length', (i) => short.decode(fieldsOf(unlike(i)))),
       figure('read a pull, command and header', (i) => PullMessageRequestHeader.decode(fieldsOf(pulled(i)))),
       figure('write a send', (i) => {
         const sendHead = { form: value, code: 310, language: 0, version: 479, opaque: i, flag: 0 }
@@ -123,14 +123,14 @@ export function benchRemoting({ samples }: { readonly samples: number }): readon
         if ((i & 255) === 0) writer.take()
         return i
       }),
-      figure('write the answer to a send', (i) => answer(i, 0)),
-      figure('write an answer of another kind than the last', (i) => answer(i, i % 2)),
+      figure('write a send response', (i) => answer(i, 0)),
+      figure('write responses with alternating codes', (i) => answer(i, i % 2)),
       { name: `remoting ${form}: split, per frame`, nanoseconds: splitFrames(samples, sent(0)) },
     ]
   })
 }
 
-/** Chunks of up to 64 KiB, as a socket gives them. */
+/** Splits 64 KiB chunks, the size that a socket delivers. */
 function splitFrames(samples: number, frame: Buffer): readonly number[] {
   const perChunk = Math.floor(65_536 / frame.length)
   const chunk = Buffer.concat(Array.from({ length: perChunk }, () => frame))

@@ -1,6 +1,6 @@
-// A load for NATS JetStream with its own client. Arguments: SERVERS STREAM WORKLOAD…, each workload as
-// bench/load/workload.ts writes it. Makes the stream (R3, file storage), prints a line of JSON when a workload's
-// measured time begins, and one with its figures when it ends.
+// Load generator for NATS JetStream. Arguments: SERVERS STREAM WORKLOAD…, each workload as
+// bench/load/workload.ts writes it. Creates the stream (R3, file storage), prints a JSON line when a workload's
+// measured phase begins, and one with the result when it ends.
 package main
 
 import (
@@ -47,7 +47,7 @@ func parse(text string) workload {
 	}
 }
 
-// Latencies in buckets of 1/64 of their value, in microseconds inside, milliseconds outside.
+// A latency histogram with 1/64 precision. It stores microseconds and reports milliseconds.
 type meter struct {
 	failed  atomic.Int64
 	buckets [64 * 40]atomic.Int64
@@ -79,7 +79,7 @@ func (m *meter) at(share float64) float64 {
 	return 0
 }
 
-// Values below 128 have a bucket each; above, each shift has the upper half of its 128.
+// Values below 128 have one bucket each; every higher power of two has 64 buckets.
 func upper(index int) float64 {
 	if index < 128 {
 		return float64(index)
@@ -102,7 +102,7 @@ func makeStream(servers, stream, subject string) {
 	defer nc.Close()
 	config := jetstream.StreamConfig{
 		Name: stream, Subjects: []string{subject}, Replicas: 3, Storage: jetstream.FileStorage,
-		// Duplicates are looked for only where a message names an id; ours name none.
+		// Deduplication applies only to messages with an id, and these have none.
 		Duplicates: time.Second,
 	}
 	var err error
@@ -186,7 +186,7 @@ type sent struct {
 	future jetstream.PubAckFuture
 }
 
-// Acknowledgements of one connection come in the order of its messages: they are waited for in that order.
+// Acknowledgements on one connection arrive in publish order, so wait for them in that order.
 func take(flying <-chan sent, current *atomic.Pointer[meter], ended chan<- struct{}) {
 	for one := range flying {
 		select {
@@ -209,7 +209,7 @@ func pipeline(js jetstream.JetStream, subject string, body []byte, inFlight int,
 	<-ended
 }
 
-// Publishes at fixed times; each is timed from when it was due, however late it could be sent.
+// Publishes at a fixed rate. Latency counts from each message's due time.
 func pace(js jetstream.JetStream, subject string, body []byte, w workload, running *atomic.Bool, current *atomic.Pointer[meter]) {
 	flying, ended := make(chan sent, w.inFlight), make(chan struct{})
 	go take(flying, current, ended)

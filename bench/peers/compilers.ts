@@ -1,19 +1,22 @@
 /**
- * Whether JVMs are warm. They compile by how often code has run, and with the processor time that they get: no number of seconds
- * is right for every machine. So it is looked at what their compilers take.
+ * Detects when JVMs are warm. JIT compilation depends on call counts and available CPU, so no fixed warm-up time suits
+ * every machine; this module watches the CPU share of the compiler threads instead.
  */
 import { type Clock, sleep } from '../../src/lib/clock.ts'
 import type { Thread } from '../process-usage.ts'
 
-/** HotSpot's, cut to the 15 letters that Linux keeps of a name. */
+/** HotSpot's compiler thread names, which Linux truncates to 15 characters. */
 const COMPILER = /^C[12] CompilerThre/
 const WARM_BELOW_PERCENT = 5
 const LOOK_MS = 5_000
 const WAIT_MS_MAX = 600_000
 
-/** Gives the percentage that compilers have of what `threads` took since this call; undefined where the system does not say. */
+/**
+ * Returns a function that reports the compilers' percentage of the CPU time used since this call, or undefined if it is
+ * unavailable.
+ */
 export function compilingFromNow(threads: () => readonly Thread[]): () => number | undefined {
-  // Thread by thread: one that ends meanwhile takes its count with it.
+  // Track each thread separately, because a thread's count disappears when it exits.
   const before = new Map(threads().map(({ id, ticks }) => [id, ticks]))
   const taken = (some: readonly Thread[]): number =>
     some.reduce((sum, { id, ticks }) => sum + ticks - (before.get(id) ?? 0), 0)
@@ -25,12 +28,12 @@ export function compilingFromNow(threads: () => readonly Thread[]): () => number
   }
 }
 
-/** Resolves once compilers take little of what `threads` take. Rejects after ten minutes: a figure would be of the compilers. */
+/** Resolves once the compilers use less than 5% of the CPU time. Rejects after ten minutes. */
 export async function untilCompiled(threads: () => readonly Thread[], clock: Clock): Promise<void> {
   for (let waitedMs = 0; waitedMs < WAIT_MS_MAX; waitedMs += LOOK_MS) {
     const compiling = compilingFromNow(threads)
     await sleep(clock, LOOK_MS)
     if ((compiling() ?? 0) < WARM_BELOW_PERCENT) return
   }
-  throw new Error(`the JVMs are not warm after ${WAIT_MS_MAX / 1_000} s more of load`)
+  throw new Error(`the JVMs are not warm after ${WAIT_MS_MAX / 1_000} s of additional load`)
 }

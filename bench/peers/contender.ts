@@ -1,19 +1,19 @@
-/** Who is compared: something that runs as processes on this machine, and the load program that speaks to it. */
+/** A system under comparison: its server processes and its load generator. */
 import type { Children } from '../children.ts'
 import type { NamedProcess } from '../load/cpu-per-message.ts'
 import type { LoadCommand } from '../load/load-process.ts'
 
 export interface Running {
-  /** Where the load connects: a name server, or the servers. */
+  /** The address that the load generator connects to. */
   readonly address: string
-  /** The processes that hold messages; who leads may change. */
+  /** The broker processes with their current roles. */
   nodes(): Promise<readonly NamedProcess[]>
-  /** What it said last, for an error. */
+  /** Recent server output, for error messages. */
   said(): string
   close(): Promise<void>
 }
 
-/** Where a contender may work during one turn. */
+/** The resources of one run. */
 export interface Turn {
   readonly dir: string
   readonly children: Children
@@ -21,8 +21,8 @@ export interface Turn {
 
 export interface Contender {
   readonly title: string
-  /** Resolves when it takes traffic. Rejects with what it said, everything stopped. */
+  /** Resolves when the system is ready. On failure, stops everything and rejects with the servers' output. */
   start(turn: Turn): Promise<Running>
-  /** Found, downloaded and compiled before anything is measured. Rejects where it cannot be had. */
+  /** Downloads and compiles the load generator. Rejects if it is unavailable. */
   load(): Promise<LoadCommand>
 }

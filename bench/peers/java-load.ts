@@ -1,10 +1,10 @@
-/** The stock Java client's load program (`bench/java/StockLoad.java`), resolved and compiled. */
+/** Builds the load generator for the stock Java client (`bench/java/StockLoad.java`). */
 import { join } from 'node:path'
 import { missingTool, programClassPath } from '../../testkit/java/maven.ts'
 import { cacheFolder, checkout } from '../../testkit/paths.ts'
 import type { LoadCommand } from '../load/load-process.ts'
 
-/** Rejects where a JDK or Maven is missing, or Maven Central does not answer. */
+/** Rejects if a JDK or Maven is missing or the dependencies cannot be downloaded. */
 export async function javaLoad(): Promise<LoadCommand> {
   const missing = await missingTool()
   if (missing !== undefined) throw new Error(`${missing} is not installed`)

@@ -1,4 +1,4 @@
-/** Stock RocketMQ servers as processes, with the heap that the comparison gives them. */
+/** Starts stock RocketMQ servers with a fixed heap size. */
 import type { ChildProcess } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
@@ -7,7 +7,7 @@ import { classPath } from '../../testkit/java/maven.ts'
 import { eventually } from '../children.ts'
 import type { Turn } from './contender.ts'
 
-/** Java 17 closes what the store maps files with; the stock launch scripts open it in the same way. */
+/** Java 17 encapsulates these packages; RocketMQ's launch scripts open them in the same way. */
 const OPENS = ['java.base/java.nio', 'java.base/sun.nio.ch', 'java.base/java.lang', 'java.base/java.util'].flatMap(
   (name) => ['--add-opens', `${name}=ALL-UNNAMED`],
 )
@@ -20,7 +20,7 @@ export interface JavaServer {
   said(): string
 }
 
-/** Starts `main -c FILE` with these properties, everything of it in `turn.dir/name`. */
+/** Runs `main -c FILE` with these properties, using `dir/name` as its home directory. */
 export async function startJavaServer(
   { dir, children }: Turn,
   server: {
@@ -50,21 +50,21 @@ export async function startJavaServer(
   let said = ''
   for (const stream of [child.stdout, child.stderr]) {
     stream?.on('data', (chunk: Buffer) => {
-      // Logback tells its own configuration at length, in lines that begin with a time and `|-`.
+      // Drop Logback's status lines, which contain `|-`.
       said = (said + chunk.toString()).slice(-LAST_WORDS).replaceAll(/^.*\|-.*\n/gm, '')
     })
   }
   return { child, said: () => said }
 }
 
-/** Resolves when `isThere`; rejects with what the servers said when one ends before, or none answers in three minutes. */
+/** Resolves when `isReady` returns true. Rejects with the servers' output if one exits or the timeout expires. */
 export async function whenThere(servers: readonly JavaServer[], isThere: () => Promise<boolean>): Promise<void> {
   const ended = (): boolean => servers.some(({ child }) => child.exitCode !== null)
   const holds = async (): Promise<boolean> => ended() || (await isThere())
   const isInTime = await eventually(holds, { withinMs: WITHIN_MS, everyMs: EVERY_MS })
   if (isInTime && !ended()) return
   throw new Error(
-    `it did not start within ${WITHIN_MS / 1_000} s: ${servers.map((server) => server.said()).join('\n')}`,
+    `the servers did not start within ${WITHIN_MS / 1_000} s: ${servers.map((server) => server.said()).join('\n')}`,
   )
 }
 

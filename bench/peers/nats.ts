@@ -20,7 +20,7 @@ const LAST_WORDS = 8_192
 const bin = join(checkout, 'node_modules/.cache/raftmq/bench/nats')
 let built: Promise<{ readonly server: string; readonly load: string }> | undefined
 
-/** `syncInterval`: JetStream's option of that name; undefined leaves its default, two minutes. */
+/** `syncInterval` sets JetStream's `sync_interval`. The default is two minutes. */
 export function natsJetStream(syncInterval: 'always' | undefined): Contender {
   const mode = syncInterval === undefined ? 'default sync' : `sync_interval: ${syncInterval}`
   return {
@@ -30,7 +30,7 @@ export function natsJetStream(syncInterval: 'always' | undefined): Contender {
   }
 }
 
-/** Rejects where Go is missing or the module proxy does not answer. */
+/** Builds the server and the load generator. Rejects if Go is missing or the download fails. */
 function programs(): Promise<{ readonly server: string; readonly load: string }> {
   built ??= build()
   return built
@@ -74,7 +74,7 @@ async function start({ dir, children }: Turn, syncInterval: string | undefined):
   }
   const areThere = async (): Promise<boolean> =>
     (await Promise.all(nodes.map((_, n) => takesConnections(client(n))))).every(Boolean)
-  // Whether a leader of the streams is there, the load program sees when it makes its own.
+  // The load generator waits for a JetStream leader when it creates its stream.
   if (!(await eventually(areThere, { withinMs: WITHIN_MS, everyMs: EVERY_MS }))) {
     await close()
     throw new Error(`nats-server did not start: ${said}`)

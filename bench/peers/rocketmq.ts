@@ -1,4 +1,4 @@
-/** RocketMQ 5.5 from Maven Central as contenders: alone, as a pair, with DLedger, with a controller. */
+/** RocketMQ 5.5 in four topologies: single broker, master and slave, DLedger and controller mode. */
 import { join } from 'node:path'
 import { ask } from '../../testkit/raw-request.ts'
 import { freePorts } from '../../testkit/ports.ts'
@@ -9,22 +9,22 @@ import { type JavaServer, startJavaServer, takesConnections, whenThere } from '.
 const HEAP_MEGABYTES = 1_024
 const NAMESRV_HEAP_MEGABYTES = 256
 const GET_ROUTEINFO_BY_TOPIC = 105
-/** A broker uses its listen port, the one two below it, and is given two more. */
+/** A broker uses its listen port, the VIP port two below it, and two more. */
 const PORTS_OF_A_BROKER = 5
 
 type Properties = Readonly<Record<string, string | number>>
 
-/** Ports of one turn. */
+/** The ports of one run. */
 interface Ports {
   readonly namesrv: number
   readonly controller: number
-  /** Where clients reach broker `n`. */
+  /** The client port of broker `n`. */
   broker(n: number): number
-  /** Where broker `n` replicates. */
+  /** The replication port of broker `n`. */
   peer(n: number): number
 }
 
-/** How brokers of one kind are configured. */
+/** The configuration of one topology. */
 interface Kind {
   readonly title: string
   readonly brokers: number
@@ -32,14 +32,13 @@ interface Kind {
   readonly broker: (n: number, ports: Ports) => Properties
 }
 
-/** Broker ids in a route of a kind whose brokers all register: the route is whole when there are so many. */
 const kinds = {
   single: {
     title: 'RocketMQ 5.5, one broker, SYNC_FLUSH',
     brokers: 1,
     broker: () => ({ brokerId: 0, brokerRole: 'ASYNC_MASTER', flushDiskType: 'SYNC_FLUSH' }),
   },
-  // Without `totalReplicas` the master thinks that it is alone and refuses; without `inSyncReplicas` it does not wait.
+  // Without `totalReplicas` the master rejects sends, and without `inSyncReplicas` it does not wait for the slave.
   pair: {
     title: 'RocketMQ 5.5, SYNC_MASTER and slave, SYNC_FLUSH, inSyncReplicas=2',
     brokers: 2,
@@ -100,7 +99,7 @@ async function start(turn: Turn, kind: Kind): Promise<Awaited<ReturnType<Contend
   }
   const servers: JavaServer[] = []
   const close = async (): Promise<void> => {
-    // The brokers first, all at once: a name server that is gone makes them wait.
+    // Stop the brokers first: they block on shutdown if the name server is gone.
     const [namesrv, ...brokers] = servers
     await Promise.all(brokers.map(({ child }) => turn.children.stop(child)))
     if (namesrv !== undefined) await turn.children.stop(namesrv.child)
@@ -158,13 +157,13 @@ function common(n: number, ports: Ports, dir: string): Properties {
     storePathEpochFile: join(store, 'epoch'),
     autoCreateTopicEnable: 'true',
     diskMaxUsedSpaceRatio: 95,
-    // On a slow machine two thirds of a broker's processor time went into copying the wheel of delayed messages, 37 MB at a
-    // time. No load here delays a message.
+    // No workload uses timers, and on a slow machine copying the 37 MB timer wheel took two thirds of a broker's CPU
+    // time.
     timerWheelEnable: 'false',
   }
 }
 
-/** Broker id → address of `broker-a`, as the name server tells clients; empty as long as nothing is registered. */
+/** The addresses of `broker-a` by broker id, from the name server. Empty until a broker has registered. */
 async function registered(namesrvPort: number): Promise<ReadonlyMap<string, string>> {
   const request = { topic: 'TBW102', acceptStandardJsonOnly: 'true' }
   const answer = await ask(`127.0.0.1:${namesrvPort}`, GET_ROUTEINFO_BY_TOPIC, request).catch(() => undefined)

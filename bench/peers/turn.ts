@@ -1,4 +1,4 @@
-/** One turn of one contender: it is started, takes all its workloads from one load program, and is stopped. */
+/** One run of one system: start it, apply all workloads from one load generator, stop it. */
 import { systemClock } from '../../src/lib/clock.ts'
 import { errorMessage } from '../../src/lib/errors.ts'
 import { CpuPerMessage, type CpuOfRole } from '../load/cpu-per-message.ts'
@@ -12,15 +12,15 @@ import type { Contender, Running, Turn } from './contender.ts'
 export interface WorkloadResult {
   readonly figures: LoadFigures
   readonly cpu: readonly CpuOfRole[]
-  /** Turns cancel a drift, not a host that is busy in one of them and not in the next. */
+  /** CPU steal time. Alternating runs cancels drift, but not a host that is busy during only one of them. */
   readonly stolenPercent: number | undefined
-  /** What compilers of JVMs had of the processor time of nodes and load. */
+  /** The JIT compilers' share of the CPU time of the nodes and the generator. */
   readonly compilingPercent: number | undefined
 }
 
 export interface TurnResult {
   readonly workloads: ReadonlyMap<string, WorkloadResult>
-  /** Of each node, after the load. */
+  /** Memory per node after the load. */
   readonly memory: readonly Memory[]
 }
 
@@ -28,7 +28,7 @@ const TOPIC = 'PeersBench'
 
 interface Loads {
   readonly workloads: readonly Workload[]
-  /** By the name of one: whether it warms up beyond its time while JVMs compile. */
+  /** Whether the named workload extends its warm-up until the JIT compilers are idle. */
   readonly waitsForCompilers: (name: string) => boolean
 }
 

@@ -1,4 +1,4 @@
-/** Scenario `failover`: `kill-leader` of the chaos suite, with its figures. */
+/** Reports the results of the chaos suite's `kill-leader` scenario as a benchmark. */
 import { spawn } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -10,7 +10,7 @@ const ACKS = 5_000
 
 export const failover: Scenario = {
   name: 'failover',
-  title: `kill -9 of the leader under load, ${KILLS} times: how long sends wait, and what is lost`,
+  title: `send stalls and message loss over ${KILLS} leader kills under load`,
   run: measure,
 }
 
@@ -56,12 +56,12 @@ export interface FailoverReport {
   readonly lost: number
 }
 
-/** Reads the JSON report of the one scenario. */
+/** Parses the chaos suite's JSON report for a single scenario. */
 export function readReport(text: string): FailoverReport {
   const results: unknown = JSON.parse(text)
   const result: unknown = Array.isArray(results) ? results[0] : undefined
   const rounds = at(result, 'rounds')
-  if (!Array.isArray(rounds) || rounds.length === 0) throw new Error('the report names no kills')
+  if (!Array.isArray(rounds) || rounds.length === 0) throw new Error('the report contains no kills')
   return {
     gapsMs: rounds.map((round: unknown) => Number(at(round, 'gapMs'))),
     acknowledged: Number(at(result, 'acknowledged')),

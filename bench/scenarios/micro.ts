@@ -1,4 +1,4 @@
-/** Scenario `micro`: parts of the product by themselves, in this process. */
+/** In-process micro-benchmarks of individual components. */
 import { join } from 'node:path'
 import { benchAppend, benchOpen, benchRead, type CommitLogResult } from '../micro/commit-log.ts'
 import { benchConsumeQueue, type ConsumeQueueResult } from '../micro/consume-queue.ts'
@@ -16,7 +16,7 @@ const WAITING = 64
 
 export const micro: Scenario = {
   name: 'micro',
-  title: 'parts by themselves: Raft, headers and frames, records, the CommitLog, group commit, consume queues',
+  title: 'components in isolation: Raft, headers and frames, records, the CommitLog, group commit, consume queues',
   run: measure,
 }
 
@@ -76,9 +76,9 @@ async function commitLog(bench: Bench): Promise<readonly Metric[]> {
       values: results.map(value),
     })
     metrics.push(
-      of('processor time of a record', 'ns', (result) => result.cpuMicrosPerRecord * 1000),
-      of('append until stable, p50', 'ms', (result) => result.flushMs.p50),
-      of('append until stable, p99', 'ms', (result) => result.flushMs.p99),
+      of('CPU time per record', 'ns', (result) => result.cpuMicrosPerRecord * 1000),
+      of('append until durable, p50', 'ms', (result) => result.flushMs.p50),
+      of('append until durable, p99', 'ms', (result) => result.flushMs.p99),
       of('appended', 'records/s', (result) => result.recordsPerSecond),
     )
     if (mode === 'sync') {
@@ -86,7 +86,7 @@ async function commitLog(bench: Bench): Promise<readonly Metric[]> {
       const clean = await benchOpen(path(1), false)
       const killed = await benchOpen(path(1), true)
       metrics.push(
-        { name: 'CommitLog: read as a peer that is behind', unit: 'MB/s', values: [megabytesPerSecond] },
+        { name: 'CommitLog: sequential read', unit: 'MB/s', values: [megabytesPerSecond] },
         { name: 'CommitLog: open after a clean stop', unit: 'ms', values: [clean.openMs] },
         { name: 'CommitLog: open after a kill', unit: 'ms', values: [killed.openMs] },
       )
@@ -95,7 +95,7 @@ async function commitLog(bench: Bench): Promise<readonly Metric[]> {
   return metrics
 }
 
-/** Many small entries that wait for the disk at the same time: what one of them costs when a flush takes them together. */
+/** The CPU cost of a small entry when many share one fsync. */
 async function groupCommit(bench: Bench): Promise<readonly Metric[]> {
   const entries = bench.isQuick ? 2_000 : 20_000
   const nanoseconds: number[] = []

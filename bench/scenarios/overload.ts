@@ -1,7 +1,6 @@
 /**
- * Scenario `overload`: three nodes whose disks take some 5,000 sends a second are offered three times that, half by the
- * own client and half as a stock client writes sends, each once. What is stored, how soon the rest hears so, what a node
- * needs for it, and how soon everything is well again.
+ * Offers three times the rate that slow disks can store (about 5,000 sends/s), half from our client and half as raw
+ * stock requests. Measures goodput, time to a busy response, memory and recovery time.
  */
 import { join } from 'node:path'
 import { ProcessCluster } from '../../src/tools/launcher/process-cluster.ts'
@@ -15,7 +14,7 @@ import type { Bench, Measured, Scenario } from '../scenario.ts'
 
 const TOPIC = 'overload'
 const BODY_BYTES = 128
-/** About 5,000 messages of 128 B a second, with their properties and heads. */
+/** About 5,000 messages of 128 B per second, including properties and headers. */
 const DISK_BYTES_PER_SECOND = 1_750_000
 const OFFERED_PER_SECOND = 15_000
 const LIGHT_PER_SECOND = 2_500
@@ -25,7 +24,7 @@ const LIGHT_SECONDS = 5
 
 export const overload: Scenario = {
   name: 'overload',
-  title: 'a slow disk that is offered three times what it takes: goodput, busy answers, memory, recovery',
+  title: 'three times the capacity of a slow disk: goodput, busy responses, memory, recovery',
   run: measure,
 }
 
@@ -47,7 +46,7 @@ async function measure(bench: Bench): Promise<Measured> {
       new RawSends({ address, topic: TOPIC, queues: 4, bodyBytes: BODY_BYTES, ratePerSecond })
 
     const cap = await capOf(producer, bench.isQuick ? 4 : CAP_SECONDS)
-    bench.say(`the disks take ${Math.round(cap)} sends/s`)
+    bench.say(`disk capacity: ${Math.round(cap)} sends/s`)
     const before = await light(raw(LIGHT_PER_SECOND), LIGHT_SECONDS)
 
     const peaks = new Map(cluster.nodes.map(({ id }) => [id, 0]))
@@ -76,32 +75,32 @@ async function measure(bench: Bench): Promise<Measured> {
     const stored = ownReport.acknowledged + stockReport.stored
     return {
       metrics: [
-        { name: 'what the disks take', unit: '/s', values: [cap] },
+        { name: 'disk capacity', unit: '/s', values: [cap] },
         {
-          name: 'stored of what the disks take',
+          name: 'goodput relative to disk capacity',
           unit: '%',
           values: [(stored * 100) / stockReport.seconds / cap],
         },
         {
-          name: 'stock sends: time to the busy answer, p99',
+          name: 'stock sends: time to a busy response, p99',
           unit: 'ms',
           values: [stockReport.busyMs.p99],
         },
-        { name: 'stock sends answered busy', unit: '', values: [stockReport.busy] },
+        { name: 'stock sends rejected as busy', unit: '', values: [stockReport.busy] },
         { name: 'stock sends stored: latency p99', unit: 'ms', values: [stockReport.storedMs.p99] },
         {
-          name: 'stock sends neither stored nor answered busy',
+          name: 'stock sends with any other outcome',
           unit: '',
           values: [otherOf(stockAll)],
         },
-        { name: 'own sends undecided', unit: '', values: [ownReport.undecided] },
+        { name: 'RaftMQ client sends with an unknown outcome', unit: '', values: [ownReport.undecided] },
         {
           name: 'memory (RSS) of a node, peak',
           unit: 'MB',
           values: [...peaks.values()],
         },
         {
-          name: 'load back: seconds until the latency is as before',
+          name: 'time until latency recovers',
           unit: 's',
           values: [recoveredS],
         },
@@ -114,7 +113,7 @@ async function measure(bench: Bench): Promise<Measured> {
   }
 }
 
-/** Acknowledged a second with enough in flight to keep the disks busy, and not so much that anything is refused. */
+/** The acknowledgement rate with enough sends in flight to saturate the disks without causing rejections. */
 async function capOf(producer: Producer, seconds: number): Promise<number> {
   const load = new SendLoad({ clock: systemClock, producers: [producer], inFlight: 800, message: ownMessage })
   await sleep(systemClock, seconds * 1_000)
@@ -128,7 +127,7 @@ async function light(sends: RawSends, seconds: number): Promise<RawReport> {
   return sends.stop()
 }
 
-/** Whole seconds until one in which nothing was refused and the mean latency was near `usualMs`; at most a minute. */
+/** Seconds until the first second without rejections and with a p99 near `usualMs`. At most 60. */
 async function recovered(sends: RawSends, usualMs: number): Promise<number> {
   for (let second = 1; second <= 60; second++) {
     sends.resetLatency()

@@ -8,26 +8,26 @@ import { present } from '../../src/lib/assert.ts'
 describe('workloads', () => {
   const all = comparisons.flatMap(({ entrants }) => entrants.flatMap(({ workloads }) => workloads))
 
-  test('are told to a load program and read by it as they are', () => {
+  test('survive encoding as an argument', () => {
     for (const workload of all) {
       const told = readWorkloadArgument(workloadArgument(workload))
       expect(told).toEqual({ ...workload, title: workload.name })
     }
-    expect(() => readWorkloadArgument('x:1:1')).toThrow('this is no workload: x:1:1')
-    expect(() => readWorkloadArgument('x:1:1:128:0:a:1:0')).toThrow('this is no workload')
+    expect(() => readWorkloadArgument('x:1:1')).toThrow('invalid workload: x:1:1')
+    expect(() => readWorkloadArgument('x:1:1:128:0:a:1:0')).toThrow('invalid workload')
   })
 
-  test('of a quick run are short', () => {
+  test('are short in a quick run', () => {
     for (const workload of all) expect(quickWorkload(workload).seconds).toBeLessThanOrEqual(2)
   })
 
-  test('are told apart from what libraries print; a figure that is missing is an error', () => {
+  test('have result lines that are separated from library output and validated', () => {
     expect(readLoadLine('WARN: something')).toBeUndefined()
     expect(readLoadLine('{"begin":"one"}')).toEqual({ event: 'begin', name: 'one' })
     const end = '{"end":"one","messages":10,"failed":1,"seconds":2.5,"p50":0.1,"p99":0.2,"p999":0.3,"max":0.4}'
     const figures = { messages: 10, failed: 1, seconds: 2.5, p50: 0.1, p99: 0.2, p999: 0.3, max: 0.4 }
     expect(readLoadLine(end)).toEqual({ event: 'end', name: 'one', figures })
-    expect(() => readLoadLine('{"end":"one","messages":10}')).toThrow('says no failed')
+    expect(() => readLoadLine('{"end":"one","messages":10}')).toThrow('lacks "failed"')
   })
 })
 

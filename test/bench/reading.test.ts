@@ -6,24 +6,24 @@ import { readReport } from '../../bench/scenarios/failover.ts'
 import { stolenFromNow } from '../../bench/stolen-time.ts'
 import { topicNames } from '../../bench/load/topic-names.ts'
 
-describe('what benchmarks read', () => {
-  test('the processor time of a process whose name holds blanks and parentheses', () => {
+describe('benchmark input parsing', () => {
+  test('reads the CPU time of a process whose name contains spaces and parentheses', () => {
     expect(cpuTicks('42 (a (b) c) S 1 42 42 0 -1 4194304 900 0 0 0 120 34 0 0 20 0 11 0 5 6 7')).toBe(154)
   })
 
-  test('the share of time that a host stole between two looks, in which guests do not count twice', () => {
+  test('computes steal time without counting guest time twice', () => {
     const looks = ['cpu  100 0 50 800 10 0 10 30 7 0\ncpu0 1 2 3 4 5 6 7 8', 'cpu  190 0 70 815 10 0 10 105 97 0\n']
     expect(stolenFromNow(() => looks.shift())()).toBe(37.5)
     expect(stolenFromNow(() => 'cpu  1 2 3 4 5 6 7 8')()).toBeUndefined()
     expect(stolenFromNow(() => undefined)()).toBeUndefined()
   })
 
-  test('the memory of a process, in MB', () => {
+  test('reads the RSS in MB', () => {
     expect(rssMegabytes('Name:\tnode\nVmHWM:\t  999 kB\nVmRSS:\t   1000 kB\n')).toBe(1.024)
     expect(rssMegabytes('Name:\tkernel thread\n')).toBeUndefined()
   })
 
-  test('the memory of a process, mapping by mapping, with files and without', () => {
+  test('sums memory with and without file-backed mappings', () => {
     const smaps = [
       '55d0-55d8 r-xp 00000000 fe:00 1234 /usr/bin/node',
       'Rss:                 2000 kB',
@@ -36,18 +36,18 @@ describe('what benchmarks read', () => {
     expect(memory(smaps.join('\n'))).toEqual({ rssMegabytes: 3.584, unmappedMegabytes: 1.536 })
   })
 
-  test('one topic, or many of a pattern', () => {
+  test('expands a topic pattern', () => {
     expect(topicNames('Bench')).toEqual(['Bench'])
     expect(topicNames('Bench*3')).toEqual(['Bench-0', 'Bench-1', 'Bench-2'])
   })
 
-  test('a number of a document, and never another value for it', () => {
+  test('reads a number from JSON and rejects other types', () => {
     expect(numberAt('{"latencyMs":{"p99":1.5}}', 'latencyMs', 'p99')).toBe(1.5)
     expect(() => numberAt('{"latencyMs":{}}', 'latencyMs', 'p99')).toThrow('no number at latencyMs.p99')
     expect(() => numberAt('{"a":"7"}', 'a')).toThrow('no number at a')
   })
 
-  test('the report of the chaos suite', () => {
+  test("reads the chaos suite's report", () => {
     const result = { rounds: [{ gapMs: 900 }, { gapMs: 700 }], acknowledged: 10_100, lost: 1 }
     expect(readReport(JSON.stringify([result]))).toEqual({ gapsMs: [900, 700], acknowledged: 10_100, lost: 1 })
     expect(() => readReport(JSON.stringify([{ ...result, rounds: [] }]))).toThrow('no kills')

@@ -9,7 +9,7 @@ import { ManualClock } from '../support/manual-clock.ts'
 const compiler = (ticks: number, id = 1): Thread => ({ id, name: 'C2 CompilerThre', ticks })
 const sender = (ticks: number, id = 2): Thread => ({ id, name: 'SendMessageThre', ticks })
 
-/** For how many seconds it is waited for threads that have taken so much by each second. */
+/** The seconds that `untilCompiled` waits, given the threads' CPU time at each second. */
 async function waitedFor(threads: (second: number) => readonly Thread[]): Promise<number | string> {
   const clock = new ManualClock()
   const second = (): number => clock.monotonicMs() / 1_000
@@ -21,33 +21,33 @@ async function waitedFor(threads: (second: number) => readonly Thread[]): Promis
   return waited
 }
 
-describe('the compilers of JVMs', () => {
-  test('have their share of what was taken since, whichever threads came and went', () => {
+describe('JIT compiler detection', () => {
+  test("computes the compilers' CPU share while threads start and exit", () => {
     let threads = [compiler(500), sender(100), sender(9_000, 3)]
     const compiling = compilingFromNow(() => threads)
     threads = [compiler(520), sender(175), compiler(5, 4)]
     expect(compiling()).toBe(25)
   })
 
-  test.each([20, 300])('are waited for until they take little, if that is after %i s', async (busy) => {
+  test.each([20, 300])('waits for compilers that are busy for %i s', async (busy) => {
     expect(await waitedFor((second) => [compiler(10 * Math.min(second, busy)), sender(100 * second)])).toBe(busy + 5)
   })
 
-  test('that never end give no figure', async () => {
+  test('fails if the compilers never become idle', async () => {
     expect(await waitedFor((second) => [compiler(second), sender(second)])).toContain('not warm after 600 s')
   })
 
-  test('are looked for once where the system tells nothing of threads', async () => {
+  test('checks only once if thread statistics are unavailable', async () => {
     expect(await waitedFor(() => [])).toBe(5)
   })
 
-  test.skipIf(process.platform !== 'linux')('would be found among the threads of a process', () => {
+  test.skipIf(process.platform !== 'linux')('lists the threads of a process', () => {
     expect(threadsOf(process.pid).find(({ id }) => id === process.pid)?.ticks).toBeGreaterThan(0)
     expect(threadsOf(0)).toEqual([])
   })
 })
 
-describe('a load program that has warmed up for its time', () => {
+describe('a load generator after its warm-up', () => {
   const program = `const say = (line) => console.log(JSON.stringify(line))
     say({ warmed: 'w' })
     process.stdin.once('data', () => {
@@ -62,12 +62,12 @@ describe('a load program that has warmed up for its time', () => {
     workloads: [{ name: 'w', title: 'w', clients: 1, inFlight: 1, bodyBytes: 1, warmSeconds: 0, seconds: 0 }],
   }
 
-  test('measures when it is told to', async () => {
+  test('starts measuring on request', async () => {
     const figures = await runLoad({ ...run, untilWarm: () => nextTurn() })
     expect(figures.get('w')?.messages).toBe(7)
   })
 
-  test('is ended where nothing gets warm, and the reason is told', async () => {
+  test('is killed with the reason if the servers never become warm', async () => {
     await expect(runLoad({ ...run, untilWarm: () => Promise.reject(new Error('cold')) })).rejects.toThrow(/cold$/)
   })
 })

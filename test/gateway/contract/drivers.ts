@@ -203,7 +203,7 @@ function remotingDriver({ listens }: RunningBroker, accessKey: string): Driver {
     const request = { code, header, body: Buffer.from(typeof body === 'string' ? body : JSON.stringify(body)) }
     const response = await client.invoke(`127.0.0.1:${listens.port}`, request, 60_000)
     if (NOT_ERRORS.has(response.code)) return response
-    throw refusal(ERROR_CODES.get(response.code) ?? 'BROKER_REFUSED', response.remark ?? '')
+    throw refusal(ERROR_CODES.get(response.code) ?? 'BROKER_REJECTED', response.remark ?? '')
   }
   return {
     createTopic: (topic) =>
