@@ -165,7 +165,7 @@ export class QueueFeed implements Feed {
   }
 
   handled(delivery: QueueDelivery, isCommitted: boolean): void {
-    const { retainsHandled: retainsHandled, log } = this.#deps.options
+    const { retainsHandled, log } = this.#deps.options
     if (!retainsHandled) return this.settle(delivery)
     const { source, slot } = delivery
     source.retain(slot)

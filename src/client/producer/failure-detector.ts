@@ -88,7 +88,7 @@ export class FailureDetector {
 
   /** Checks all addresses. Runs on a timer and after route changes. */
   check(): void {
-    const { clock, silentMs, isLeader, disconnect: disconnect, refreshRoutes } = this.#deps
+    const { clock, silentMs, isLeader, disconnect, refreshRoutes } = this.#deps
     const nowMs = clock.monotonicMs()
     let nextCheckMs = Number.POSITIVE_INFINITY
     let isAnySilent = false

@@ -78,7 +78,7 @@ export class RetryQueue {
 
   /** Repeatedly refreshes the route or backs off, then resumes the due sends, until the topic has no parked sends. */
   async #recover(topic: string, parked: TopicQueue): Promise<void> {
-    const { clock, closing, refresh, resume: resume, failed } = this.#deps
+    const { clock, closing, refresh, resume, failed } = this.#deps
     while (parked.sends.length > 0 && !closing.aborted) {
       const { needsRoute } = parked
       parked.needsRoute = false

@@ -146,7 +146,7 @@ export class SendTransport {
   }
 
   #sendCombined(address: string, { sends, bytes }: PendingParts): void {
-    const { onResponse, onFailure: onFailure, sendAgain } = this.#deps
+    const { onResponse, onFailure, sendAgain } = this.#deps
     const lease = new Loan()
     const body = encodeSendParts(sends, bytes, requestMemory(lease))
     this.#invokeMany(address, { body, loan: lease }, this.#timeoutMs(sends), (error, response) => {
@@ -180,7 +180,7 @@ export class SendTransport {
   }
 
   #invoke(address: string, request: Request, timeoutMs: number, done: OnResponse): void {
-    const { core, detector: detector, forwardedBy } = this.#deps
+    const { core, detector, forwardedBy } = this.#deps
     detector.requestStarted(address)
     core.remoting.invokeCallback(address, request, timeoutMs, (error, response) => {
       detector.requestEnded(address, response !== undefined && sendStatus(response.code) !== undefined)

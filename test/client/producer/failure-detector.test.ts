@@ -27,7 +27,7 @@ function setup(): Setup {
 }
 
 test('does not suspect a leader without pending requests', () => {
-  const { clock, detector: detector, seen } = setup()
+  const { clock, detector, seen } = setup()
   detector.requestStarted('a')
   clock.advance(10)
   detector.requestEnded('a', true)
@@ -36,7 +36,7 @@ test('does not suspect a leader without pending requests', () => {
 })
 
 test('measures silence from the first pending request or the last success', () => {
-  const { clock, detector: detector, seen } = setup()
+  const { clock, detector, seen } = setup()
   clock.advance(100)
   detector.requestStarted('a')
   clock.advance(100)
@@ -52,7 +52,7 @@ test('measures silence from the first pending request or the last success', () =
 })
 
 test('rechecks a silent leader at growing intervals', () => {
-  const { clock, detector: detector, seen } = setup()
+  const { clock, detector, seen } = setup()
   detector.requestStarted('a')
   clock.advance(3_000)
   expect(new Set(seen.map(([what]) => what))).toEqual(new Set(['route']))
