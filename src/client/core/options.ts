@@ -119,11 +119,12 @@ export type WithDefaults<Options> = Required<Defined<Options>>
 
 type WithoutDefault = 'instanceName' | 'openTelemetry' | 'credentials' | keyof Credentials
 
-export type ResolvedClientOptions = WithDefaults<Omit<ClientOptions, 'namesrv' | 'tls' | WithoutDefault>> &
-  Required<Pick<ClientOptions, WithoutDefault>> & {
-    readonly namesrv: readonly string[]
-    readonly namespace: Namespace
-  }
+export type ResolvedClientOptions = WithDefaults<Omit<ClientOptions, 'namesrv' | 'tls' | WithoutDefault>> & {
+  readonly [Name in WithoutDefault]: ClientOptions[Name]
+} & {
+  readonly namesrv: readonly string[]
+  readonly namespace: Namespace
+}
 
 /** @throws `CLIENT_OPTION` */
 export function resolveAdminOptions(options: ClientOptions): ResolvedClientOptions {

@@ -30,13 +30,13 @@ test('a producer avoids an unresponsive broker group', async () => {
   await Promise.all(['a', 'b', 'c', 'd'].map((body) => producer.send({ topic: 'T', body })))
   expect(second.bodies('T')).toHaveLength(2)
   second.fault = ({ code }) => (isSend(code) ? 'silence' : undefined)
-  const answered: boolean[] = []
+  const succeeded: boolean[] = []
   await until(
     'ten consecutive successful sends',
     () => {
-      const at = answered.push(false) - 1
-      producer.sendCallback({ topic: 'T', body: `${at}` }, (error) => (answered[at] = error === undefined))
-      return answered.length > 10 && answered.slice(-11, -1).every(Boolean)
+      const at = succeeded.push(false) - 1
+      producer.sendCallback({ topic: 'T', body: `${at}` }, (error) => (succeeded[at] = error === undefined))
+      return succeeded.length > 10 && succeeded.slice(-11, -1).every(Boolean)
     },
     10_000,
   )

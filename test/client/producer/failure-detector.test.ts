@@ -6,7 +6,7 @@ interface Setup {
   readonly clock: ManualClock
   readonly detector: FailureDetector
   readonly leaders: Set<string>
-  readonly seen: (readonly [what: string, atMs: number])[]
+  readonly seen: (readonly [event: string, atMs: number])[]
 }
 
 function setup(): Setup {
@@ -55,7 +55,7 @@ test('rechecks a silent leader at growing intervals', () => {
   const { clock, detector, seen } = setup()
   detector.requestStarted('a')
   clock.advance(3_000)
-  expect(new Set(seen.map(([what]) => what))).toEqual(new Set(['route']))
+  expect(new Set(seen.map(([event]) => event))).toEqual(new Set(['route']))
   const times = seen.map(([, atMs]) => atMs)
   expect(times[0]).toBe(1_000)
   expect(times.length).toBeLessThan(11)
@@ -83,7 +83,7 @@ test('disconnects a silent node only once it is no longer the leader', () => {
   clock.advance(51)
   leaders.clear()
   detector.check()
-  expect(seen.map(([what]) => what)).toContain('disconnect a')
+  expect(seen.map(([event]) => event)).toContain('disconnect a')
   const checks = seen.length
   clock.advance(60_000)
   expect(seen).toHaveLength(checks)
@@ -100,7 +100,7 @@ test('allows a slow leader proportionally more time for a leadership transfer', 
   }
   detector.requestStarted('a')
   leaders.clear()
-  const hasDisconnected = (): boolean => seen.some(([what]) => what === 'disconnect a')
+  const hasDisconnected = (): boolean => seen.some(([event]) => event === 'disconnect a')
   clock.advance(1_590)
   detector.check()
   expect(hasDisconnected()).toBe(false)

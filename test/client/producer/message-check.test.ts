@@ -6,11 +6,11 @@ import { clusterWithTopic, producerOf, isSend } from '../../support/sending.ts'
 function callUntyped(
   producer: Producer,
   method: 'send' | 'sendOneway' | 'sendBatch' | 'request',
-  what: unknown,
+  argument: unknown,
 ): unknown {
   const run: unknown = Reflect.get(producer, method)
   if (typeof run !== 'function') throw new TypeError(`no method ${method}`)
-  return Reflect.apply(run, producer, [what])
+  return Reflect.apply(run, producer, [argument])
 }
 
 test.each<[object | string | undefined, string]>([

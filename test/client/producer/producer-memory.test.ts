@@ -70,9 +70,9 @@ test('multi-queue requests in the same turn use separate buffers', async () => {
 })
 
 test.each([
-  { mayBeDuplicate: false, what: 'is reused once the batch is stored' },
-  { mayBeDuplicate: true, what: 'is not reused if an attempt got no response' },
-])('a batch buffer $what', ({ mayBeDuplicate }) => {
+  { mayBeDuplicate: false, behavior: 'is reused once the batch is stored' },
+  { mayBeDuplicate: true, behavior: 'is not reused if an attempt got no response' },
+])('a batch buffer $behavior', ({ mayBeDuplicate }) => {
   const requests: SendRequest[] = []
   const queue = { topic: 'T', brokerName: 'a', queueId: 0 }
   for (const name of ['a', 'b']) {
