@@ -52,7 +52,7 @@ const ioAdapters: readonly (readonly [RegExp, readonly string[]])[] = [
       'src/tools/load/history.ts',
     ],
   ],
-  [/^node:(net|tls|dns|dgram|http)/, ['src/net/', 'src/broker/auth/', 'src/broker/metrics/', 'src/broker/sessions/']],
+  [/^node:(net|tls|dns|dgram|http)/, ['src/net/', 'src/broker/auth/', 'src/broker/metrics/']],
   [/^level$/, ['src/store/']],
   [/^node:(child_process|cluster|worker_threads)/, []],
 ]

@@ -265,7 +265,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: 'messages are taken behind the deletion of their topic',
-    file: 'broker/replication/exclusive-changes',
+    file: 'broker/replication/proposals',
     find: 'if (closing !== undefined)',
     replace: 'if (closing === null)',
     scope: 'node',

@@ -11,7 +11,7 @@ import { clientsTaken } from '../../src/remoting/server.ts'
 import { freePorts } from '../../testkit/ports.ts'
 import { temporaryFolder } from '../support/temporary-folder.ts'
 import { until } from '../support/until.ts'
-import { pullHeader } from '../gateway/remoting/processors/request-headers.ts'
+import { pullHeader } from '../gateway/remoting/bindings/request-headers.ts'
 import { runtime, withRemoting } from './admin-calls.ts'
 
 /** Starts a node that listens for clients on `listenPort`. */

@@ -6,7 +6,7 @@ import { silentLog } from '../../src/lib/log.ts'
 import { ConsumeStats } from '../../src/remoting/bodies/queue.ts'
 import { RemotingClient } from '../../src/remoting/client.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
-import { pullHeader } from '../gateway/remoting/processors/request-headers.ts'
+import { pullHeader } from '../gateway/remoting/bindings/request-headers.ts'
 import { opened } from '../support/open.ts'
 
 test('consume stats report the pull offset of pulls, pops and follower pulls', { timeout: 60_000 }, async () => {

@@ -3,7 +3,7 @@ import { MetadataInit } from '../../src/server/metadata-init.ts'
 import { readBrokerOptions } from '../../src/broker/config/options.ts'
 import { silentLog } from '../../src/lib/log.ts'
 import { parseProperties } from '../../src/lib/properties.ts'
-import { createHarness } from '../gateway/remoting/processors/harness.ts'
+import { createHarness } from '../gateway/remoting/bindings/harness.ts'
 import { machine } from '../support/machine.ts'
 
 test('a group that is older than its file has the topics as that says now, from the next leader on', async () => {

@@ -1,6 +1,5 @@
 /** A group goes on with the last copy of its log: what is refused, and what a crash at any step leaves. */
 import { describe, expect, test } from 'vitest'
-import { entryReader, withGivenUp } from '../../src/broker/replication/applied-entries.ts'
 import { Loan } from '../../src/lib/buffer-pool.ts'
 import { decodeMembership, encodeMembership } from '../../src/broker/replication/raft-log.ts'
 import { SingleNodeRecovery } from '../../src/server/single-node-recovery.ts'
@@ -10,6 +9,7 @@ import { emptyHardState, type HardState, type Membership } from '../../src/raft/
 import type { PullResult } from '../../src/store/consumequeue/consume-queue-pull.ts'
 import { draftOf, pumped } from '../store/commitlog/log-support.ts'
 import { Machine, options } from './machine.ts'
+import { entryReader, withGivenUp } from '../../src/broker/replication/state-machine.ts'
 
 const SEGMENT = '/store/commitlog/00000000000000000000'
 const ENTRIES = 6

@@ -13,24 +13,22 @@
  * Losing leadership does not fail in-flight entries, because the next leader may still commit them.
  */
 import { assert, present } from '../../lib/assert.ts'
-import { type Clock, oncePerTurn, type Timer } from '../../lib/clock.ts'
+import { type Clock, type Timer, oncePerTurn } from '../../lib/clock.ts'
 import { TransitMap } from '../../lib/transit-map.ts'
 import { draftLength, draftMessages, type MessagesDraft } from '../../message/batch-draft.ts'
 import type { RecordDraft } from '../../message/record.ts'
 import type { ProposeRefusal } from '../../raft/core/core.ts'
 import type { EntryId } from '../../raft/protocol/types.ts'
+import type { Command, AckWhen, Proposals, Stored } from '../common/ports.ts'
 import { encodeCommand, versionOf } from '../metadata/command-codec.ts'
-import { CommitAcks } from './commit-acks.ts'
+import { deletedTopic } from './deleted-topic.ts'
 import { EarlyAcks, type EarlyAcksDeps } from './early-acks.ts'
-import { ExclusiveChanges } from './exclusive-changes.ts'
-import { LogBacklog, SWEEP_PERIOD_MS } from './log-backlog.ts'
+import { changesFlush } from './flush-changes.ts'
 import type { Leadership } from './leadership.ts'
-import type { AckWhen, Command, Proposals, Stored } from '../common/ports.ts'
+import { LogBacklog, SWEEP_PERIOD_MS } from './log-backlog.ts'
+import { type Flight, type Item, draftsOf, flightOf, storedOf, type Done, type Draft } from './proposal-flight.ts'
 import { busy, diskFull, notLeader, undecided } from './proposal-outcomes.ts'
-import { draftsOf, flightOf, storedOf, type Done, type Draft, type Flight, type Item } from './proposal-flight.ts'
-import { ProposalQueue } from './proposal-queue.ts'
 import type { QueueCounters } from './queue-counters.ts'
-import { everyUnlessStalled } from './stall.ts'
 
 export interface ProposalOptions {
   /**
@@ -368,4 +366,196 @@ export class LocalProposals implements Proposals {
     item.done = undefined
     done(error, undefined, undefined)
   }
+}
+
+export interface ProposalQueueOptions {
+  readonly maxEntryBytes: number
+}
+
+const MAX_ENTRY_RECORDS = 4096
+/** The array is compacted once this many items have been dequeued. */
+const MAX_TAKEN = 1024
+
+/** The FIFO queue of admitted items that are not yet proposed. Batches them into entries. */
+export class ProposalQueue {
+  readonly #options: ProposalQueueOptions
+  #items: Item[] = []
+  /** Items before this position have been dequeued. */
+  #head = 0
+  #bytes = 0
+  #heldUntilMs = -Infinity
+
+  constructor(options: ProposalQueueOptions) {
+    this.#options = options
+  }
+
+  get bytes(): number {
+    return this.#bytes
+  }
+
+  get isEmpty(): boolean {
+    return this.#head === this.#items.length
+  }
+
+  push(item: Item): void {
+    this.#items.push(item)
+    this.#bytes += item.bytes
+  }
+
+  /**
+   * Dequeues the items of the next entry, up to `capacity` bytes in total. With `atLeastOne`, the first item is taken
+   * regardless of its size. A command and its records always form an entry by themselves.
+   */
+  take(room: number, atLeastOne: boolean): readonly Item[] {
+    const first = this.#items[this.#head]
+    if (first === undefined || (first.bytes > room && !atLeastOne)) return []
+    const maxBytes = Math.min(this.#options.maxEntryBytes, room)
+    let bytes = first.bytes
+    let { records } = first
+    let end = this.#head + 1
+    for (; first.command === undefined && end < this.#items.length; end++) {
+      const item = this.#items[end]
+      if (item === undefined || item.command !== undefined) break
+      if (bytes + item.bytes > maxBytes || records + item.records > MAX_ENTRY_RECORDS) break
+      bytes += item.bytes
+      records += item.records
+    }
+    const taken = this.#items.slice(this.#head, end)
+    this.#head = end
+    this.#bytes -= bytes
+    if (this.isEmpty || this.#head > MAX_TAKEN) this.#moveUp()
+    return taken
+  }
+
+  takeAll(): readonly Item[] {
+    this.#moveUp()
+    const items = this.#items
+    this.#items = []
+    this.#bytes = 0
+    return items
+  }
+
+  /**
+   * Dequeues expired items: records after `queueTimeoutMs`, and commands at their deadline. During a leadership
+   * transfer (`isHeld`), records also wait until their deadline.
+   */
+  takeExpired(nowMs: number, patienceMs: number, isHeld: boolean): readonly Item[] {
+    if (isHeld) this.#heldUntilMs = nowMs
+    const isOver = ({ command, deadlineMs, queuedMs }: Item): boolean =>
+      nowMs >= deadlineMs || (command === undefined && nowMs - Math.max(queuedMs, this.#heldUntilMs) >= patienceMs)
+    this.#moveUp()
+    if (!this.#items.some(isOver)) return []
+    const expired = this.#items.filter(isOver)
+    this.#items = this.#items.filter((item) => !isOver(item))
+    for (const { bytes } of expired) this.#bytes -= bytes
+    return expired
+  }
+
+  #moveUp(): void {
+    if (this.#head > 0) this.#items = this.#items.slice(this.#head)
+    this.#head = 0
+  }
+}
+
+export interface CommitAcksDeps {
+  /** Entries proposed but not yet applied, by index. */
+  readonly flights: Pick<TransitMap<number, Flight>, 'get' | 'first'>
+  readonly leadership: Pick<Leadership, 'isReady' | 'term'>
+}
+
+/** The amount applied within one turn: less than a state machine batch, and fully in the tail cache. */
+const IN_FLIGHT_MOST_BYTES = 512 * 1024
+
+/**
+ * Acknowledges records at commit, without waiting for them to be applied to their queues. This is safe as long as they
+ * are applied before the sender's next request (such as END_TRANSACTION) is read. It is therefore skipped while the
+ * state machine lags, or while too much is in flight to apply in this event loop turn. Entries with a command are
+ * acknowledged only after apply, which produces their result.
+ */
+export class CommitAcks {
+  readonly #deps: CommitAcksDeps
+  /** The first index not yet examined. */
+  #next = 0
+
+  constructor(deps: CommitAcksDeps) {
+    this.#deps = deps
+  }
+
+  /**
+   * Calls `acknowledge` for every in-flight entry committed up to `index`. `flightBytes` is the total in flight.
+   * Returns false if a proposer still waits for apply.
+   */
+  look(index: number, flightBytes: number, answer: (flight: Flight) => void): boolean {
+    const { flights, leadership } = this.#deps
+    // A ready leader's log still holds the entries it proposed in this term, since no other leader has written to it.
+    if (!leadership.isReady || flightBytes > IN_FLIGHT_MOST_BYTES) return flightBytes === 0
+    let isAll = true
+    for (let at = Math.max(this.#next, flights.first()?.[0] ?? Infinity); at <= index; at++) {
+      const flight = flights.get(at)
+      if (flight?.term === leadership.term && flight.items[0]?.command === undefined) answer(flight)
+      else if (flight !== undefined) isAll = false
+    }
+    this.#next = index + 1
+    return isAll
+  }
+
+  /** Indexes may be reused after a role change. */
+  roleChanged(): void {
+    this.#next = 0
+  }
+}
+
+/** Tracks commands that exclude other proposals while they are queued or in flight. */
+export class ExclusiveChanges {
+  /**
+   * Topic deletions that are queued or in flight, even after their caller has timed out. A record proposed after one
+   * would carry a queueOffset from the deleted queue and break the sequence of the recreated queue.
+   */
+  readonly #deletions = new Map<Command, string>()
+  /** The queued or in-flight command that overrides the flush mode. */
+  #flushChange: Command | undefined
+
+  /** The error with which these records or this command must be rejected now, if any. */
+  refusal(records: readonly { readonly topic: string }[], command: Command | undefined): Error | undefined {
+    const closing = this.#deletions.size > 0 ? this.#closingOf(records) : undefined
+    if (closing !== undefined) return busy(`topic ${closing.topic} is being deleted`)
+    if (!changesFlush(command) || this.#flushChange === undefined) return undefined
+    return busy('a mode change or a loss report is in progress')
+  }
+
+  began(command: Command | undefined): void {
+    const deleted = deletedTopic(command)
+    if (command !== undefined && deleted !== undefined) this.#deletions.set(command, deleted)
+    if (changesFlush(command)) this.#flushChange = command
+  }
+
+  /** Called when the command's outcome is known, or when it is dropped without being proposed. */
+  ended(command: Command | undefined): void {
+    if (command === undefined) return
+    this.#deletions.delete(command)
+    if (command === this.#flushChange) this.#flushChange = undefined
+  }
+
+  #closingOf(records: readonly { readonly topic: string }[]): { readonly topic: string } | undefined {
+    const closing = new Set(this.#deletions.values())
+    return records.find(({ topic }) => closing.has(topic))
+  }
+}
+
+/** A gap of this many periods between ticks means that the process was paused. */
+const STALL_PERIODS = 3
+
+/**
+ * Like `clock.every`, but skips the first tick after a pause, so that I/O completed in the meantime is processed before
+ * anything times out. Two late ticks in a row indicate a busy process, so the second one runs.
+ */
+export function everyUnlessStalled(clock: Clock, periodMs: number, run: () => void): Timer {
+  let lastMs = clock.monotonicMs()
+  let wasStalled = false
+  return clock.every(periodMs, () => {
+    const nowMs = clock.monotonicMs()
+    wasStalled = nowMs - lastMs > STALL_PERIODS * periodMs && !wasStalled
+    lastMs = nowMs
+    if (!wasStalled) run()
+  })
 }

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import type { StoredMessage } from '../../../src/message/record.ts'
-import { DELAYS_MS, sendHeader } from '../../gateway/remoting/processors/harness.ts'
+import { DELAYS_MS, sendHeader } from '../../gateway/remoting/bindings/harness.ts'
 import { explore, losses, type Scenario } from './explore.ts'
 import { expectOnceAndInTime, messagesEntry, topicEntry } from './expectations.ts'
 import type { Group } from './group.ts'

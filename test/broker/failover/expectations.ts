@@ -4,7 +4,7 @@ import { topicConfig } from '../../../src/broker/metadata/topics.ts'
 import { encodeProperties, findProperty } from '../../../src/message/properties.ts'
 import type { StoredMessage } from '../../../src/message/record.ts'
 import { draft } from '../../message/drafts.ts'
-import type { MemoryEntry } from '../../gateway/remoting/processors/memory-log.ts'
+import type { MemoryEntry } from '../../gateway/remoting/bindings/memory-log.ts'
 
 /** Allowed lateness: for a tick, a read and a commit, plus an allowance per leader failure. */
 const LATE_MS = 300

@@ -1,8 +1,8 @@
 /** A succession of leaders over one shared log, and a client that retries until it gets a response. */
 import { digestRows } from '../../../src/broker/metadata/table-rows.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
-import { createHarness, type Harness, type TestReply } from '../../gateway/remoting/processors/harness.ts'
-import type { MemoryEntry } from '../../gateway/remoting/processors/memory-log.ts'
+import { createHarness, type Harness, type TestReply } from '../../gateway/remoting/bindings/harness.ts'
+import type { MemoryEntry } from '../../gateway/remoting/bindings/memory-log.ts'
 import { type End, Leader, type Step } from './leader.ts'
 
 export interface Setting {

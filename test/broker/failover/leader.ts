@@ -10,8 +10,8 @@ import { TransactionChecks, type TransactionChecksDeps } from '../../../src/brok
 import { silentLog } from '../../../src/lib/log.ts'
 import type { RecordDraft } from '../../../src/message/record.ts'
 import type { ManualClock } from '../../support/manual-clock.ts'
-import { createHarness, type Harness, identity } from '../../gateway/remoting/processors/harness.ts'
-import type { MemoryEntry } from '../../gateway/remoting/processors/memory-log.ts'
+import { createHarness, type Harness, identity } from '../../gateway/remoting/bindings/harness.ts'
+import type { MemoryEntry } from '../../gateway/remoting/bindings/memory-log.ts'
 
 /** A `deposed` leader continues as a follower and keeps its in-memory state. */
 export type Way = 'crashes' | 'deposed'

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { findProperty } from '../../../src/message/properties.ts'
 import type { StoredMessage } from '../../../src/message/record.ts'
-import { sendHeader } from '../../gateway/remoting/processors/harness.ts'
+import { sendHeader } from '../../gateway/remoting/bindings/harness.ts'
 import { expectOnceAndInTime, topicEntry } from './expectations.ts'
 import { explore, losses, type Scenario } from './explore.ts'
 import type { Group } from './group.ts'

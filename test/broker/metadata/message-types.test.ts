@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { topicConfig } from '../../../src/broker/metadata/topics.ts'
 import { encodeBatch } from '../../../src/message/batch.ts'
-import { createHarness, type Harness, sendHeader } from '../../gateway/remoting/processors/harness.ts'
+import { createHarness, type Harness, sendHeader } from '../../gateway/remoting/bindings/harness.ts'
 
 const kinds: Readonly<Record<string, string>> = {
   NORMAL: 'a\u0001b\u0002',

@@ -1,12 +1,12 @@
 import { describe, expect, test } from 'vitest'
-import { wait } from '../../gateway/remoting/processors/topic-harness.ts'
+import { wait } from '../../gateway/remoting/bindings/topic-harness.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { decodeProperties } from '../../../src/message/properties.ts'
 import { delayLevels } from '../../../src/broker/schedule/delay-levels.ts'
 import { DelaySchedule } from '../../../src/broker/schedule/delay-schedule.ts'
 import { refusal } from '../../../src/broker/common/errors.ts'
 import { topicConfig } from '../../../src/broker/metadata/topics.ts'
-import { createHarness, type Harness, sendHeader } from '../../gateway/remoting/processors/harness.ts'
+import { createHarness, type Harness, sendHeader } from '../../gateway/remoting/bindings/harness.ts'
 
 function scheduled(): Harness & { schedule: DelaySchedule } {
   const harness = createHarness()

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { sendHeader } from '../../gateway/remoting/processors/harness.ts'
-import { wait, withTopic } from '../../gateway/remoting/processors/topic-harness.ts'
+import { sendHeader } from '../../gateway/remoting/bindings/harness.ts'
+import { wait, withTopic } from '../../gateway/remoting/bindings/topic-harness.ts'
 import { COMMIT, endHeader, sendHalf, texts } from '../transaction/transaction-world.ts'
 
 test('rewrites each pending delayed, timer and half message once, and still delivers them on time', async () => {

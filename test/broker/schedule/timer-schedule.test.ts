@@ -1,5 +1,5 @@
 import { describe, expect, test, vi } from 'vitest'
-import { wait } from '../../gateway/remoting/processors/topic-harness.ts'
+import { wait } from '../../gateway/remoting/bindings/topic-harness.ts'
 import { refusal } from '../../../src/broker/common/errors.ts'
 import type { Proposals } from '../../../src/broker/common/ports.ts'
 import { encodeRecallHandle } from '../../../src/broker/schedule/recall-handle.ts'
@@ -8,7 +8,7 @@ import { topicConfig } from '../../../src/broker/metadata/topics.ts'
 import { silentLog } from '../../../src/lib/log.ts'
 import { decodeProperties } from '../../../src/message/properties.ts'
 import { RecordedLog } from '../../support/recorded-log.ts'
-import { createHarness, type Harness, sendHeader } from '../../gateway/remoting/processors/harness.ts'
+import { createHarness, type Harness, sendHeader } from '../../gateway/remoting/bindings/harness.ts'
 
 const TIMER = 'rmq_sys_wheel_timer'
 const YEAR_MS = 365 * 86_400_000

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { TransactionChecks } from '../../../src/broker/transaction/transaction-checks.ts'
 import { silentLog } from '../../../src/lib/log.ts'
-import { createHarness, FakeOrigin, identity, sendHeader } from '../../gateway/remoting/processors/harness.ts'
+import { createHarness, FakeOrigin, identity, sendHeader } from '../../gateway/remoting/bindings/harness.ts'
 
 test('producers are asked about their halves though others are damaged, which are given up once no other node can have them', async () => {
   const harness = createHarness()

@@ -1,8 +1,8 @@
 import { describe, expect, test, vi } from 'vitest'
 import { decodeProperties } from '../../../src/message/properties.ts'
 import { decodeRecord } from '../../../src/message/record.ts'
-import { FakeOrigin } from '../../gateway/remoting/processors/harness.ts'
-import { wait } from '../../gateway/remoting/processors/topic-harness.ts'
+import { FakeOrigin } from '../../gateway/remoting/bindings/harness.ts'
+import { wait } from '../../gateway/remoting/bindings/topic-harness.ts'
 import {
   HALF,
   GIVEN_UP,

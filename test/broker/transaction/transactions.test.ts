@@ -5,8 +5,8 @@ import type { Proposals } from '../../../src/broker/common/ports.ts'
 import { topicConfig } from '../../../src/broker/metadata/topics.ts'
 import { Transactions } from '../../../src/broker/transaction/transactions.ts'
 import { decodeProperties } from '../../../src/message/properties.ts'
-import { identity, sendHeader } from '../../gateway/remoting/processors/harness.ts'
-import { wait } from '../../gateway/remoting/processors/topic-harness.ts'
+import { identity, sendHeader } from '../../gateway/remoting/bindings/harness.ts'
+import { wait } from '../../gateway/remoting/bindings/topic-harness.ts'
 import {
   HALF,
   OP,

@@ -13,7 +13,7 @@ import { EmptyHeader } from '../../../src/remoting/header.ts'
 import { type Call, type Reply, route } from '../../../src/remoting/route.ts'
 import { RemotingServer } from '../../../src/remoting/server.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
-import { FakeOrigin } from './processors/harness.ts'
+import { FakeOrigin } from './bindings/harness.ts'
 import { LanguageCode } from '../../../src/lib/client-versions.ts'
 import { type ForwarderDeps, Forwarder } from '../../../src/broker/forwarding/forwarder.ts'
 

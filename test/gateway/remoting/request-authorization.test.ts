@@ -9,7 +9,7 @@ import { Fields } from '../../../src/remoting/fields.ts'
 import { EmptyHeader } from '../../../src/remoting/header.ts'
 import { type Reply, route } from '../../../src/remoting/route.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
-import { FakeOrigin } from './processors/harness.ts'
+import { FakeOrigin } from './bindings/harness.ts'
 import { LanguageCode } from '../../../src/lib/client-versions.ts'
 import { Forwarder } from '../../../src/broker/forwarding/forwarder.ts'
 
