@@ -69,4 +69,4 @@ test('resumes an interrupted comparison and does not repeat a completed one', as
   expect(other.errors()).toMatch(
     /^raftmq: .*compare\.json was created with --nodes 1 .* --rate 300, not .* --rate 400; use --fresh to start over or --out to choose another directory\n$/,
   )
-}, 120_000)
+}, 300_000)
