@@ -86,6 +86,13 @@ sendMessageThreadPoolNums=16
 `,
 }
 
+/** RocketMQ silently ignores a number with trailing white space or beyond an int. RaftMQ uses or clamps it, and warns. */
+const intended = [
+  'windows-with-gbk-comments: listenPort=10921, stock 10911',
+  'windows-with-gbk-comments: fileReservedTime=120, stock 72',
+  'odd-numbers: transactionCheckMax=1000, stock 15',
+]
+
 const pairsOf = (lines: readonly string[]): Map<string, string> =>
   new Map(lines.map((line) => [line.slice(0, line.indexOf('=')), line.slice(line.indexOf('=') + 1)]))
 
@@ -114,10 +121,12 @@ export const configFiles: readonly Scenario[] = [
           for (const [key, value] of pairsOf(supported.split('\n').slice(1))) {
             if (!stock.has(key) || !new RegExp(`^\\s*${key}\\b`, 'm').test(text)) continue
             compared++
-            if (value !== stock.get(key)) differences.push(`${name}: ${key}=${value}, stock ${stock.get(key)}`)
+            if (value === stock.get(key)) continue
+            differences.push(`${name}: ${key}=${value}, stock ${stock.get(key)}`)
+            assert.ok(printed.stderr.includes(key), `${name}: no warning about ${key}`)
           }
         }
-        assert.deepEqual(differences, [])
+        assert.deepEqual(differences.toSorted(), intended.toSorted())
         assert.ok(compared >= 50, `only ${compared} settings were compared`)
         context.note(`${compared} settings in ${files.length} files`)
       } finally {
