@@ -57,7 +57,7 @@ test.each([
   ['a malformed response', bounds],
 ])('a send with %s has an unknown outcome and is not retried', async (_name, response) => {
   const { call, state } = follower(() => response)
-  await expect(call('send', message)).rejects.toMatchObject({ code: 'BROKER_UNDECIDED' })
+  await expect(call('send', message)).rejects.toMatchObject({ code: 'BROKER_OUTCOME_UNKNOWN' })
   expect(state.attempts).toBe(1)
 })
 
