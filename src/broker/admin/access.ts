@@ -109,7 +109,7 @@ export function accessAdminHandlers({ access: { users, acls }, proposals, leader
     },
   } satisfies Partial<Handlers>
 
-  /** An anonymous client gets this far only without access control, where everyone may do everything. */
+  /** Anonymous clients reach this point only when access control is disabled, so they count as super users. */
   function isSuper({ username }: Principal): boolean {
     // ACL 1.0 admits only admin accounts to these operations.
     if (options.aclEnable && !options.authenticationEnabled) return true
@@ -139,7 +139,11 @@ function checkOutcome(outcome: unknown): void {
 
 /** Omits a blank password and an unknown type or status. */
 function parseUser({ password = '', ...user }: UserDetails): UserChanges {
-  if (/^\*{3,}$/.test(password)) throw refusal('BROKER_INVALID_PARAMETER', 'the password is a mask: give the real one')
+  if (/^\*{3,}$/.test(password))
+    throw refusal(
+      'BROKER_INVALID_PARAMETER',
+      'the password consists of asterisks; pass the real password, not its mask',
+    )
   const userType = findIgnoringCase(['Super', 'Normal'], user.userType)
   const userStatus = findIgnoringCase(['enable', 'disable'], user.userStatus)
   return {

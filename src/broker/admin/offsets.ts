@@ -47,7 +47,7 @@ export interface OffsetAdminDeps extends ToldOffsetsDeps {
 
 type Reset = RequestOf<'resetOffsets'>
 
-/** Stands for Java's Long.MAX_VALUE. */
+/** Represents Java's Long.MAX_VALUE. */
 const NOTHING_TO_CORRECT = Number.MAX_SAFE_INTEGER
 
 export function offsetAdminHandlers(deps: OffsetAdminDeps) {
@@ -170,7 +170,7 @@ export function offsetAdminHandlers(deps: OffsetAdminDeps) {
     try {
       await commit(topic, group, targets)
     } catch (error) {
-      // An undecided reset may still commit, and then no consumer must undo it.
+      // A reset with an unknown outcome may still commit, and consumers must not undo it.
       if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') deps.resets.forget(matcher(topic, group, targets))
       throw error
     }

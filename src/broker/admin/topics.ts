@@ -52,7 +52,7 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
       // Pending offset commits must not follow the deletion.
       deps.commits.forget((name) => name === topic)
       await proposals.command(deletion(deps, topic))
-      // Retry topics go afterwards, when nothing can be revived into them any more.
+      // Retry topics are deleted afterwards, when no message can be revived into them.
       await Promise.all(retriesOfTopic(deps, topic).map((name) => proposals.command(deletion(deps, name))))
     },
 
@@ -100,7 +100,10 @@ export function topicAdminHandlers(deps: TopicAdminDeps) {
     rejectSystemTopic(topicName)
     for (const queues of [readQueueNums, writeQueueNums]) {
       if (queues >= 0 && queues <= TOPIC_QUEUES_MAX) continue
-      throw refusal('BROKER_INVALID_PARAMETER', `a topic has 0 to ${TOPIC_QUEUES_MAX} queues, not ${queues}`)
+      throw refusal(
+        'BROKER_INVALID_PARAMETER',
+        `the number of queues must be between 0 and ${TOPIC_QUEUES_MAX}, got ${queues}`,
+      )
     }
     if (changes[`+${MESSAGE_TYPE}`] === 'MIXED' && !options.enableMixedMessageType) {
       throw refusal('BROKER_INVALID_PARAMETER', 'MIXED message type is not supported.')

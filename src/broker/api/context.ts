@@ -1,4 +1,6 @@
-/** What a gateway tells the broker about the sender of a request, and how the broker reaches that client. */
+/**
+ * The request context that a gateway passes to the broker, and the session through which the broker reaches the client.
+ */
 import {
   shape,
   isString,
@@ -30,7 +32,7 @@ export type ProtocolRequest = Guarded<typeof ProtocolRequest>
 export interface RequestContext {
   readonly principal: Principal
   readonly session: ClientSession
-  /** Monotonic time at which long polls and forwarding stop waiting. It does not cancel a write that is under way. */
+  /** Monotonic time at which long polls and forwarding stop waiting. It does not cancel a write that is in flight. */
   readonly deadlineMs?: number | undefined
   readonly protocolRequest?: ProtocolRequest | undefined
 }
@@ -49,7 +51,7 @@ export interface ClientSession {
   readonly closed: boolean
   /** The client is connected to another node, which forwarded the request. */
   readonly isForwarded: boolean
-  /** Calls `listener` once when the connection ends, or at once if it has ended. */
+  /** Calls `listener` once when the connection closes, or immediately if it is already closed. */
   onClose(listener: () => void): void
   /** Delivers an event on a best-effort basis. A protocol may ignore events that it cannot express. */
   notify(event: ClientEvent): void
@@ -71,7 +73,7 @@ const TransactionCheck = shape({
   record: bytes,
 })
 
-/** Tells a consumer to continue at other offsets. */
+/** Instructs a consumer to seek to new offsets. */
 const OffsetReset = shape({
   kind: literal('offsetReset'),
   topic: isString,
@@ -116,10 +118,10 @@ export type ClientReply = Guarded<typeof ClientReply>
 
 /** Longer than any stock client's poll, and shorter than the idle timeout of a connection. */
 const POLL_MAX_MS = 60_000
-/** The forwarding node gives up after 2.5 s by default. */
+/** The forwarding node times out after 2.5 s by default. */
 const FORWARDED_POLL_MAX_MS = 1_500
 
-/** The monotonic time until which a long poll that asked for `waitMs` may wait. */
+/** The monotonic deadline of a long poll that requested `waitMs`. */
 export function pollDeadline(
   { session, deadlineMs = Infinity }: RequestContext,
   waitMs: number,

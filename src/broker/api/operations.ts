@@ -59,8 +59,8 @@ export interface OperationPolicy {
   /** Executing it twice has a second effect, so it is never retried once it may have reached a leader. */
   readonly isUnsafeToRetry?: true
   /**
-   * Who may answer from state that may be stale. `readOnlyLeader`: a leader that full disks keep from becoming ready.
-   * `isolatedSlave`: that leader, and also a slave whose master is unreachable.
+   * The nodes that may serve it from stale state. `readOnlyLeader`: a leader that cannot become ready because disks are
+   * full. `isolatedSlave`: such a leader, and also a slave whose master is unreachable.
    */
   readonly staleReads?: 'readOnlyLeader' | 'isolatedSlave'
 }
@@ -82,11 +82,11 @@ const anyone = (): Permission[] => []
 const cluster =
   (action: Action) =>
   (_request: unknown, name: string): Permission[] => [{ type: 'Cluster', name, actions: [action] }]
-/** On the topic and the group that the request names. */
+/** Requires the permission on the topic and the group named in the request. */
 const named =
   (...anyOf: readonly Action[]) =>
   ({ topic, group }: Named): Permission[] => [...onTopic(topic, ...anyOf), ...onGroup(group, ...anyOf)]
-/** A whole metadata table, or one row of it, which a user who may write it may also read. */
+/** Permissions to read a whole metadata table or one row. A user who may write a row may also read it. */
 const tableOrRow =
   (onRow: typeof onTopic) =>
   ({ name = '' }: { readonly name?: string | undefined }, clusterName: string): Permission[] =>
@@ -745,7 +745,7 @@ const table = {
     permissions: cluster('Update'),
     audit: () => ['deletion of expired segments requested'],
   }),
-  /** Stands for RocketMQ's clean-up requests. It has nothing to do: queues are removed with their topic or segments. */
+  /** Handles RocketMQ's clean-up requests as a no-op: queues are removed with their topic or segments. */
   cleanUp: operation({ request: empty, result: none, placement: 'leader', permissions: cluster('Update') }),
   /** Replicas with the same `appliedIndex` have the same `digest`. */
   getMetadataDigest: operation({
@@ -827,11 +827,11 @@ export interface LeadershipState {
   readonly isReady: boolean
   /** A slave whose master is unreachable. */
   readonly isAlone: boolean
-  /** A leader that full disks keep from becoming ready. */
+  /** A leader that cannot become ready because disks are full. */
   readonly isReadOnly: boolean
 }
 
-/** What a node that has finished recovery does with an operation. */
+/** Decides how a node that has finished recovery handles an operation. */
 export function dispositionOf(
   { placement, staleReads }: OperationPolicy,
   leadership: LeadershipState,

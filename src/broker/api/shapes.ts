@@ -113,13 +113,16 @@ export const PullRequest = shape({
 export type PullRequest = Guarded<typeof PullRequest>
 
 export const PullResult = shape({
-  /** `retry`: nothing matched, pull again at once. `offsetMoved`: the offset is outside the queue, or was reset. */
+  /** `retry`: nothing matched, pull again immediately. `offsetMoved`: the offset is outside the queue, or was reset. */
   outcome: literal('found', 'empty', 'retry', 'offsetMoved'),
   /** The detail behind `outcome` (RocketMQ GetMessageStatus). */
   reason: isString,
   /** Stored records (`message/record.ts`), not copied. A slice may hold several. */
   slices: arrayOf(bytes),
-  /** End it once `slices` are no longer read, to reuse their memory. Otherwise they are garbage-collected. */
+  /**
+   * Release it when `slices` are no longer needed, so that their memory is reused. Otherwise they are
+   * garbage-collected.
+   */
   lease: maybe((value): value is Loan => value instanceof Loan),
   /** Where the next pull starts, whatever the outcome. */
   nextQueueOffset: isInteger,

@@ -1,23 +1,23 @@
-/** What one user may do, by its policies: the entry that speaks of a request most exactly decides. */
+/** Evaluates one user's ACL policies. The most specific entry that matches a request decides. */
 import { AddressRanges } from '../../net/address-ranges.ts'
 import type { Permission } from '../api/permissions.ts'
 import type { Policy, PolicyEntry } from '../metadata/acls.ts'
 import { covers, parseResource, type Resource, vagueness } from './resource.ts'
 
-/** Undecided: no entry speaks of it, which is a no. */
+/** `undecided`: no entry matches, so access is denied. */
 export type Decision = PolicyEntry['decision'] | 'undecided'
 
 interface Entry {
   readonly resource: Resource
   readonly actions: ReadonlySet<string>
-  /** Undefined: from anywhere. */
+  /** Undefined matches any source address. */
   readonly from: AddressRanges | undefined
   readonly decision: PolicyEntry['decision']
 }
 
-/** Decisions remembered; a user that asks for more has them made again. */
+/** Maximum number of cached decisions. The cache is cleared when it is full. */
 const DECISIONS_MAX = 4_096
-/** Topics and groups have shorter names; a request may name anything. */
+/** Longer keys are not cached. Valid topic and group names are shorter, but a request can contain any name. */
 const KEY_LENGTH_MAX = 512
 
 export class AclPolicy {
@@ -35,7 +35,7 @@ export class AclPolicy {
     this.#default = entriesOf('Default')
   }
 
-  /** Whether any of the actions of `asked` is allowed from `address`. */
+  /** Decides whether any action of `permission` is allowed from `address`. */
   decide(asked: Permission, address: string): Decision {
     const key = `${asked.actions.join()} ${address} ${asked.type}:${asked.name}`
     const known = this.#decisions.get(key)

@@ -23,7 +23,7 @@ export interface PlainAclFilesDeps {
 type AclFile = readonly [path: string, text: string]
 
 const POLL_MS = 1_000
-/** Ends a cycle of symbolic links. */
+/** Bounds the recursion if symbolic links form a cycle. */
 const DEPTH_MAX = 8
 /** RocketMQ AclConstants: keys must be longer than 6 characters. */
 const KEY_LENGTH_MIN = 7

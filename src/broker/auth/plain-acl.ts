@@ -18,7 +18,7 @@ export const PlainPermission = { PUB: 1, SUB: 2 } as const
 export interface PlainAccount {
   readonly key: SigningKey
   readonly isAdmin: boolean
-  /** From here, naming the account is enough: neither signature nor permissions are checked. */
+  /** Requests from these addresses only need to name the account: neither signature nor permissions are checked. */
   readonly allowlist: AddressPattern
   readonly defaultTopicPermission: number
   readonly defaultGroupPermission: number
@@ -29,7 +29,7 @@ export interface PlainAccount {
 export class PlainAcl {
   readonly #allowlist: readonly AddressPattern[]
   readonly #accounts: ReadonlyMap<string, PlainAccount>
-  /** Matching an address costs more than the rest of the check. */
+  /** Cached per connection, because matching an address costs more than the rest of the check. */
   readonly #allowlisted = new WeakMap<object, { readonly account: unknown; readonly isListed: boolean }>()
 
   constructor(allowlist: readonly AddressPattern[], accounts: ReadonlyMap<string, PlainAccount>) {
@@ -52,7 +52,7 @@ export class PlainAcl {
     return isListed
   }
 
-  /** Why an authenticated request is denied, in RocketMQ's words; undefined if it is allowed. */
+  /** RocketMQ's error text if an authenticated request is denied; undefined if it is allowed. */
   denial(
     operation: OperationName,
     { principal, session, protocolRequest }: Requester,

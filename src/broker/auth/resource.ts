@@ -1,18 +1,18 @@
 /**
- * What rights are about (RocketMQ Resource): `Topic:orders` is that topic, `Topic:app-*` all whose name begins so, `Topic:*`
- * all topics, and `*` everything.
+ * ACL resources (RocketMQ Resource). `Topic:orders` matches one topic, `Topic:app-*` a name prefix, `Topic:*` all
+ * topics, and `*` everything.
  */
 const types = ['Unknown', 'Any', 'Cluster', 'Namespace', 'Topic', 'Group'] as const
 export type ResourceType = (typeof types)[number]
 
 export interface Resource {
   readonly type: ResourceType
-  /** Nothing where the pattern is `any`. */
+  /** Empty if the pattern is `any`. */
   readonly name: string
   readonly pattern: 'literal' | 'prefixed' | 'any'
 }
 
-/** Undefined for what names no resource. */
+/** Returns undefined if `text` is not a valid resource. */
 export function parseResource(text: string): Resource | undefined {
   if (text === '*') return { type: 'Any', name: '', pattern: 'any' }
   const colon = text.indexOf(':')
@@ -25,7 +25,7 @@ export function parseResource(text: string): Resource | undefined {
   return { type, name, pattern: 'literal' }
 }
 
-/** The one form of it, by which entries are found. */
+/** The canonical text, used as the key of a policy entry. */
 export function resourceText({ type, name, pattern }: Resource): string {
   if (type === 'Any') return '*'
   return `${type}:${name}${pattern === 'literal' ? '' : '*'}`
@@ -40,7 +40,10 @@ export function covers(resource: Resource, type: ResourceType, name: string): bo
 
 const LONGEST_NAME = 65_536
 
-/** Of two that cover the same, the lower one says more exactly what it means, and counts (AclAuthorizationHandler). */
+/**
+ * Sort key among matching resources: a lower value is more specific and takes precedence (RocketMQ
+ * AclAuthorizationHandler).
+ */
 export function vagueness({ type, name, pattern }: Resource): number {
   if (type === 'Any') return LONGEST_NAME + 2
   if (pattern === 'any') return LONGEST_NAME + 1

@@ -1,4 +1,4 @@
-/** What a node has for its clients, put together: what they wait for, where they have read to, and their groups. */
+/** Assembles a node's client-facing state: held pulls, consumer offsets, offset resets and sessions. */
 import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Proposals } from '../common/ports.ts'
@@ -38,14 +38,17 @@ export interface ClientServicesDeps {
   readonly leadership: OffsetCommitsDeps['leadership'] &
     ClientSessionsDeps['leadership'] &
     RecreatedTopicNotifierDeps['leadership']
-  /** Whether this node leads by an election that stood on logs in doubt. */
+  /** Whether this node was elected with votes from nodes whose logs may have lost entries. */
   readonly isElectedInDoubt: () => boolean
   readonly clock: Clock
   readonly log: Log
   readonly options: Pick<BrokerOptions, 'maxHeldPulls' | 'slaveReadEnable'> & ClientSessionsDeps['options']
 }
 
-/** From a consumer's first pull to its heartbeat on the same new connection, with room for a busy machine. */
+/**
+ * Time allowed between a consumer's first pull and its heartbeat on a new connection, with a margin for a loaded
+ * machine.
+ */
 const HEARTBEAT_WITHIN_MS = 500
 const OFFSETS = { periodMs: 200, maxPending: 200_000 }
 
@@ -77,7 +80,7 @@ export class ClientServices {
     this.sessions = new ClientSessions({ ...deps, topics, groups })
   }
 
-  /** The entry that is being applied deletes the topic. */
+  /** Called while the entry that deletes the topic is applied. */
   topicGoes(topic: TopicConfig): void {
     this.#nextStarts.topicGoes(topic)
     this.pullOffsets.forget((name) => name === topic.topicName)
@@ -86,7 +89,7 @@ export class ClientServices {
     if (this.#deps.leadership.isReady) leaveTopic({ ...this.#deps, modes, resets, commits }, topic)
   }
 
-  /** Pulls parked as a follower's may be answered by a leader, and the other way round. */
+  /** Wakes all held pulls, because leaders and followers respond to them differently. */
   roleChanged(): void {
     const { leadership, tables } = this.#deps
     this.resets.restart(leadership.isReady ? tables.offsets.moved() : [])

@@ -1,6 +1,6 @@
 /**
- * Consumers of a deleted topic remember offsets that lie behind the start of the next one of that name, and go on from
- * there: left alone, they would pass over its first messages.
+ * Resets the consumers of a deleted topic. They keep their old offsets in memory, and would otherwise skip the first
+ * messages of a recreated topic with the same name.
  */
 import type { Command } from '../common/ports.ts'
 import type { TopicConfig, Topics } from '../metadata/topics.ts'
@@ -20,12 +20,12 @@ export interface DeletionDeps extends PullingGroupsDeps {
   readonly clients: Pick<Clients, 'consumerGroups' | 'consumerGroup'>
 }
 
-/** Named in one command at most. */
+/** Maximum number of groups listed in one command. */
 const READERS_MAX = 1_000
 
 /**
- * Deletes the topic, and names the groups that pull there: if this leader dies before it sent them elsewhere, the next one has to,
- * whatever they have committed.
+ * The command that deletes the topic. It lists the groups that pull from it, so that the next leader can reset them,
+ * regardless of their committed offsets, if this leader fails first.
  */
 export function deletion(deps: DeletionDeps, topic: string): Command {
   const readers = deps.clients.consumerGroups(topic).filter((group) => pullsFromLeader(deps, topic, group))
@@ -33,12 +33,13 @@ export function deletion(deps: DeletionDeps, topic: string): Command {
 }
 
 /**
- * Sends the topic's consumers to the start of the next one, with their next pull; whom no pull tells, `recreated-topic-notifier.ts` does. Called as
- * the leader applies the deletion: that may be after whoever asked for it was told that it is undecided.
+ * Resets the topic's consumers to offset 0 on their next pull; `recreated-topic-notifier.ts` covers groups that a pull
+ * cannot reset. Called when the leader applies the deletion, which may be after the request failed with an unknown
+ * outcome.
  */
 export function leaveTopic(deps: DeletedTopicsDeps, { topicName: topic, readQueueNums }: TopicConfig): void {
   const { clients, resets, commits } = deps
-  // What came while the deletion was decided.
+  // Drops commits that arrived while the deletion was replicated.
   commits.forget((name) => name === topic)
   resets.forgetResets((name) => name === topic)
   const consuming = clients.consumerGroups(topic)

@@ -1,25 +1,25 @@
 /**
- * The filters that pulls and pops carry. A consumer says the same with each of them, and a pull that waited is checked again:
- * what was read once is not read again.
+ * Caches compiled filters. A consumer sends the same filter with every pull or pop, and a held pull is validated again
+ * when it resumes.
  */
 import type { SqlFilter } from '../../filter/sql-filter.ts'
 import { compileFilter } from '../sessions/subscription.ts'
 
-/** Characters of all that is kept, at most: some 2,000 short filters, or 32 of the longest. */
+/** Maximum total length of cached expressions: about 2,000 short filters, or 32 of the maximum length. */
 const KEPT_LENGTH_MAX = 524_288
-/** What a filter counts for however short it is. */
+/** Minimum length charged for one filter. */
 const LENGTH_MIN = 256
 
 export class FilterCache {
-  /** Of the only type that has any, SQL92, by expression. */
+  /** SQL92 filters by expression. No other type is compiled. */
   readonly #kept = new Map<string, SqlFilter>()
   #keptLength = 0
 
-  /** As `compileFilter`, and throws what that throws. One filter may serve many: it keeps nothing of who asks. */
+  /** Like `compileFilter`, with the same errors. Filters are stateless, so consumers can share them. */
   readonly compile = (type: string, expression: string): SqlFilter => {
     const known = type === 'SQL92' ? this.#kept.get(expression) : undefined
     if (known !== undefined) return known
-    // A copy: a part of a longer text keeps all of that alive.
+    // Copied, because a V8 substring keeps its whole parent string in memory.
     const text = structuredClone(expression)
     const filter = compileFilter(type, text)
     const length = Math.max(text.length, LENGTH_MIN)

@@ -1,15 +1,14 @@
 /**
- * Consumers that pull from a topic that is not there: they remember their offsets in a deleted one, and would pass over the
- * first messages of the next one of that name. They go on pulling every few seconds, for as long as they run. By that each
- * leader knows whom to send to the start, whoever led when the topic was deleted, and also if all nodes were started anew
- * since.
+ * Tracks consumers that pull from a deleted topic. They keep their old offsets and would skip the first messages of a
+ * recreated topic. Because they retry every few seconds, any leader learns which consumers to reset, even after a
+ * failover or a restart of all nodes.
  */
 import { forgetOldest } from '../../lib/evict-oldest.ts'
 import { topicFault } from '../../message/topic-name.ts'
 import { TOPIC_QUEUES_MAX } from '../metadata/topics.ts'
 import type { PullResets } from './pull-resets.ts'
 
-/** What a pull says of its consumer. */
+/** The consumer's position, as given in its pull. */
 interface PlaceInMind {
   readonly topic: string
   readonly group: string
@@ -17,19 +16,19 @@ interface PlaceInMind {
   readonly queueOffset: number
 }
 
-/** Of one connection; the oldest are forgotten first. */
+/** Per connection; the oldest are evicted first. */
 const PLACES_MAX = 1_000
 
 export class MissingTopics {
   readonly #resets: Pick<PullResets, 'gone'>
-  /** Where members are, by the connection that they ask over: those of a broadcast have places of their own. */
+  /** Positions by connection, because each broadcast consumer has its own offsets. */
   readonly #places = new WeakMap<object, Map<string, number>>()
 
   constructor(resets: Pick<PullResets, 'gone'>) {
     this.#resets = resets
   }
 
-  /** The leader was asked for messages of a topic that is not there. */
+  /** Records a pull that the leader received for a missing topic. */
   asked(pull: PlaceInMind, connection: object): void {
     const { topic, group, queueId, queueOffset } = pull
     if (queueOffset <= 0 || queueId < 0 || queueId >= TOPIC_QUEUES_MAX || topicFault(topic) !== undefined) return
@@ -40,8 +39,9 @@ export class MissingTopics {
   }
 
   /**
-   * Where the pull is to go instead, now that there is such a topic again; undefined when it may stay. Said once, as an answer is lost
-   * with its connection alone: members of a broadcast with old clients may not go there, and then have what comes behind their place.
+   * The offset to redirect the pull to now that the topic exists again; undefined if it needs no reset. Returned only
+   * once, because a response is lost only with its connection. Old broadcast clients may ignore the reset, and then
+   * continue from their own position.
    */
   elsewhere(pull: PlaceInMind, connection: object): number | undefined {
     const places = this.#places.get(connection)

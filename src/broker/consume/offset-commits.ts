@@ -1,7 +1,7 @@
 /**
- * Consumers commit one offset a request and queue, one-way, every few seconds: what arrives within a period becomes one
- * command (RocketMQ keeps them in memory and writes a file every five seconds). An offset is in the log at most a period
- * after it came, and before leadership is given away.
+ * Batches consumer offset commits. Consumers send a one-way request per queue every few seconds, and all commits of one
+ * period become one command. (RocketMQ keeps them in memory and writes a file every five seconds.) An offset is
+ * proposed at most one period after it arrives, and before a leadership transfer.
  */
 import { type Clock, sleep, type Timer } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
@@ -15,12 +15,12 @@ import { refusal } from '../common/errors.ts'
 import type { Leadership } from '../replication/leadership.ts'
 import type { Proposals } from '../common/ports.ts'
 
-/** What a consumer says of a queue: its group goes on at `queueOffset`. */
+/** The position at which a group continues in a queue. */
 export interface GroupOffset extends OffsetPlace {
   readonly queueOffset: number
 }
 
-/** Called once the offset is committed, or certainly or possibly not. */
+/** Called when the offset is committed, or with an error if the commit failed or its outcome is unknown. */
 type Done = (error: Error | undefined) => void
 
 interface Pending {
@@ -35,9 +35,9 @@ export interface OffsetCommitsDeps {
   readonly leadership: Pick<Leadership, 'isReady' | 'term' | 'onChange'>
   readonly clock: Clock
   readonly options: {
-    /** At most one command in this time. */
+    /** Minimum interval between commands. */
     readonly periodMs: number
-    /** Offsets waiting for their command; more are refused with BROKER_BUSY. */
+    /** Maximum number of pending offsets; further commits are rejected with `BROKER_BUSY`. */
     readonly maxPending: number
   }
 }
@@ -53,7 +53,7 @@ export class OffsetCommits {
   #flushing: Promise<void> | undefined
   #isHandingOver = false
   #isClosed = false
-  /** In which this node leads. */
+  /** The term in which this node is the ready leader, if any. */
   #term: number | undefined
 
   constructor(deps: OffsetCommitsDeps) {
@@ -62,27 +62,30 @@ export class OffsetCommits {
     deps.leadership.onChange(() => this.#roleChanged())
   }
 
-  /** False while leadership is given away, and behind that: what comes is for the next leader. */
+  /** False during a leadership transfer and after `close`, when commits must go to the next leader. */
   get isOpen(): boolean {
     return !this.#isHandingOver && !this.#isClosed
   }
 
   /**
-   * Commits an offset with the next command. A later offset of the same queue replaces one that still waits. `done`, if
-   * given, hears of the outcome. Throws BROKER_BUSY when too many wait, BROKER_NOT_LEADER when they are for the next leader.
+   * Commits an offset with the next command, replacing any pending offset of the same queue. `done` receives the
+   * outcome. Throws `BROKER_BUSY` if too many are pending, and `BROKER_NOT_LEADER` unless `isOpen`.
    */
   commit({ topic, group, queueId, queueOffset }: GroupOffset, done?: Done): void {
-    if (this.#isClosed) throw refusal('BROKER_NOT_LEADER', 'this node stops')
-    if (this.#isHandingOver) throw refusal('BROKER_NOT_LEADER', 'leadership is being handed over')
+    if (this.#isClosed) throw refusal('BROKER_NOT_LEADER', 'this node is stopping')
+    if (this.#isHandingOver) throw refusal('BROKER_NOT_LEADER', 'a leadership transfer is in progress')
     const key = `${topic}@${group}`
     let row = this.#pending.get(key)
     const isNew = row?.offsets.has(queueId) !== true
     if (isNew && this.#pendingCount >= this.#deps.options.maxPending) {
-      throw refusal('BROKER_BUSY', `${this.#pendingCount} offsets wait to be committed`)
+      throw refusal('BROKER_BUSY', `too many pending offset commits (${this.#pendingCount}); retry later`)
     }
     if (done !== undefined) {
       if (this.#waiting.length >= this.#deps.options.maxPending) {
-        throw refusal('BROKER_BUSY', `${this.#waiting.length} requests wait for their offsets`)
+        throw refusal(
+          'BROKER_BUSY',
+          `too many requests are waiting for an offset commit (${this.#waiting.length}); retry later`,
+        )
       }
       this.#waiting.push(done)
     }
@@ -92,7 +95,7 @@ export class OffsetCommits {
     this.#schedule()
   }
 
-  /** As `commit`, for one-way requests: what is committed already, or finds no room, is dropped. */
+  /** Like `commit`, for one-way requests. Drops the offset if it is already committed or too many are pending. */
   offer(said: GroupOffset): void {
     const { topic, group, queueId, queueOffset } = said
     const isKnown = this.#deps.offsets.get(topic, group, queueId) === queueOffset
@@ -101,15 +104,15 @@ export class OffsetCommits {
     this.commit(said)
   }
 
-  /** An offset that came and is not applied yet: what its consumer's successor should begin with. */
+  /** An offset that was received but is not applied yet. The queue's next consumer should start there. */
   pending(topic: string, group: string, queueId: number): number | undefined {
     const key = `${topic}@${group}`
     return this.#pending.get(key)?.offsets.get(queueId) ?? this.#inFlight.get(key)?.offsets.get(queueId)
   }
 
   /**
-   * Forgets what waits for queues of a topic or group that is deleted or moved: it must not come behind that, also where what
-   * is on its way fails and is tried again.
+   * Drops pending and in-flight offsets of queues that are deleted or reset, so that neither a later command nor a
+   * retry overwrites that change.
    */
   forget(is: (topic: string, group: string, queueId: number) => boolean): void {
     forgetIn(this.#inFlight, is)
@@ -117,8 +120,8 @@ export class OffsetCommits {
   }
 
   /**
-   * Before leadership is given away: from now on offsets are for the next leader, and those that came before are committed
-   * first. Resolves when they are, or after `withinMs`: one more commit of their consumers is no reason to stay.
+   * Prepares a leadership transfer: rejects new commits and flushes the pending ones. Resolves when they are committed
+   * or after `timeoutMs`; consumers commit again, so the transfer need not wait longer.
    */
   async handOver(withinMs: number): Promise<void> {
     this.#isHandingOver = true
@@ -131,7 +134,7 @@ export class OffsetCommits {
     await Promise.race([settled(), sleep(this.#deps.clock, withinMs)])
   }
 
-  /** The hand-over ended, however it did. */
+  /** Accepts commits again after a leadership transfer has succeeded or failed. */
   resume(): void {
     this.#isHandingOver = false
     if (this.#pending.size > 0) this.#schedule()
@@ -142,7 +145,7 @@ export class OffsetCommits {
     this.#timer?.cancel()
     const waiting = this.#waiting
     this.#waiting = []
-    for (const done of waiting) done(refusal('BROKER_NOT_LEADER', 'this node stops'))
+    for (const done of waiting) done(refusal('BROKER_NOT_LEADER', 'this node is stopping'))
   }
 
   #termNow(): number | undefined {
@@ -151,8 +154,8 @@ export class OffsetCommits {
   }
 
   /**
-   * What came in a term that is over may be older than what its consumers told the next leader since: handed on, it would move
-   * them back. They commit again.
+   * Discards the offsets of an earlier term. Consumers may have committed newer ones to another leader since, so
+   * proposing them could rewind the group. Consumers commit again.
    */
   #roleChanged(): void {
     const term = this.#termNow()
@@ -163,7 +166,7 @@ export class OffsetCommits {
     this.#inFlight = new Map()
     const waiting = this.#waiting
     this.#waiting = []
-    for (const done of waiting) done(refusal('BROKER_NOT_LEADER', 'leadership moved before it was committed'))
+    for (const done of waiting) done(refusal('BROKER_NOT_LEADER', 'leadership changed before the offset was committed'))
   }
 
   #schedule(): void {
@@ -203,14 +206,14 @@ export class OffsetCommits {
     } catch (error) {
       if (errorCode(error) === 'RMQ_ASSERTION') throw error
       failure = toError(error)
-      // Whoever leads now hears of them with the consumers' next commits; as leader this node tries again itself.
+      // A new leader gets the offsets with the consumers' next commits. If this node is still the leader, it retries.
       if (errorCode(error) !== 'BROKER_NOT_LEADER' && term === this.#term) this.#restore(rows)
     }
     if (term === this.#term) this.#inFlight = new Map()
     for (const done of waiting) done(failure)
   }
 
-  /** Puts back what was not committed, under what came meanwhile: setting an offset twice does no harm. */
+  /** Requeues offsets whose command failed, unless newer ones have arrived. Committing an offset is idempotent. */
   #restore(rows: ReadonlyMap<string, Pending>): void {
     for (const [key, row] of rows) {
       let pending = this.#pending.get(key)
@@ -224,7 +227,7 @@ export class OffsetCommits {
   }
 }
 
-/** Returns how many offsets there were. */
+/** Returns the number of offsets removed. */
 function forgetIn(rows: Map<string, Pending>, is: (topic: string, group: string, queueId: number) => boolean): number {
   let count = 0
   for (const [key, { topic, group, offsets }] of rows) {

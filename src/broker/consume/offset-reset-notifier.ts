@@ -1,4 +1,4 @@
-/** Tells consumers that manage their own offsets to continue at other ones (RocketMQ Broker2Client.resetOffset). */
+/** Sends offset resets to consumers that manage their own offsets (RocketMQ Broker2Client.resetOffset). */
 import type { RequestOf } from '../api/operations.ts'
 import type { OffsetTable } from '../api/shapes.ts'
 import type { BrokerIdentity } from '../common/identity.ts'

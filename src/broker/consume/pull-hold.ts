@@ -1,26 +1,26 @@
 /**
- * Long polling (RocketMQ PullRequestHoldService): a pull that found nothing is parked by its queue and run again when a
- * message arrives that it may want, or when its time is up.
+ * Long polling (RocketMQ PullRequestHoldService). A pull that finds nothing is parked by queue, and resumed when a
+ * message that may match arrives or its deadline passes.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 
 export interface Parked {
-  /** Wants messages from this queueOffset on. */
+  /** The first queueOffset that the pull requests. */
   readonly queueOffset: number
-  /** Hashes of the tags it wants; undefined: all. */
+  /** Hash codes of the subscribed tags; undefined matches all. */
   readonly tagsCodes: ReadonlySet<number> | undefined
   readonly deadlineMs: number
-  /** Runs the pull again; it must not park again when `mayPark` is false. */
+  /** Runs the pull again. It must not park again if `mayPark` is false. */
   resume(mayPark: boolean): void
 }
 
 export interface PullHoldDeps {
   readonly clock: Clock
-  /** Pulls parked at once over all queues. */
+  /** Maximum number of parked pulls across all queues. */
   readonly maxParked: number
 }
 
-/** A parked pull and where it lies. */
+/** A parked pull and its queue. */
 interface Waiting {
   readonly pull: Parked
   readonly topic: string
@@ -29,13 +29,13 @@ interface Waiting {
 
 const SWEEP_PERIOD_MS = 250
 
-/** Which sweep `deadlineMs` falls to. */
+/** The number of the sweep period that contains `deadlineMs`. */
 const sweepOf = (deadlineMs: number): number => Math.floor(deadlineMs / SWEEP_PERIOD_MS)
 
 export class PullHold {
   readonly #deps: PullHoldDeps
   readonly #queues = new Map<string, Map<number, Waiting[]>>()
-  /** By the sweep that they are due at: thousands wait for messages that seldom come, and who is not due is not looked at. */
+  /** Parked pulls by sweep period, so that a sweep does not scan thousands of idle pulls that are not due. */
   readonly #sweeps = new Map<number, Set<Waiting>>()
   readonly #timer: Timer
   #count = 0
@@ -49,7 +49,7 @@ export class PullHold {
     return this.#count
   }
 
-  /** Parks a pull. False when there is no room. */
+  /** Parks a pull. Returns false if `maxParked` is reached. */
   park(topic: string, queueId: number, pull: Parked): boolean {
     if (this.#count >= this.#deps.maxParked) return false
     const waiting: Waiting = { pull, topic, queueId }
@@ -67,8 +67,8 @@ export class PullHold {
   }
 
   /**
-   * Messages up to (not including) `maxQueueOffset` can be read. `tagsCode` is the tag of the one message that arrived;
-   * undefined when several did.
+   * Signals that messages below `maxQueueOffset` are readable. `tagsCode` is the tag of the new message, or undefined
+   * if several arrived.
    */
   arrived(topic: string, queueId: number, maxQueueOffset: number, tagsCode?: number): void {
     this.#wake(topic, queueId, (pull) => {
@@ -78,8 +78,8 @@ export class PullHold {
   }
 
   /**
-   * Runs every parked pull again: leadership changed, or a topic was deleted. They may park again, which adds to the maps
-   * that this goes over: it goes over copies.
+   * Resumes every parked pull after a leadership change or a topic deletion. Iterates over copies, because resumed
+   * pulls may park again.
    */
   wakeAll(topic?: string): void {
     for (const name of topic === undefined ? Array.from(this.#queues.keys()) : [topic]) {
@@ -100,12 +100,12 @@ export class PullHold {
     const isDue = (pull: Parked): boolean => pull.deadlineMs <= nowMs
     for (const [sweep, waiting] of this.#sweeps) {
       if (sweep > sweepOf(nowMs)) continue
-      // Who is woken with another of its queue is gone from here when its turn comes.
+      // Waking a queue removes all of its due pulls from this set, so none is visited twice.
       for (const { pull, topic, queueId } of waiting) if (isDue(pull)) this.#wake(topic, queueId, isDue)
     }
   }
 
-  /** Takes out those of a queue that `isDue`, then runs them: a resumed pull may park anew while this runs. */
+  /** Removes the due pulls of a queue before resuming them, because a resumed pull may park again. */
   #wake(topic: string, queueId: number, isDue: (pull: Parked) => boolean, mayPark = false): void {
     const queues = this.#queues.get(topic)
     const parked = queues?.get(queueId)

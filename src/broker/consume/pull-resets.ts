@@ -1,11 +1,12 @@
 /**
- * Groups whose consumers run, and have to go on elsewhere: an administrator reset their offsets (RocketMQ
- * ConsumerOffsetManager.resetOffsetTable), or their topic was deleted, and they have to begin at the start of the next one
- * of that name.
- * The next pull of each queue is answered "offset moved". A client takes up to ten seconds to follow, and commits its old
- * offsets meanwhile: they do not count until it pulls where it was sent.
- * This is in memory alone. The new offset is in the log, and by that the next leader knows whom to tell
- * (`ConsumerOffsets.moved`).
+ * Pending offset resets for running consumers, caused by an administrator (RocketMQ
+ * ConsumerOffsetManager.resetOffsetTable) or by the deletion of their topic.
+ *
+ * The next pull of each queue returns PULL_OFFSET_MOVED. A client takes up to ten seconds to comply and commits its old
+ * offsets meanwhile; those commits are ignored until it pulls at the new offset.
+ *
+ * This state is in memory only. The new offset is replicated, and the next leader rebuilds the state from
+ * `ConsumerOffsets.moved`.
  */
 import { forgetOldest } from '../../lib/evict-oldest.ts'
 import type { MovedPlace } from '../metadata/consumer-offsets.ts'
@@ -16,20 +17,20 @@ interface Move {
   readonly group: string
   readonly queueId: number
   readonly to: number
-  /** Where its consumer was when it was told. */
+  /** The consumer's offset when it was first redirected. */
   from: number | undefined
-  /** The topic that its consumer has in mind is gone. */
+  /** The reset is caused by the deletion of the topic. */
   readonly isAnew: boolean
 }
 
-/** Queues that wait; the oldest are forgotten first. */
+/** Maximum number of pending resets; the oldest are evicted first. */
 const MOVES_MAX = 100_000
 
 export class PullResets {
   readonly #hasToTellMembers: (group: string) => boolean
   readonly #moves = new Map<string, Move>()
 
-  /** `hasToTellMembers`: as in `pulling-groups.ts`. Such a group is sent nowhere by its pulls. */
+  /** `needsResetNotification`: see `pulling-groups.ts`. Pulls of such a group are never redirected. */
   constructor(hasToTellMembers: (group: string) => boolean) {
     this.#hasToTellMembers = hasToTellMembers
   }
@@ -38,24 +39,24 @@ export class PullResets {
     for (const [queueId, to] of offsets) this.#add({ topic, group, queueId, to, from: undefined, isAnew: false })
   }
 
-  /** The topic was deleted while the group pulled from its queues 0 to `queues` - 1. */
+  /** Records that the topic was deleted while the group was pulling from its first `queues` queues. */
   deleted(topic: string, group: string, queues: number): void {
     for (let queueId = 0; queueId < queues; queueId++) this.gone(topic, group, queueId)
   }
 
-  /** The group has a place in mind in a topic that is gone. */
+  /** Records that the group still holds an offset in a deleted topic. */
   gone(topic: string, group: string, queueId: number): void {
     this.#add({ topic, group, queueId, to: 0, from: undefined, isAnew: true })
   }
 
-  /** The group is moved in another way: a move of before must not come behind that. */
+  /** Drops pending resets that another offset change supersedes. */
   forget(is: (topic: string, group: string, queueId: number) => boolean): void {
     for (const [key, { topic, group, queueId }] of this.#moves) if (is(topic, group, queueId)) this.#moves.delete(key)
   }
 
   /**
-   * A topic or a group is deleted, and with it where an administrator sent the group. Consumers that run on still have topics in
-   * mind that are gone: also queues that the last one of the name had not.
+   * Drops administrative resets when a topic or group is deleted. Resets caused by topic deletions remain, because
+   * running consumers still hold those offsets, even for queues that the latest topic of that name did not have.
    */
   forgetResets(is: (topic: string, group: string) => boolean): void {
     for (const [key, { topic, group, isAnew }] of this.#moves) {
@@ -63,18 +64,24 @@ export class PullResets {
     }
   }
 
-  /** A consumer asked where to begin, and its group has no place in the queue: it has none in mind from a topic that is gone. */
+  /** A consumer queried its start offset and the group has none, so it holds no offset from a deleted topic. */
   begins(topic: string, group: string, queueId: number): void {
     const key = keyOf(topic, group, queueId)
     if (this.#moves.get(key)?.isAnew === true) this.#moves.delete(key)
   }
 
-  /** The group pops from the queue: it does not hear of a move, and would carry it out once it pulls there. */
+  /**
+   * Drops the reset of a queue that the group pops from. POP never delivers it, and a much later pull must not apply
+   * it.
+   */
   popped(topic: string, group: string, queueId: number): void {
     if (this.#moves.size > 0) this.#moves.delete(keyOf(topic, group, queueId))
   }
 
-  /** Another node leads, or this one anew. `moved`: whose consumers the last leader may not have told. */
+  /**
+   * Rebuilds the state after a leadership change. `moved` lists the resets that the previous leader may not have
+   * delivered.
+   */
   restart(moved: Iterable<MovedPlace>): void {
     this.#moves.clear()
     for (const { to, ...place } of moved) {
@@ -82,11 +89,12 @@ export class PullResets {
     }
   }
 
-  /** Where a pull at `queueOffset` is to go instead; undefined when it may stay. */
+  /** The offset to redirect a pull at `queueOffset` to; undefined if it needs no reset. */
   elsewhere({ topic, group, queueId, queueOffset }: GroupOffset): number | undefined {
     const move = this.#find(topic, group, queueId)
     if (move === undefined) return undefined
-    // Asked again from the same place, its consumer has not heard. From a third one, it was sent there since.
+    // A pull at the same offset means that the redirect was lost. Any other offset means that the consumer has
+    // complied.
     if (move.to !== queueOffset && (move.from ?? queueOffset) === queueOffset) {
       move.from = queueOffset
       return move.to
@@ -95,7 +103,7 @@ export class PullResets {
     return undefined
   }
 
-  /** Whether a consumer that commits `queueOffset` has not gone yet where its queue was moved to. */
+  /** Whether a commit of `queueOffset` is stale because its consumer has not applied a pending reset. */
   outdates({ topic, group, queueId, queueOffset }: GroupOffset): boolean {
     const move = this.#find(topic, group, queueId)
     return move !== undefined && move.to !== queueOffset

@@ -156,7 +156,7 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
 
   /** A parked pull is validated again: its topic may have been deleted or its subscription changed. */
   function unpark({ request, context, done, deadlineMs, queueOffset }: Pull, mayPark: boolean): void {
-    // Messages read for a client that is gone would count as pulled.
+    // Messages read for a disconnected client would count as pulled.
     if (context.session.closed) return
     let pull: Pull
     try {
@@ -252,7 +252,8 @@ export function pullHandlers(deps: PullDeps): Pick<Handlers, 'pull'> {
       resume: (mayPark) => unpark(pull, mayPark),
     })
     // BROKER_BUSY makes clients back off; an empty result would cause immediate retries.
-    if (!isParked) pull.done(refusal('BROKER_BUSY', `${hold.parkedCount} pulls wait for messages`))
+    if (!isParked)
+      pull.done(refusal('BROKER_BUSY', `too many held pulls (${hold.parkedCount}); retry later or raise maxHeldPulls`))
     return true
   }
 

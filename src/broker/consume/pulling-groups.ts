@@ -1,4 +1,4 @@
-/** Groups that go where the leader sends them with their next pull (`pull-resets.ts`). */
+/** Determines how an offset reset reaches a group: through its next pull (`pull-resets.ts`) or by notification. */
 import type { RequestModes } from '../metadata/request-modes.ts'
 import type { Clients } from '../sessions/clients.ts'
 
@@ -9,17 +9,18 @@ export interface PullingGroupsDeps {
 }
 
 /**
- * Whether the leader can move the group by its answers to pulls: the members share one offset in a queue, ask the broker
- * for it, and pull from the leader.
- * A group of which nobody is known may have members all the same: RocketMQ's proxy tells no broker whom it serves. One that
- * lets the broker assign its queues says "pull", and pops where that is the group's mode. One that may be served by a
- * follower may never pull here: it would not be moved, and nothing that it commits would ever count again.
+ * Whether the leader can reset the group through pull responses. That requires members that share one broker-side
+ * offset per queue and pull from the leader.
+ *
+ * A group without registered members may still have some, because the RocketMQ proxy does not register its clients. A
+ * group with broker-side assignment reports itself as pulling even if its mode is POP. A group that may read from a
+ * follower might never pull from the leader: it would never be reset, and its commits would be ignored forever.
  */
 export function pullsFromLeader({ clients, modes, options }: PullingGroupsDeps, topic: string, group: string): boolean {
   return pulls({ clients, modes }, topic, group) && !hasToTellMembers({ clients, options }, group)
 }
 
-/** Whether the group pulls, and its members have to be told where they are to go on. */
+/** Whether the group pulls and must be notified of a reset. */
 export function pullsElsewhere(deps: PullingGroupsDeps, topic: string, group: string): boolean {
   return pulls(deps, topic, group) && hasToTellMembers(deps, group)
 }
@@ -29,8 +30,7 @@ function pulls({ clients, modes }: Omit<PullingGroupsDeps, 'options'>, topic: st
 }
 
 /**
- * Whether each member has to be told where it is to go on, as no pull from the leader can do it for all: members have
- * offsets of their own, or pull from a follower.
+ * Whether each member must be notified of a reset, because members keep their own offsets or may pull from a follower.
  */
 export function hasToTellMembers({ clients, options }: Omit<PullingGroupsDeps, 'modes'>, group: string): boolean {
   return options.slaveReadEnable || clients.consumerGroup(group)?.messageModel === 'BROADCASTING'

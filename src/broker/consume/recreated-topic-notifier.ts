@@ -1,9 +1,9 @@
 /**
- * Tells consumers of a deleted topic that the next one of that name begins at offset 0 (220). This is for groups that do
- * not hear it with their next pull (`pull-resets.ts`): members of a broadcast keep offsets of their own, and others may
- * pull from a follower.
- * The leader tells them as it applies the deletion. It may have died before that. So a new leader also tells of the
- * deletions that it applies before it is ready: those are of former leaders.
+ * Resets the consumers of a deleted topic to offset 0 with RESET_CONSUMER_CLIENT_OFFSET. This covers groups that a pull
+ * cannot reset (`pull-resets.ts`): broadcast consumers, and consumers that may pull from a follower.
+ *
+ * The leader notifies them when it applies the deletion. It may fail before that, so a new leader also sends
+ * notifications for the deletions of earlier terms that it applies before it is ready.
  */
 import type { MessageStore } from '../../store/message-store.ts'
 import type { TopicConfig, Topics } from '../metadata/topics.ts'
@@ -18,7 +18,7 @@ export interface RecreatedTopicNotifierDeps extends PullingGroupsDeps, ToldOffse
   readonly leadership: { readonly isReady: boolean; readonly view: { readonly role: string } }
 }
 
-/** Of topics that are to be told of; the oldest are forgotten first. */
+/** Maximum number of deferred notifications; the oldest are evicted first. */
 const UNTOLD_MAX = 1_000
 
 export class RecreatedTopicNotifier {
@@ -29,11 +29,11 @@ export class RecreatedTopicNotifier {
     this.#deps = deps
   }
 
-  /** The entry that is being applied deletes the topic. */
+  /** Called while the entry that deletes the topic is applied. */
   topicGoes({ topicName: topic, readQueueNums }: TopicConfig): void {
     const { store, leadership } = this.#deps
     const queueIds = Array.from({ length: readQueueNums }, (_, queueId) => queueId)
-    // Of the others nobody has a message in mind, and Java's clients consume nothing for ten seconds whenever they are told.
+    // Empty queues need no reset, and Java clients pause for ten seconds on every reset.
     const used = queueIds.filter((queueId) => (store.queueBounds(topic, queueId)?.max ?? 0) > 0)
     if (used.length === 0) return
     const starts = new Map(used.map((queueId) => [queueId, 0]))
@@ -46,7 +46,7 @@ export class RecreatedTopicNotifier {
     if (!leadership.isReady && leadership.view.role === 'leader') return
     const untold = leadership.isReady ? this.#untold : []
     this.#untold = []
-    // Who made it anew had deleted it, and told of that.
+    // If the topic exists again, the leader that recreated it has already sent the notification.
     for (const { topic, starts } of untold) if (!topics.has(topic)) this.#tell(topic, starts)
   }
 

@@ -1,4 +1,4 @@
-/** The queues of a topic over all broker groups of the cluster, as name servers know them (RocketMQ TopicRouteInfoManager). */
+/** The queues of a topic across all broker groups, according to the name servers (RocketMQ TopicRouteInfoManager). */
 import type { Clock } from '../../lib/clock.ts'
 import { Perm } from '../../lib/topic-flags.ts'
 import type { QueueRef } from '../api/shapes.ts'
@@ -27,7 +27,9 @@ export class TopicQueues {
     this.#deps = deps
   }
 
-  /** Sorted as clients sort them. This group's own are as its table says; without a name server there are no others. */
+  /**
+   * Sorted in the order that clients use. This group's queues come from its topic table, the others from a name server.
+   */
   async of(topic: string): Promise<readonly QueueRef[]> {
     const { topics, brokerName } = this.#deps
     const row = topics.get(topic)
@@ -43,7 +45,7 @@ export class TopicQueues {
     const { clock } = this.#deps
     const known = this.#others.get(topic)
     if (known !== undefined && known.untilMs > clock.monotonicMs()) return known.queues
-    // What was known is better than half of the cluster: clients would give up queues that are still there.
+    // A stale route is better than a partial one, which would make clients drop queues that still exist.
     const queues = (await this.#ask(topic)) ?? known?.queues ?? []
     if (this.#others.size >= CACHED_MAX) this.#others.clear()
     this.#others.set(topic, { queues, untilMs: clock.monotonicMs() + FRESH_MS })

@@ -1,21 +1,24 @@
 /**
- * Queues that end before what consumers have read of them. A leader that logs in doubt elected meets them after a loss of
- * power: committed messages are lost there, and new ones get their offsets. People are told, who may look for what was done
- * with the lost ones.
+ * Detects queues that end before an offset that consumers have read. This can happen after a power loss, if the leader
+ * was elected from incomplete logs: committed messages are lost and new ones reuse their offsets. A warning lets
+ * operators investigate.
  */
 import type { Log } from '../../lib/log.ts'
 
 export interface CutQueue {
   readonly topic: string
   readonly queueId: number
-  /** The place behind the last message that a consumer has seen, by what it asks for, commits or acknowledges. */
+  /**
+   * The queueOffset after the last message that a consumer has seen, according to its pulls, commits or
+   * acknowledgements.
+   */
   readonly readTo: number
-  /** Where the queue ended when that was first seen. */
+  /** The end of the queue when the truncation was detected. */
   readonly end: number
 }
 
 export interface TruncatedQueuesDeps {
-  /** Whether this node leads by an election that stood on logs in doubt. */
+  /** Whether this node was elected with votes from nodes whose logs may have lost entries. */
   readonly isElectedInDoubt: () => boolean
   readonly log: Log
 }
@@ -30,12 +33,12 @@ export class TruncatedQueues {
     this.#deps = deps
   }
 
-  /** The first ones, as they were met. */
+  /** The first `QUEUES_MAX` truncated queues, in order of detection. */
   get all(): readonly CutQueue[] {
     return [...this.#queues.values()]
   }
 
-  /** A consumer shows how far it has read; mostly that is what the queue has. */
+  /** Records a consumer's position, and warns if it is beyond the end of the queue. */
   met(queue: CutQueue): void {
     const { isElectedInDoubt, log } = this.#deps
     const { topic, queueId, readTo, end } = queue
@@ -50,7 +53,7 @@ export class TruncatedQueues {
     this.#queues.set(key, queue)
     log.warn(
       { ...queue },
-      `queue ${queueId} of ${topic} was read up to queueOffset ${readTo} and ends at ${end}: messages that consumers have seen are lost, and others get their places`,
+      `queue ${queueId} of ${topic} was consumed up to queueOffset ${readTo} but ends at ${end}: consumed messages were lost, and new messages will reuse their offsets`,
     )
   }
 }

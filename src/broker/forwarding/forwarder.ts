@@ -70,7 +70,7 @@ export class Forwarder {
     const { options, clock, locator, ownId } = this.#deps
     const isFull = this.#bytes > 0 && this.#bytes + request.bytes > options.maxInFlightBytes
     if (this.#inFlight >= options.maxInFlight || isFull) {
-      return request.fail(refusal('BROKER_BUSY', 'too many requests wait for the leader'))
+      return request.fail(refusal('BROKER_BUSY', 'too many requests are waiting for the leader'))
     }
     this.#inFlight++
     this.#bytes += request.bytes
@@ -109,15 +109,17 @@ export class Forwarder {
       if (response !== undefined) return this.#release(pending).succeed(response)
       const wasNotSent = ['PEER_UNREACHABLE', 'PEER_BUSY'].includes(errorCode(error) ?? '')
       if (wasNotSent || !isUnsafe) return this.#retry(pending, leader)
-      this.#release(pending).fail(refusal('BROKER_OUTCOME_UNKNOWN', 'the leader did not answer'))
+      this.#release(pending).fail(refusal('BROKER_OUTCOME_UNKNOWN', 'the leader did not respond'))
     })
   }
 
-  /** Tries the next leader at once, or `previous` again after a delay: it may have been unreachable only briefly. */
+  /**
+   * Retries immediately at a new leader, or after a delay at `previous`, which may have been unreachable only briefly.
+   */
   #retry(pending: Pending, previous: LeaderPlace): void {
     const { clock, locator } = this.#deps
     if (clock.monotonicMs() >= pending.deadlineMs)
-      return this.#failWithoutLeader(pending, 'no leader took the request in time')
+      return this.#failWithoutLeader(pending, 'no leader accepted the request before the deadline')
     let isWaiting = true
     const resume = (): void => {
       if (!isWaiting) return

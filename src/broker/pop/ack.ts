@@ -53,7 +53,7 @@ export function ackHandlers(deps: AckDeps): Pick<Handlers, 'ack' | 'ackBatch' | 
     async ackBatch({ acks }) {
       if (acks.length === 0) throw refusal('BROKER_NO_MESSAGE', 'the batch has no acknowledgements')
       if (acks.length > ACKS_MAX || acks.some(({ queueOffsets }) => queueOffsets.length > ACKS_MAX)) {
-        throw refusal('BROKER_INVALID_PARAMETER', `more than ${ACKS_MAX} acknowledgements`)
+        throw refusal('BROKER_INVALID_PARAMETER', `a batch may contain at most ${ACKS_MAX} acknowledgements`)
       }
       await Promise.all(
         acks.map(({ topic, group, queueId, receipt, queueOffsets }) => {

@@ -1,4 +1,4 @@
-/** Messages whose acknowledgement is proposed and not decided: they must not come again behind it. */
+/** Messages with an acknowledgement that is proposed but not yet applied. They must not be redelivered. */
 
 export class AcksInFlight {
   readonly #counts = new Map<string, number>()
@@ -7,7 +7,7 @@ export class AcksInFlight {
     return this.#counts.has(key)
   }
 
-  /** Runs `change` while the messages count as being acknowledged; one may be twice. */
+  /** Marks the messages as being acknowledged while `change` runs. Calls for the same message may overlap. */
   async during<T>(keys: readonly string[], change: () => Promise<T>): Promise<T> {
     for (const key of keys) this.#counts.set(key, (this.#counts.get(key) ?? 0) + 1)
     try {
@@ -22,7 +22,7 @@ export class AcksInFlight {
   }
 }
 
-/** One message of a checkpoint. */
+/** Identifies one message of a checkpoint. */
 export function messageKey(checkpointKey: string, offset: number): string {
   return `${checkpointKey}/${offset}`
 }

@@ -1,6 +1,6 @@
 /**
- * Opens queues that an ordered pop closed for too long by a wrong clock: if that was a year ahead, they would give nothing
- * for a year. The leader opens them once the popped messages have had their time.
+ * Unblocks queues whose ordered pop was timestamped by a wrong clock. A clock that was a year ahead would otherwise
+ * block the queue for a year. The leader unblocks it once the invisible time has really elapsed.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
@@ -42,7 +42,8 @@ export class BlockedQueues {
     const { ordered, leadership, clock, log } = this.#deps
     if (this.#isOpening || !leadership.isReady) return
     const nowMs = clock.nowMs()
-    // A negative time was set by a corrected clock on a pop stamped in the future: that queue opens by itself.
+    // A negative duration means that a corrected clock has already changed the visibility, so the queue unblocks by
+    // itself.
     const unfinished = [...ordered.unfinished()].filter(({ invisibleMs }) => invisibleMs >= 0)
     const overdue = this.#seen.over(unfinished).filter((pop) => ordered.opensMs(pop) > nowMs)
     if (overdue.length === 0) return
@@ -50,7 +51,7 @@ export class BlockedQueues {
     Promise.all(overdue.map((pop) => this.#open(pop, nowMs)))
       .catch((error: unknown) => {
         if (errorCode(error) === 'RMQ_ASSERTION') throw error
-        log.debug({ reason: errorMessage(error) }, 'queues are opened later')
+        log.debug({ reason: errorMessage(error) }, 'failed to unblock ordered queues; will retry')
       })
       .finally(() => (this.#isOpening = false))
   }

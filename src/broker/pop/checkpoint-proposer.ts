@@ -1,4 +1,4 @@
-/** Gathers what one turn of the event loop changes of the checkpoints into one entry. */
+/** Batches the checkpoint changes of one event loop turn into one log entry. */
 import type { Clock } from '../../lib/clock.ts'
 import { refusal } from '../common/errors.ts'
 import type { Proposals } from '../common/ports.ts'
@@ -14,7 +14,7 @@ interface Pending {
 export interface PopProposerDeps {
   readonly proposals: Pick<Proposals, 'command'>
   readonly clock: Clock
-  /** Changes that are not decided; more are refused with BROKER_BUSY. */
+  /** Maximum number of pending changes; further changes are rejected with `BROKER_BUSY`. */
   readonly maxPending: number
 }
 
@@ -29,11 +29,13 @@ export class PopProposer {
     this.#deps = deps
   }
 
-  /** Resolves with what applying the change returned. Rejects as `Proposals.command` does. */
+  /** Resolves with the result of applying the change. Rejects like `Proposals.command`. */
   propose(change: PopChange): Promise<unknown> {
     const { maxPending, clock } = this.#deps
     if (this.#undecided >= maxPending) {
-      return Promise.reject(refusal('BROKER_BUSY', `${this.#undecided} pops and acknowledgements wait for the log`))
+      return Promise.reject(
+        refusal('BROKER_BUSY', `too many pending pops and acknowledgements (${this.#undecided}); retry later`),
+      )
     }
     this.#undecided++
     return new Promise((resolve, reject) => {

@@ -1,19 +1,19 @@
 /**
- * Messages that were popped and are not acknowledged: a replicated table, in place of RocketMQ's revive topic. A row is
- * one checkpoint: what one pop took of one queue. Where a group goes on popping is its committed offset
- * (`consumer-offsets.ts`), moved in the same entry.
+ * Replicated table of popped, unacknowledged messages; it replaces RocketMQ's revive topic. A row is a checkpoint: the
+ * messages that one pop took from one queue. A group's pop position is its committed offset (`consumer-offsets.ts`),
+ * which advances in the same entry.
  *
  * | change | arguments | effect; result |
  * | --- | --- | --- |
- * | `pop` | queue, popTime, invisible, from, next, offsets | if the group's offset is `from`: it becomes `next`, and `offsets` a checkpoint; whether it did |
- * | `ack` | checkpoint, offsets | those are done |
- * | `move` | checkpoint, offset, popTime, invisible | the message becomes a checkpoint of its own; whether it was there |
- * | `orderPop` | queue, popTime, invisible, from, offsets, attempt | the queue's ordered checkpoint; how often each was delivered before |
- * | `orderAck` | queue, popTime, offset | done; the group's offset goes to the first that is not |
- * | `orderMove` | queue, popTime, offset, visible at | |
+ * | `pop` | queue, popTime, invisible, from, next, offsets | if the offset is `from`, sets it to `next` and adds a checkpoint; success |
+ * | `ack` | checkpoint, offsets | removes the messages |
+ * | `move` | checkpoint, offset, popTime, invisible | moves the message to a new checkpoint; whether it was pending |
+ * | `orderPop` | queue, popTime, invisible, from, offsets, attempt | sets the ordered checkpoint; earlier delivery counts |
+ * | `orderAck` | queue, popTime, offset | acknowledges, and commits the first unacknowledged offset |
+ * | `orderMove` | queue, popTime, offset, visible at | changes when the message becomes visible |
  *
- * Operations: `apply` takes a list of changes and returns their results; `revive`, with the records of the messages that
- * come again in the same entry, takes a list of `[checkpoint, offsets]`.
+ * The `apply` operation takes a list of changes and returns their results. `revive` takes a list of
+ * `[checkpoint, offsets]`; the same entry carries the redelivered records.
  */
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
@@ -22,7 +22,7 @@ import { listOf, numbersOf } from './lists.ts'
 import { OrderedPops } from './ordered-pops.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'
 
-/** A checkpoint, as it is read: offsets that are not acknowledged. */
+/** Read-only view of a checkpoint. `pending` holds the unacknowledged queue offsets. */
 export interface Checkpoint extends PopQueue {
   readonly key: string
   readonly popTimeMs: number
@@ -31,7 +31,7 @@ export interface Checkpoint extends PopQueue {
 }
 
 export interface PopCheckpointsDeps {
-  /** The group's committed offset; part of the entry that is applied. */
+  /** Reads and writes the group's committed offset as part of the entry being applied. */
   readonly offsetOf: (queue: PopQueue) => number | undefined
   readonly commit: (queue: PopQueue, queueOffset: number) => void
 }
@@ -41,15 +41,15 @@ export type PopChange = readonly unknown[]
 const TABLE = 'popCheckpoints'
 
 interface Row extends Checkpoint {
-  /** The first offset that it was made with, a part of its key. */
+  /** The first queue offset at creation; part of the key. */
   readonly start: number
   readonly pending: Set<number>
 }
 
-/** What is in flight of one queue. */
+/** The checkpoints of one queue. */
 interface InFlight {
   readonly rows: Set<Row>
-  /** Messages. */
+  /** Number of unacknowledged messages. */
   pending: number
 }
 
@@ -69,7 +69,10 @@ export class PopCheckpoints implements ReplicatedTable {
     return this.#rows.get(key)
   }
 
-  /** What a message was moved to after `popTimeMs`, if it is pending there; looks through the checkpoints of its queue. */
+  /**
+   * The checkpoint to which a message was moved after `popTimeMs`, if it is still pending. Scans the queue's
+   * checkpoints.
+   */
   movedTo(queue: PopQueue, offset: number, popTimeMs: number): Checkpoint | undefined {
     for (const row of this.#queues.get(queueKey(queue))?.rows ?? []) {
       if (row.start === offset && row.popTimeMs > popTimeMs && row.pending.has(offset)) return row
@@ -81,16 +84,16 @@ export class PopCheckpoints implements ReplicatedTable {
     return this.#rows.values()
   }
 
-  /** Messages of the queue that are popped and not acknowledged. */
+  /** Number of popped, unacknowledged messages in the queue. */
   inFlight(queue: PopQueue): number {
     return this.#queues.get(queueKey(queue))?.pending ?? 0
   }
 
-  /** The first of them; undefined: there is none. */
+  /** The lowest unacknowledged queue offset, if any. */
   firstInFlight(queue: PopQueue): number | undefined {
     let first: number | undefined
     for (const { pending } of this.#queues.get(queueKey(queue))?.rows ?? []) {
-      // They are in their order.
+      // The set is in ascending order.
       const [offset = Infinity] = pending
       if (offset < (first ?? Infinity)) first = offset
     }
@@ -110,7 +113,7 @@ export class PopCheckpoints implements ReplicatedTable {
     return unknownOperation(TABLE, op)
   }
 
-  /** As part of the entry that deletes a topic or a group, or moves the group. */
+  /** Removes matching checkpoints, as part of an entry that deletes a topic or group, or resets offsets. */
   forget(is: (queue: PopQueue) => boolean): void {
     for (const row of Array.from(this.#rows.values())) if (is(row)) this.#delete(row)
     this.ordered.forget(is)
@@ -121,7 +124,7 @@ export class PopCheckpoints implements ReplicatedTable {
   }
 
   *rows(): Generator<readonly [key: string, value: unknown]> {
-    // Ordered rows begin with a character behind all that names may hold.
+    // Keys of ordered rows start with a character that sorts after every valid name character.
     yield* this.#rows.sorted(encode)
     yield* this.ordered.rows()
   }
@@ -184,7 +187,7 @@ export class PopCheckpoints implements ReplicatedTable {
     const row = this.#rows.get(key)
     if (row === undefined) return
     const inFlight = this.#queues.get(queueKey(row))
-    assert(inFlight !== undefined, 'no more is acknowledged than was popped')
+    assert(inFlight !== undefined, 'every checkpoint is indexed by its queue')
     let count = 0
     for (const offset of offsets) if (row.pending.delete(offset)) count++
     inFlight.pending -= count
@@ -253,7 +256,7 @@ export function checkpointKey(queue: PopQueue, start: number, popTimeMs: number)
   return `${queueKey(queue)}@${start}@${popTimeMs}`
 }
 
-/** Each offset as its distance from the one before: small numbers. */
+/** Offsets are delta-encoded to keep the numbers small. */
 function encode({ invisibleMs, pending }: Row): unknown {
   const sorted = [...pending].sort((a, b) => a - b)
   return [invisibleMs, ...sorted.map((offset, at) => offset - (sorted[at - 1] ?? 0))]

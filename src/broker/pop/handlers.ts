@@ -169,7 +169,7 @@ export function popHandlers(deps: PopHandlersDeps) {
       popHold.wait({
         deadlineMs,
         ...awaitedQueues(selection),
-        // A match may lie further ahead: continue after other requests have had their turn.
+        // A match may lie further ahead, so continue after yielding to other requests.
         againMs: hasMore ? clock.monotonicMs() : unblockedMs(selection),
         resume: (mayWaitAgain) => {
           // A disconnected client must not take messages, so the next waiter is woken (PopLongPollingService.wakeUp).

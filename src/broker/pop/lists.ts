@@ -1,13 +1,13 @@
-/** Arguments of commands and rows of snapshots, as lists: their shape is our own, so a wrong one is our bug. */
+/** Type assertions for command arguments and snapshot rows. The broker wrote them, so a wrong shape is a bug. */
 import { assert } from '../../lib/assert.ts'
 
 export function listOf(value: unknown): readonly unknown[] {
-  assert(isList(value), 'a list')
+  assert(isList(value), 'expected a list')
   return value
 }
 
 export function numbersOf(value: unknown): readonly number[] {
-  assert(isNumbers(value), 'a list of numbers')
+  assert(isNumbers(value), 'expected a list of numbers')
   return value
 }
 

@@ -1,7 +1,7 @@
 /**
- * Ordered pops (RocketMQ ConsumerOrderInfoManager): a queue gives nothing more to its group until what it gave is
- * acknowledged or visible again, and then begins with the first that is not acknowledged. At most one row a queue; part
- * of `checkpoints.ts`, which describes the changes.
+ * Ordered pops (RocketMQ ConsumerOrderInfoManager). A queue is blocked for a group until the delivered messages are
+ * acknowledged or visible again; delivery then resumes at the first unacknowledged message. There is at most one row
+ * per queue and group. The rows belong to the table in `checkpoints.ts`, which documents the changes.
  */
 import { TableRows, unknownOperation } from '../metadata/table-rows.ts'
 import type { PopChange, PopCheckpointsDeps } from './checkpoints.ts'
@@ -13,20 +13,20 @@ interface Row extends PopQueue {
   readonly invisibleMs: number
   readonly attemptId: string
   readonly offsets: readonly number[]
-  /** How often each was delivered before. */
+  /** Number of earlier deliveries of each message. */
   readonly counts: readonly number[]
-  /** When each is visible again, where that was changed; 0: with the rest. */
+  /** The time at which each message becomes visible, if it was changed; otherwise 0. */
   readonly visibleMs: number[]
   readonly acked: boolean[]
 }
 
-/** What a queue waits for. */
+/** An ordered pop with unacknowledged messages. */
 export interface UnfinishedPop extends PopQueue {
   readonly key: string
   readonly popTimeMs: number
-  /** The longest time that one of its messages has. */
+  /** The longest invisible time among its messages. */
   readonly invisibleMs: number
-  /** Those that are not acknowledged. */
+  /** The unacknowledged queue offsets. */
   readonly offsets: readonly number[]
 }
 
@@ -44,14 +44,17 @@ export class OrderedPops {
     return key.startsWith(PREFIX)
   }
 
-  /** Whether the queue waits for acknowledgements. The same attempt, asked again, is given the same once more. */
+  /**
+   * Whether the queue is waiting for acknowledgements. A retry of the same attempt is not blocked and gets the same
+   * messages.
+   */
   isBlocked(queue: PopQueue, nowMs: number, attemptId: string | undefined): boolean {
     const row = this.#rows.get(keyOf(queue))
     if (row === undefined || (attemptId !== undefined && attemptId !== '' && attemptId === row.attemptId)) return false
     return this.opensMs(queue) > nowMs
   }
 
-  /** From when on the queue gives messages if nothing more is acknowledged; -Infinity: at any time. */
+  /** The time at which the queue unblocks without further acknowledgements; -Infinity if it is not blocked. */
   opensMs(queue: PopQueue): number {
     const row = this.#rows.get(keyOf(queue))
     let last = -Infinity
@@ -84,7 +87,7 @@ export class OrderedPops {
     return true
   }
 
-  /** An administrator moved the group: what it has of the queue would move it back with its acknowledgement. */
+  /** Drops the row after an offset reset, because a late acknowledgement would undo the reset. */
   moved(queue: PopQueue): void {
     this.#rows.delete(keyOf(queue))
   }
@@ -109,10 +112,10 @@ export class OrderedPops {
     if ((this.#deps.offsetOf(queue) ?? -1) !== from) return false
     const offsets = numbersOf(list)
     const [popTimeMs = 0, invisibleMs = 0] = numbersOf([popTime, invisible])
-    // Asked here, too: who took it may have led no more, and not have seen what the next leader gave a moment before.
+    // Checked again on apply: the proposer may have been deposed, and missed a pop that the next leader served.
     if (this.isBlocked(queue, popTimeMs, String(attempt))) return false
     const before = this.#rows.get(keyOf(queue))
-    // The same attempt did not hear the answer: it is no other delivery.
+    // A retry of the same attempt lost its response, so it does not count as another delivery.
     const more = attempt !== '' && before?.attemptId === attempt ? 0 : 1
     const counts = offsets.map((offset) => {
       const at = before?.offsets.indexOf(offset) ?? -1
@@ -128,7 +131,7 @@ export class OrderedPops {
       counts,
       ...fresh,
     })
-    // From now on the group has a place in the queue, wherever it ends.
+    // Gives the group a committed offset, even if nothing is ever acknowledged.
     if (from === -1) this.#deps.commit(queue, offsets[0] ?? 0)
     return counts
   }

@@ -19,7 +19,7 @@ export class PopExpiryTracker {
     this.#clock = clock
   }
 
-  /** Those of `all` whose time is over. What is not among them is forgotten. */
+  /** Returns the expired pops among `all`, and stops tracking pops that are not in `all`. */
   over<Waiting extends WaitingPop>(all: readonly Waiting[]): readonly Waiting[] {
     const [nowMs, monotonicMs] = [this.#clock.nowMs(), this.#clock.monotonicMs()]
     const known = this.#seen
@@ -27,7 +27,7 @@ export class PopExpiryTracker {
     return all.filter(({ key, popTimeMs, invisibleMs }) => {
       const seen = known.get(key) ?? { sinceMs: monotonicMs, ageMs: nowMs - popTimeMs }
       this.#seen.set(key, seen)
-      // The wall clock may have been ahead at first sight, and corrected since.
+      // The wall clock may have been ahead when the pop was first seen, and corrected since.
       const watchedMs = monotonicMs - seen.sinceMs
       return Math.max(watchedMs, Math.min(seen.ageMs + watchedMs, nowMs - popTimeMs)) >= invisibleMs
     })

@@ -1,21 +1,21 @@
 /**
- * Pops and notifications that found nothing and wait (RocketMQ PopLongPollingService): by topic, so that a message of the
- * topic or of its retry topic wakes them. One waiting pop a group is woken for what arrives; one that leaves messages behind
- * wakes the next.
+ * Long polling for pops and notifications (RocketMQ PopLongPollingService). Waiters are indexed by topic, so that a
+ * message in the topic or its retry topic wakes them. A new message wakes one pop per group; a pop that leaves messages
+ * in the queue wakes the next.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 
 export interface Waiting {
   readonly topics: readonly string[]
   readonly group: string
-  /** -1: any. */
+  /** -1 matches any queue. */
   readonly queueId: number
   readonly deadlineMs: number
-  /** When it may find something though nothing arrives: it runs then, and may wait on. */
+  /** When to resume even if no message arrives. The request may then wait again. */
   readonly againMs?: number | undefined
-  /** It takes nothing: what wakes it wakes the next one as well. */
+  /** A notification consumes no messages, so the next waiter is woken too. */
   readonly isNotice?: boolean
-  /** Runs it again; it must not wait again when `mayWait` is false. */
+  /** Runs the request again. It must not wait again if `mayWait` is false. */
   resume(mayWait: boolean): void
 }
 
@@ -38,7 +38,7 @@ export class PopHold {
     this.#sweep = deps.clock.every(SWEEP_PERIOD_MS, () => this.#expire())
   }
 
-  /** Lets it wait. False when there is no room. */
+  /** Holds the request. Returns false if a limit on waiters is reached. */
   wait(waiting: Waiting): boolean {
     const { maxWaiting, maxWaitingPerGroup } = this.#deps.options
     const held = this.#byTopic.get(waiting.topics[0] ?? '')?.get(waiting.group)?.size ?? 0
@@ -48,25 +48,25 @@ export class PopHold {
     return true
   }
 
-  /** Requests of the group that wait for a queue. */
+  /** Number of the group's requests that are waiting on the queue. */
   count(topic: string, group: string, queueId: number): number {
     const all = [...(this.#byTopic.get(topic)?.get(group) ?? [])]
     return all.filter((waiting) => waiting.queueId === queueId).length
   }
 
-  /** Messages came: one of each group that wants them runs again. */
+  /** Wakes one matching waiter per group after messages have arrived. */
   arrived(topic: string, queueId: number): void {
     const groups = this.#byTopic.get(topic)
     if (groups === undefined) return
     for (const group of Array.from(groups.keys())) this.#wakeOne(topic, group, queueId)
   }
 
-  /** The group may find something in the topic now. */
+  /** Wakes one of the group's waiters, because messages may have become available. */
   wake(topic: string, group: string): void {
     this.#wakeOne(topic, group, -1)
   }
 
-  /** All run again: leadership changed, or a topic was deleted. */
+  /** Wakes all waiters after a leadership change or a topic deletion. */
   wakeAll(topic?: string): void {
     for (const [name, groups] of Array.from(this.#byTopic)) {
       if (topic !== undefined && name !== topic) continue
@@ -83,7 +83,7 @@ export class PopHold {
   #wakeOne(topic: string, group: string, queueId: number): void {
     const woken: Waiting[] = []
     for (const waiting of this.#byTopic.get(topic)?.get(group) ?? []) {
-      // The queue of a retry topic is none of those that are waited for by number.
+      // A waiter's queue id refers to its main topic, so any queue of a retry topic matches.
       const isAny = queueId < 0 || waiting.queueId < 0 || topic !== waiting.topics[0]
       if (!isAny && waiting.queueId !== queueId) continue
       woken.push(waiting)

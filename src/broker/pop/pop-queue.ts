@@ -1,4 +1,4 @@
-/** A queue as one group pops it. */
+/** A queue and the group that pops from it. */
 export interface PopQueue {
   readonly topic: string
   readonly group: string

@@ -1,6 +1,7 @@
 /**
- * Keeps retention from deleting a popped message while it is invisible. Its receipt names its place in the queue, so it cannot be
- * moved like a delayed message: its segment stays. If a disk needs the space, the message is redelivered early instead.
+ * Prevents retention from deleting a popped message while it is invisible. Its receipt refers to its queue offset, so
+ * it cannot be rewritten like a delayed message, and its segment is pinned. If disk space is low, the message is
+ * redelivered early instead.
  */
 import type { Clock } from '../../lib/clock.ts'
 import { recordOffset } from '../../message/record.ts'
@@ -35,8 +36,9 @@ export class PopRetention {
   }
 
   /**
-   * Retention wants to delete everything before `offset`. Resolves with the lowest CommitLog offset that must stay, or Infinity.
-   * With `needsSpace`, popped messages before `offset` go to their retry topics now, and ordered ones expire like unconsumed ones.
+   * Called before retention deletes everything below `offset`. Resolves with the lowest CommitLog offset that must be
+   * kept, or Infinity. With `needsSpace`, popped messages below `offset` move to their retry topics now, and ordered
+   * ones expire like unconsumed messages.
    */
   async keepBefore(offset: number, needsSpace: boolean): Promise<number> {
     const { checkpoints, revival, clock } = this.#deps

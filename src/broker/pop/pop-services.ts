@@ -1,4 +1,4 @@
-/** What a leader needs to pop for consumers, put together. */
+/** Assembles the services that implement POP consumption on the leader. */
 import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Random } from '../../lib/prng.ts'

@@ -1,7 +1,7 @@
 /**
- * Pops of a leader (RocketMQ PopMessageProcessor): takes messages of several queues and records what it took before it
- * answers. One pop at a time takes from a queue for a group; whatever else moved the group's offset meanwhile (a reset,
- * an earlier leader) makes the recorded pop void, and nothing of it is given out.
+ * Executes pops on the leader (RocketMQ PopMessageProcessor): reads from several queues and replicates checkpoints
+ * before responding. Only one pop at a time reads a queue for a group. If the group's offset changes meanwhile (by a
+ * reset or an earlier leader), the checkpoint is rejected and its messages are not delivered.
  */
 import type { Clock } from '../../lib/clock.ts'
 import type { Random } from '../../lib/prng.ts'
@@ -27,11 +27,11 @@ export interface PopsDeps {
   readonly topics: Pick<Topics, 'get'>
   readonly groups: Pick<SubscriptionGroups, 'has'>
   readonly proposer: PopProposer
-  /** Queues that a pop takes from now, by `queueKey`. */
+  /** Queues that a pop is currently reading, by `queueKey`. */
   readonly claims: Claims<string>
   readonly store: Pick<MessageStore, 'pull' | 'queueBounds' | 'isYoung'>
   readonly rotten: Pick<CorruptMessages, 'behind'>
-  /** Answers that wait to leave: see `RemotingServer`. */
+  /** Backpressure from responses that are waiting to be written; see `RemotingServer`. */
   readonly answers: { readonly isBackedUp: boolean }
   readonly random: Random
   readonly clock: Clock
@@ -45,11 +45,11 @@ export interface PopsDeps {
 export interface PopRequest {
   readonly topic: string
   readonly group: string
-  /** -1: all of the topic. */
+  /** -1 selects all queues of the topic. */
   readonly queueId: number
   readonly maxCount: number
   readonly invisibleMs: number
-  /** Where a group without an offset begins (RocketMQ ConsumeInitMode). */
+  /** Where a group without an offset starts (RocketMQ ConsumeInitMode). */
   readonly initMode: 'min' | 'max'
   readonly ordered: boolean
   readonly attemptId: string | undefined
@@ -63,7 +63,7 @@ export interface PopResult {
   readonly slices: readonly Buffer[]
   readonly count: number
   readonly bytes: number
-  /** Messages that are left in the queues. */
+  /** Number of messages remaining in the queues. */
   readonly rest: number
 }
 
@@ -77,14 +77,14 @@ interface Taken {
   readonly bytes: number
 }
 
-/** What an answer can still hold. */
+/** The remaining capacity of a response. */
 interface Room {
   readonly count: number
   readonly bytes: number
 }
 
 const FULL: Room = { count: 0, bytes: 0 }
-/** Of all queues together, where a pull may be given no more: clients read no frame above 16 MiB. */
+/** Limit across all queues, unless the limit for a pull is higher. Clients reject frames above 16 MiB. */
 const ANSWER_BYTES_MAX = 4 * 1024 * 1024
 const AGAIN_MAX = 4
 
@@ -95,7 +95,7 @@ export class Pops {
     this.#deps = deps
   }
 
-  /** Rejects as `Proposals.command` does. */
+  /** Rejects like `Proposals.command`. */
   async pop(request: PopRequest): Promise<PopResult> {
     const { clock, options } = this.#deps
     const maxBytes = Math.max(ANSWER_BYTES_MAX, options.maxTransferBytesOnMessageInMemory)
@@ -106,7 +106,7 @@ export class Pops {
       for (const queue of this.#queues(request)) {
         const one = room.count > 0 && room.bytes > 0 ? await this.#take(queue, room, request) : 'later'
         if (one === undefined) continue
-        // However large, the first message goes.
+        // The first message is returned regardless of its size.
         const isFit = one !== 'later' && (one.bytes <= room.bytes || room.bytes === maxBytes)
         if (isFit) {
           taken.push(one)
@@ -119,7 +119,8 @@ export class Pops {
       }
       const popTimeMs = clock.nowMs()
       const recorded = await Promise.all(taken.map((one) => this.#record(one, popTimeMs, request)))
-      // What came while that was decided found its queues closed: it is left for the next pop, which this one wakes.
+      // Messages that arrived during replication found their queue claimed. Counting them makes this pop wake the next
+      // one.
       for (const one of taken) rest += this.#behind(one)
       const given = recorded.flatMap((one) => (one === undefined || one.popped.offsets.length === 0 ? [] : [one]))
       return {
@@ -135,7 +136,7 @@ export class Pops {
     }
   }
 
-  /** Whether a pop would find something to look at now. */
+  /** Whether a pop would find messages to read now. */
   isWorthwhile(request: PopRequest): boolean {
     const nowMs = this.#deps.clock.nowMs()
     return this.#queues(request).some((queue) => {
@@ -145,7 +146,10 @@ export class Pops {
     })
   }
 
-  /** In how many milliseconds a queue opens to an ordered pop though nobody acknowledges; undefined: none does. */
+  /**
+   * Milliseconds until a blocked queue unblocks for an ordered pop without an acknowledgement; undefined if none is
+   * blocked.
+   */
   opensInMs({ topic, group, queueId, ordered }: PopRequest): number | undefined {
     if (!ordered) return undefined
     const { checkpoints, clock } = this.#deps
@@ -159,7 +163,7 @@ export class Pops {
     return first
   }
 
-  /** The queues of the topic and, but for ordered pops, those of its retry topics, in the order to try them. */
+  /** The queues to try, in order: those of the topic and, unless the pop is ordered, those of its retry topics. */
   #queues({ topic, group, queueId, ordered }: PopRequest): PopQueue[] {
     const { random, options } = this.#deps
     const own = this.#queuesOf(topic, group).filter((queue) => queueId < 0 || queue.queueId === queueId)
@@ -183,12 +187,12 @@ export class Pops {
     return from > bounds.max ? 0 : bounds.max - Math.max(from, bounds.min)
   }
 
-  /** Messages of the queue behind what was taken. */
+  /** Number of messages after the ones that were taken. */
   #behind({ queue: { topic, queueId }, next }: Taken): number {
     return Math.max(0, (this.#deps.store.queueBounds(topic, queueId)?.max ?? 0) - next)
   }
 
-  /** Nothing to read, and nowhere to move to: most queues of most pops. */
+  /** Fast path for the common case: there is nothing to read and the offset need not change. */
   #isAtEnd({ topic, group, queueId }: PopQueue): boolean {
     const { offsets, store } = this.#deps
     const place = offsets.get(topic, group, queueId)
@@ -201,7 +205,7 @@ export class Pops {
     return this.#deps.checkpoints.inFlight(queue) >= this.#deps.options.popInflightMessageThreshold
   }
 
-  /** Claims the queue and reads from it; undefined, without a claim, when there is nothing to record. */
+  /** Claims the queue and reads from it. Releases the claim and returns undefined if there is nothing to record. */
   async #take(queue: PopQueue, room: Room, request: PopRequest): Promise<Taken | undefined> {
     const { claims, checkpoints, clock } = this.#deps
     if (claims.has(queueKey(queue)) || this.#isFull(queue) || this.#isAtEnd(queue)) return undefined
@@ -230,7 +234,7 @@ export class Pops {
         queueId,
         queueOffset: at,
         maxCount: room.count,
-        // One message always goes.
+        // The store always returns at least one message.
         maxBytes: answers.isBackedUp ? 1 : Math.min(room.bytes, options.maxTransferBytesOnMessageInMemory),
         ...(isOwn && request.tagsCodes !== undefined ? { tagsCodes: request.tagsCodes } : {}),
         accept: ownRetries(this.#deps.groups, queue, isOwn ? request.accept : undefined),
@@ -246,14 +250,17 @@ export class Pops {
         at = next
         continue
       }
-      // The group stands where there is nothing for it: it is moved, so that the same is not looked at again. Where it begins
-      // is kept, too: what comes while its consumers are away is for them.
+      // Nothing matched: advance the offset so that the same messages are not scanned again. An initial offset is
+      // committed too, so that the group receives messages that arrive while its consumers are offline.
       const isMoved = from === undefined || (next !== from && (mayGoOn || status === 'overflowBadly'))
       return isMoved ? { queue, from, next, offsets: [], slices: [], bytes: 0 } : undefined
     }
   }
 
-  /** RocketMQ getInitOffset: from the first message, or, unless the queue is young, from the last. */
+  /**
+   * RocketMQ getInitOffset: the first message, or the last one if `initMode` is `max` and the queue is not recently
+   * created.
+   */
   async #beginning({ topic, queueId }: PopQueue, request: PopRequest): Promise<number> {
     const { store } = this.#deps
     const isWhole = request.initMode === 'min' || topic !== request.topic || (await store.isYoung(topic, queueId))
@@ -281,7 +288,7 @@ export class Pops {
   }
 }
 
-/** The queueOffsets of records back to back. */
+/** The queueOffsets of concatenated records. */
 function offsetsOf(slices: readonly Buffer[]): number[] {
   const offsets: number[] = []
   for (const slice of slices) {

@@ -1,7 +1,7 @@
 /**
- * What was popped and not acknowledged in time comes again (RocketMQ PopReviveService): the leader stores the message in
- * the group's retry topic and ends its part of the checkpoint in the same entry. After a failover the next leader finds
- * the checkpoints that are left, so a message comes again once and not much later than it was to be.
+ * Redelivers popped messages that were not acknowledged in time (RocketMQ PopReviveService). In one entry, the leader
+ * writes the message to the group's retry topic and removes it from its checkpoint. After a failover the next leader
+ * finds the remaining checkpoints, so each expiry causes exactly one redelivery, with little extra delay.
  */
 import { type Clock, nextTurn, type Timer } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
@@ -29,9 +29,9 @@ import { PopExpiryTracker } from './pop-expiry-tracker.ts'
 export interface PopRevivalDeps {
   readonly checkpoints: PopCheckpoints
   readonly tables: RetryTables
-  /** What this leader has proposed to let come again, by `messageKey`. */
+  /** Redeliveries that this leader has proposed, by `messageKey`. */
   readonly claims: Claims<string>
-  /** Acknowledgements on their way: their messages are left alone. */
+  /** Messages with an acknowledgement in flight are not redelivered. */
   readonly acks: Pick<AcksInFlight, 'has'>
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
   readonly store: Pick<MessageStore, 'pull'>
@@ -77,7 +77,8 @@ export class PopRevival {
     try {
       const all = Array.from(checkpoints.all())
       const due = isSelected === undefined ? this.#seen.over(all) : all
-      // Timers ring before sockets are read: after this leader stood still, acknowledgements that came in time wait there.
+      // Timers fire before sockets are read. After a process pause, timely acknowledgements may still be in the socket
+      // buffers.
       if (due.length > 0) await nextTurn(clock)
       let gathered: Due[] = []
       let bytes = 0
@@ -97,7 +98,7 @@ export class PopRevival {
       await this.#revive(gathered)
     } catch (error) {
       if (errorCode(error) === 'RMQ_ASSERTION') throw error
-      log.debug({ reason: errorMessage(error) }, 'messages could not come again')
+      log.debug({ reason: errorMessage(error) }, 'failed to redeliver popped messages; will retry')
     } finally {
       this.#isRunning = false
     }
@@ -109,7 +110,7 @@ export class PopRevival {
 
   async #revive(due: readonly Due[]): Promise<void> {
     const { checkpoints, claims, acks, proposals, leadership, stats } = this.#deps
-    // Looked at again: while the disk was read, some were acknowledged, and some acknowledgements are on their way.
+    // Checked again, because acknowledgements may have been proposed or applied during the disk read.
     const left = due.filter(({ checkpoint, offset }) => {
       const isPending = checkpoints.get(checkpoint.key)?.pending.has(offset) === true
       const key = messageKey(checkpoint.key, offset)
@@ -125,13 +126,16 @@ export class PopRevival {
       release()
       stats.delivered(drafts)
     } catch (error) {
-      // What may be in the log is not proposed again by this leader: the claim stays.
+      // The entry may be in the log, so the claim is kept and this leader does not propose it again.
       if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') release()
       throw error
     }
   }
 
-  /** Undefined: it cannot be read now, and is due at the next run. All that is due of the node does not wait for it. */
+  /**
+   * Returns undefined if the message cannot be read now. It is retried in the next run and does not block other
+   * messages.
+   */
   async #due(checkpoint: Checkpoint, offset: number): Promise<Due | undefined> {
     try {
       return { checkpoint, offset, draft: await this.#draft(checkpoint, offset) }
@@ -139,13 +143,16 @@ export class PopRevival {
       if (errorCode(error) === 'RMQ_ASSERTION') throw error
       this.#deps.log.debug(
         { offset, key: checkpoint.key, reason: errorMessage(error) },
-        'a message cannot come again now',
+        'failed to prepare a popped message for redelivery; will retry',
       )
       return undefined
     }
   }
 
-  /** The message as it comes again; undefined when it left the log, or is lost: then its checkpoint just ends. */
+  /**
+   * The record to redeliver. Undefined if the message has expired or is lost; it is then only removed from its
+   * checkpoint.
+   */
   async #draft({ topic, group, queueId, popTimeMs }: Checkpoint, offset: number): Promise<RecordDraft | undefined> {
     const { store, rotten, options, autoCreate, tables } = this.#deps
     const pull: PullRequest = { topic, queueId, queueOffset: offset, maxCount: 1, maxBytes: 1 }
@@ -166,7 +173,7 @@ export class PopRevival {
   }
 }
 
-/** Where it was popped first is noted where there is room. */
+/** Records the group, topic and time of the first pop, as far as the size limit for properties allows. */
 function propertiesOf(
   { properties: own }: StoredMessage,
   { topic, group, popTimeMs }: Pick<Checkpoint, 'topic' | 'group' | 'popTimeMs'>,

@@ -48,7 +48,10 @@ export function replyHandlers(deps: ReplyDeps): Pick<Handlers, 'sendReply'> {
     async sendReply(request, { session }) {
       const topic = await checkedTopic(request)
       if (request.body.length > options.maxMessageSize) {
-        throw refusal('BROKER_MESSAGE_ILLEGAL', `the body is over ${options.maxMessageSize} bytes`)
+        throw refusal(
+          'BROKER_MESSAGE_ILLEGAL',
+          `the message body exceeds maxMessageSize (${options.maxMessageSize} bytes)`,
+        )
       }
       const queueId = request.queueId < 0 ? deps.random.integer(0, topic.writeQueueNums - 1) : request.queueId
       const properties = parseProperties(request.properties ?? '')

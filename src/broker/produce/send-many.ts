@@ -17,7 +17,7 @@ import { type SendDeps, type PreparedSend, SendValidator, SendWriter } from './s
 
 export type SendManyDeps = SendDeps & {
   readonly clock: Clock
-  /** After `proposalTimeoutMs`, parts that are still undecided fail with `BROKER_OUTCOME_UNKNOWN`. */
+  /** After `proposalTimeoutMs`, parts that are still pending fail with `BROKER_OUTCOME_UNKNOWN`. */
   readonly options: { readonly proposalTimeoutMs: number }
 }
 
@@ -41,7 +41,7 @@ export function sendManyHandlers(deps: SendManyDeps): Pick<Handlers, 'sendMany'>
     sendMany(request, { session }, done) {
       const bytesMax = Math.max(options.maxMessageSize, PARTS_BYTES_MAX)
       if (request.parts.length > bytesMax)
-        throw refusal('BROKER_MESSAGE_ILLEGAL', `the parts are over ${bytesMax} bytes together`)
+        throw refusal('BROKER_MESSAGE_ILLEGAL', `the total size of the parts exceeds ${bytesMax} bytes`)
       // Clients probe for support with an empty request.
       if (request.parts.length === 0) return { parts: [], messageIdPrefix, retainsRequest: false }
       const rejection = writer.rejection(request.parts.length)
@@ -73,7 +73,9 @@ export function sendManyHandlers(deps: SendManyDeps): Pick<Handlers, 'sendMany'>
       store(prepared, results, prepared.sends.length === parts.length ? done : undefined)
       if (unresolved.length > 0) {
         timeout = clock.after(options.proposalTimeoutMs, () =>
-          results.settleRest(failedPart(refusal('BROKER_OUTCOME_UNKNOWN', 'not every part was decided in time'))),
+          results.settleRest(
+            failedPart(refusal('BROKER_OUTCOME_UNKNOWN', 'timed out waiting for the outcome of this part')),
+          ),
         )
         void resolveAndStore(request, session, unresolved, results)
       }

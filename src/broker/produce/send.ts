@@ -341,12 +341,12 @@ const STATUS_OF_SLAVE_ANSWER: Readonly<Record<SlaveAnswer, SendStatus>> = {
 
 /** Failures caused by the state of the broker rather than by the request, which operators need to know about. */
 const WARNINGS: ReadonlyMap<string | undefined, string> = new Map([
-  ['BROKER_BUSY', 'sends are refused: the broker is busy'],
-  ['BROKER_DISK_FULL', 'sends are refused: disk full'],
-  ['BROKER_OUTCOME_UNKNOWN', 'sends timed out: their producers do not know whether they were stored'],
+  ['BROKER_BUSY', 'rejecting sends: the broker is busy'],
+  ['BROKER_DISK_FULL', 'rejecting sends: disk full'],
+  ['BROKER_OUTCOME_UNKNOWN', 'sends timed out with an unknown outcome'],
 ])
 
-/** Admits prepared sends, proposes them, and waits for a slave where the master must. */
+/** Admits prepared sends, proposes them and, on a SYNC_MASTER, waits for a slave. */
 export class SendWriter {
   readonly #deps: SendWriterDeps
 
@@ -371,7 +371,7 @@ export class SendWriter {
     const messages = puts.reduce((sum, put) => sum + put.messages, 0)
     if (messages > FRAME_RECORDS_MAX) {
       return onError(
-        refusal('BROKER_MESSAGE_ILLEGAL', `${messages} messages at once are more than ${FRAME_RECORDS_MAX}`),
+        refusal('BROKER_MESSAGE_ILLEGAL', `the request has ${messages} messages; the maximum is ${FRAME_RECORDS_MAX}`),
       )
     }
     try {

@@ -53,7 +53,7 @@ export class ClientRelay {
     })
   }
 
-  /** The place of the client that speaks over `session`, for the registry. */
+  /** The registry location of `session`. Assigns a connection id on first use. */
   placeOf(session: ClientSession): Place {
     let id = this.#ids.get(session)
     if (id === undefined) {
@@ -70,7 +70,7 @@ export class ClientRelay {
     return { node: undefined, connectionId: id }
   }
 
-  /** Tells the leader what this node's own registry just learned. */
+  /** Forwards a change in this node's registry to the leader. */
   share(report: ClientReport): void {
     const leader = this.#leaderElsewhere()
     if (leader !== undefined) this.#deps.peers.tell(leader, METHOD.report, report)
@@ -90,27 +90,27 @@ export class ClientRelay {
     })
   }
 
-  /** What others reported is for the one that leads now. */
+  /** Drops the clients that other nodes reported, unless this node is the leader. */
   leaderChanged(): void {
     if (!this.#deps.leadership.isServing) this.#deps.clients.forgetRemote()
   }
 
   /**
-   * `peer` says that it is ready to lead, or the connection to it is new: if it leads it learns of all clients of this node.
-   * What it was told before it was ready it has not taken.
+   * Reports all local clients to `peer` if it is the leader. Called when it becomes ready or reconnects, because it
+   * ignores reports until it is ready.
    */
   tellAll(peer: string): void {
     if (peer !== this.#leaderElsewhere()) return
     for (const report of this.#deps.clients.localReports()) this.#deps.peers.tell(peer, METHOD.report, report)
   }
 
-  /** Best effort: the event is lost if the client is gone. */
+  /** Best effort: the event is lost if the client has disconnected. */
   notify({ place: { node, connectionId } }: Member, event: ClientEvent): void {
     if (node === undefined) this.#byId.get(connectionId)?.notify(event)
     else this.#deps.peers.tell(node, METHOD.notify, { connectionId, event })
   }
 
-  /** Rejects with `BROKER_CLIENT_TIMEOUT` if the client is gone or does not reply. */
+  /** Rejects with `BROKER_CLIENT_TIMEOUT` if the client has disconnected or does not reply. */
   async ask(member: Member, query: ClientQuery, timeoutMs: number): Promise<ClientReply> {
     const { node, connectionId } = member.place
     if (node === undefined) return this.#queryHere(connectionId, query, timeoutMs)
@@ -130,9 +130,9 @@ export class ClientRelay {
 
   async #queryHere(connectionId: number, query: ClientQuery, timeoutMs: number): Promise<ClientReply> {
     const session = this.#byId.get(connectionId)
-    if (session === undefined) throw refusal('BROKER_CLIENT_TIMEOUT', 'the client is gone')
+    if (session === undefined) throw refusal('BROKER_CLIENT_TIMEOUT', 'the client has disconnected')
     return session.query(query, timeoutMs).catch((error: unknown) => {
-      throw refusal('BROKER_CLIENT_TIMEOUT', `the client did not answer: ${String(error)}`)
+      throw refusal('BROKER_CLIENT_TIMEOUT', `the client did not respond: ${String(error)}`)
     })
   }
 

@@ -1,4 +1,4 @@
-/** Validation of what a follower reports about its clients. */
+/** Validates the client reports that followers send. */
 import { either, type Guard, isCount, isString, literal, maybe, struct } from '../../lib/guards.ts'
 import { Heartbeat } from '../api/shapes.ts'
 import type { ClientReport } from './clients.ts'

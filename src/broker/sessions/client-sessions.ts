@@ -1,6 +1,7 @@
 /**
- * What follows from clients coming and going (RocketMQ ClientManageProcessor, DefaultConsumerIdsChangeListener): the
- * leader makes their groups and retry topics and tells the members of a group that changed; a follower tells the leader.
+ * Handles client heartbeats and unregistration (RocketMQ ClientManageProcessor, DefaultConsumerIdsChangeListener). The
+ * leader creates groups and retry topics, and notifies a group's members when it changes. A follower reports to the
+ * leader.
  */
 import type { Clock } from '../../lib/clock.ts'
 import { TopicFlag } from '../../lib/topic-flags.ts'
@@ -23,57 +24,60 @@ export interface ClientSessionsDeps {
   readonly topics: Topics
   readonly groups: SubscriptionGroups
   readonly proposals: Pick<Proposals, 'command'>
-  /** A slave is alone while its master is away: nobody else tells its consumers of each other. */
+  /** A slave whose master is unreachable notifies its consumers itself. */
   readonly leadership: { readonly isReady: boolean; readonly isAlone: boolean; readonly isReadOnly: boolean }
   readonly clock: Clock
   readonly options: {
     readonly notifyConsumerIdsChangedEnable: boolean
-    /** Milliseconds without a heartbeat after which a client is forgotten. */
+    /** Milliseconds without a heartbeat after which a client expires. */
     readonly channelExpiredTimeout: number
   }
 }
 
-/** A client leaves groups in so many words. */
+/** A client's explicit request to leave groups. */
 export interface Leaving {
   readonly clientId: string
   readonly producerGroup: string | undefined
   readonly consumerGroup: string | undefined
 }
 
-/** To one group. */
+/** Rate limit for rebalance notifications, per group. */
 const NOTICES_PER_SECOND = 1_000
-/** Each member that hears a notice asks for the list of all: names in the lists that one group's notices bring about. */
+/** Each notified member fetches the member list. This limits the total client ids in those lists, per group. */
 const NAMES_PER_SECOND = 200_000
-/** Small groups are told at once, always. */
+/** Shorter cooldowns are skipped, so small groups are always notified immediately. */
 const SHORTEST_QUIET_MS = 50
-/** By then members look by themselves (RocketMQ RebalanceService waitInterval). */
+/** Members rebalance on their own at this interval (RocketMQ RebalanceService waitInterval). */
 const LONGEST_QUIET_MS = 20_000
 
-/** A follower tells its leader of a client that says the same once in such a part of the time after which it is forgotten. */
+/** A follower reports an unchanged heartbeat again after this fraction of the expiry time. */
 const TOLD_AGAIN_AFTER = 1 / 3
 
 export class ClientSessions {
   readonly #deps: ClientSessionsDeps
-  /** Groups whose members are told at the end of this turn. */
+  /** Groups to notify at the end of this event loop turn. */
   readonly #changed = new Set<string>()
-  /** Large groups that were told a moment ago; true: changed since. */
+  /** Large groups in their cooldown. The value is true if the group has changed since its last notification. */
   readonly #waiting = new Map<string, boolean>()
-  /** What the leader was told last of each connection. */
+  /** The last heartbeat reported to the leader, per session. */
   readonly #told = new WeakMap<ClientSession, { readonly heartbeat: Heartbeat; readonly atMs: number }>()
 
   constructor(deps: ClientSessionsDeps) {
     this.#deps = deps
     deps.clients.onGroupChanged((group) => {
-      // Broadcast consumers share nothing out.
+      // Broadcast consumers do not rebalance.
       if (deps.clients.consumerGroup(group)?.messageModel !== 'BROADCASTING') this.#groupChanged(group)
     })
     deps.clients.onReported(({ consumers }) => {
-      // What cannot be made now is made by the client's next heartbeat, which is reported, too.
+      // After a failure, the client's next reported heartbeat retries the creation.
       this.#makeWhatIsNeeded(consumers).catch(() => undefined)
     })
   }
 
-  /** A client of this node. Resolves when what its groups need is made; on a follower with undefined. */
+  /**
+   * Handles a local client's heartbeat. Resolves once its groups and retry topics exist, or with undefined on a
+   * follower.
+   */
   async heartbeat(session: ClientSession, heartbeat: Heartbeat): Promise<ResultOf<'heartbeat'>> {
     const { clients, relay, leadership } = this.#deps
     if (session.closed) return undefined
@@ -99,14 +103,17 @@ export class ClientSessions {
   }
 
   /**
-   * This node leads by the routes now. Its group's last leader may hold the pulls of consumers and tell them nothing: a
-   * stopped process, a cut cable. A notice from here says where to go on.
+   * Notifies all groups once the routes name this node as the leader. The previous leader may be paused or partitioned
+   * while it holds their pulls; the notification makes consumers switch to this node.
    */
   leads(): void {
     for (const group of this.#deps.clients.consumerGroups()) this.#groupChanged(group)
   }
 
-  /** Whether the leader is to hear of it. One that began to lead since was told everything (`ClientRelay.tellAll`). */
+  /**
+   * Whether the heartbeat must be reported to the leader. A new leader gets all clients through
+   * `ClientRelay.reportAll`.
+   */
   #isNews(session: ClientSession, heartbeat: Heartbeat): boolean {
     const { clock, options } = this.#deps
     const atMs = clock.monotonicMs()
@@ -116,7 +123,7 @@ export class ClientSessions {
     return !isKnown
   }
 
-  /** On the leader: the group of every consumer and its retry topic, which their first heartbeat finds missing. */
+  /** On the leader, creates any missing subscription groups and retry topics of the consumers. */
   async #makeWhatIsNeeded(consumers: readonly ConsumerInfo[]): Promise<void> {
     const { autoCreate, topics, proposals, leadership } = this.#deps
     if (!leadership.isReady) return
@@ -141,12 +148,12 @@ export class ClientSessions {
     return group.retryQueueNums <= 0 || topics.get(retryTopic(group.groupName))?.order === this.#isOrdered(consumer)
   }
 
-  /** Whether a topic that it subscribes to is: then its retry topic is, too. */
+  /** A group's retry topic is ordered if any of its subscribed topics is. */
   #isOrdered({ subscriptionDataSet }: ConsumerInfo): boolean {
     return subscriptionDataSet.some(({ topic }) => this.#deps.topics.get(topic)?.order === true)
   }
 
-  /** One notice for all that changed in a turn: a new leader hears of many clients at once. */
+  /** Coalesces the changes of one event loop turn, because a new leader registers many clients together. */
   #groupChanged(group: string): void {
     const { clock, leadership } = this.#deps
     if (
@@ -169,9 +176,8 @@ export class ClientSessions {
   }
 
   /**
-   * Every member of a group that many clients join hears of it, and asks who is there: with a notice for each that joins,
-   * n members would be n² notices, and n³ names in the lists they ask for. A group is told again only after as long as its
-   * last notices stand for; what changes meanwhile is in the next one.
+   * Notifies the members and starts a cooldown. Each notified member fetches the member list, so without throttling n
+   * joins would cause n² notifications and n³ listed ids. The next notification covers all changes during the cooldown.
    */
   #notify(consumerGroup: string): void {
     const { clients, groups, relay, clock } = this.#deps

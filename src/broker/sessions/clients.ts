@@ -1,8 +1,8 @@
 /**
- * Who is connected: producers and consumers by group (RocketMQ ProducerManager, ConsumerManager). Volatile. On a
- * follower it holds the clients of its own connections; on the leader also those that followers report, so that its
- * consumer lists are whole. A consumer heartbeats to every broker of a route, so one client may be here over several
- * connections: lists name it once.
+ * In-memory registry of connected producers and consumers by group (RocketMQ ProducerManager, ConsumerManager). A
+ * follower holds its own clients; the leader also holds those that followers report, so its consumer lists are
+ * complete. A consumer sends heartbeats to every broker of a route, so one client may be registered over several
+ * connections. Lists contain it once.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 import type { Heartbeat, ConsumerInfo } from '../api/shapes.ts'
@@ -12,9 +12,9 @@ import { GroupsByConnection } from './groups-by-connection.ts'
 import { Producers } from './producers.ts'
 import { type Subscription, subscriptionOf } from './subscription.ts'
 
-/** The connection of a client: of this node, or of another by that node's number for it. */
+/** Identifies a client connection by its node and that node's connection id. */
 export interface Place {
-  /** Undefined: this node. */
+  /** Undefined for this node. */
   readonly node: string | undefined
   readonly connectionId: number
 }
@@ -26,7 +26,7 @@ export interface Member {
   readonly address: string
   readonly place: Place
   readonly lastHeartbeatMs: number
-  /** Wall time of the last heartbeat, for people. */
+  /** Wall-clock time of the last heartbeat, for display. */
   readonly lastHeartbeatAtMs: number
 }
 
@@ -41,7 +41,7 @@ export interface ConsumerGroup {
   readonly members: Iterable<Member>
 }
 
-/** What a node shares with its leader: the same data that changed its own registry. */
+/** A registry change that a follower forwards to the leader. */
 export type ClientReport =
   | { readonly kind: 'heartbeat'; readonly connectionId: number; readonly heartbeat: Heartbeat }
   | {
@@ -58,7 +58,7 @@ export interface ClientsDeps {
   readonly options: {
     /** RocketMQ channelExpiredTimeout. */
     readonly expireMs: number
-    /** Memberships (a client in a group) at once; more heartbeats are refused with BROKER_BUSY. */
+    /** Maximum number of memberships (one client in one group); further joins are rejected with `BROKER_BUSY`. */
     readonly maxMembers: number
   }
 }
@@ -68,7 +68,7 @@ interface Group {
   messageModel: string
   consumeFromWhere: string | undefined
   subscriptions: Map<string, Subscription>
-  /** As they came, to be shared with a new leader. */
+  /** The consumer data as received, kept for reporting to a new leader. */
   data: ConsumerInfo
   readonly members: GroupMembers
 }
@@ -87,16 +87,16 @@ export class Clients {
 
   constructor(deps: ClientsDeps) {
     this.#deps = deps
-    // Timers ring before sockets are read: after a node stood still, heartbeats wait there.
+    // Timers fire before sockets are read. After a process pause, heartbeats may still be in the socket buffers.
     this.#sweep = deps.clock.every(SWEEP_PERIOD_MS, () => deps.clock.endOfTurn(() => this.#expire()))
   }
 
-  /** Calls `listener` whenever the members or the topics of a consumer group changed. */
+  /** Calls `listener` whenever the members or subscribed topics of a consumer group change. */
   onGroupChanged(listener: (group: string) => void): void {
     this.#changeListeners.push(listener)
   }
 
-  /** Calls `listener` with every heartbeat that another node reported, after it was taken. */
+  /** Calls `listener` after registering each heartbeat that another node reported. */
   onReported(listener: (heartbeat: Heartbeat) => void): void {
     this.#reportListeners.push(listener)
   }
@@ -109,7 +109,7 @@ export class Clients {
     return this.#consumers.get(group)?.subscriptions.get(topic)
   }
 
-  /** Ids of the group's live consumers, each once, in order. */
+  /** The sorted, distinct client ids of the group's live consumers. */
   clientIds(group: string): readonly string[] {
     return this.#consumers.get(group)?.members.clientIds() ?? []
   }
@@ -119,7 +119,7 @@ export class Clients {
     return this.#consumers.get(group)?.members.digest ?? ''
   }
 
-  /** Each live consumer of the group once, by a connection of this node where it has one. */
+  /** One member per live consumer of the group, preferring a local connection. */
   consumers(group: string): Member[] {
     const byClient = new Map<string, Member>()
     for (const member of this.#consumers.get(group)?.members ?? []) {
@@ -139,7 +139,7 @@ export class Clients {
     return this.#producers.ofGroup(group)
   }
 
-  /** A live producer by the id of its client, where it was heard last (RocketMQ ProducerManager.findChannel). */
+  /** A live producer by client id, on the connection of its latest heartbeat (RocketMQ ProducerManager.findChannel). */
   producer(clientId: string): Member | undefined {
     return this.#producers.byClient(clientId)
   }
@@ -148,18 +148,18 @@ export class Clients {
     return this.#producers.groups()
   }
 
-  /** Consumer groups with live members; of a topic: with a live subscription to it. */
+  /** Consumer groups with live members, optionally only those that subscribe to `topic`. */
   consumerGroups(topic?: string): string[] {
     return [...this.#consumers.keys()].filter((name) => topic === undefined || this.subscription(name, topic))
   }
 
-  /** Takes a heartbeat. Throws BROKER_BUSY when the registry is full. */
+  /** Registers a heartbeat. Throws `BROKER_BUSY` if the registry is full. */
   heartbeat(heartbeat: Heartbeat, place: Place): void {
     const { clock, options } = this.#deps
-    // Who is a member stays one, however full it is.
+    // Existing members can renew even if the registry is full.
     const joining = this.#joining(heartbeat, keyOf(place))
     if (joining > 0 && this.#memberCount + this.#producers.count + joining > options.maxMembers) {
-      throw refusal('BROKER_BUSY', `${this.#memberCount} clients are registered`)
+      throw refusal('BROKER_BUSY', `the client registry is full: ${this.#memberCount} clients are registered`)
     }
     const { clientId, language, version, address } = heartbeat
     const [lastHeartbeatMs, lastHeartbeatAtMs] = [clock.monotonicMs(), clock.nowMs()]
@@ -168,7 +168,7 @@ export class Clients {
     for (const group of heartbeat.producerGroups) this.#producers.join(group, member)
   }
 
-  /** A client leaves groups in so many words: over whatever connection it is in them. */
+  /** Removes a client from the given groups, on all of its connections. */
   unregister(leaving: {
     readonly clientId: string
     readonly producerGroup: string | undefined
@@ -185,17 +185,17 @@ export class Clients {
     for (const name of this.#groupsAt.of(key)) this.#drop(name, [key])
   }
 
-  /** A node is gone or restarted, and with it the connections it reported. */
+  /** Drops the clients of a node that has disconnected or restarted. */
   nodeLost(node: string): void {
     this.#remove((member) => member.place.node === node)
   }
 
-  /** This node does not lead any more: what others reported is not kept up to date here. */
+  /** Drops reported clients after stepping down, because they are no longer updated here. */
   forgetRemote(): void {
     this.#remove((member) => member.place.node !== undefined)
   }
 
-  /** What a follower reported. */
+  /** Applies a follower's report. */
   report(node: string, report: ClientReport): void {
     const place: Place = { node, connectionId: report.connectionId }
     if (report.kind === 'heartbeat') {
@@ -205,7 +205,7 @@ export class Clients {
     else this.connectionClosed(place)
   }
 
-  /** Everything a new leader has to know of this node's own clients. */
+  /** The reports that describe all local clients to a new leader. */
   localReports(): ClientReport[] {
     const reports = new Map<string, { member: Member; producerGroups: string[]; consumers: ConsumerInfo[] }>()
     const of = (member: Member): { producerGroups: string[]; consumers: ConsumerInfo[] } => {
@@ -240,7 +240,7 @@ export class Clients {
     this.#sweep.cancel()
   }
 
-  /** Memberships that the heartbeat would add. */
+  /** Number of memberships that the heartbeat would add. */
   #joining({ consumers, producerGroups }: Heartbeat, key: string): number {
     const joins = consumers.filter(({ groupName }) => this.#consumers.get(groupName)?.members.has(key) !== true)
     return joins.length + producerGroups.filter((group) => !this.#producers.has(group, key)).length
@@ -280,7 +280,7 @@ export class Clients {
     if (gone.length > 0) this.#drop(name, gone)
   }
 
-  /** Whoever is a member over another connection stays one. */
+  /** A client remains a member if it has another connection. */
   #drop(name: string, keys: readonly string[]): void {
     const group = this.#consumers.get(name)
     if (group === undefined) return
@@ -304,7 +304,7 @@ export class Clients {
   }
 }
 
-/** RocketMQ ConsumerGroupInfo.updateSubscription: true when a topic came or went. */
+/** RocketMQ ConsumerGroupInfo.updateSubscription. Returns true if a topic was added or removed. */
 function updateSubscriptions(group: Group, data: ConsumerInfo): boolean {
   let isChanged = false
   const topics = new Set<string>()

@@ -1,24 +1,23 @@
 /**
- * The members of a consumer group by connection. A client may be a member over several connections; whether *it* came or
- * went, and the list of all clients, are asked for with every heartbeat and every rebalancing: both cost nothing here
- * that grows with the group.
+ * The members of a consumer group, by connection. A client may have several connections. Every heartbeat and rebalance
+ * needs membership changes and the id list, so both are maintained incrementally or cached.
  */
 import { createHash } from 'node:crypto'
 import type { Member } from './clients.ts'
 
-/** Digests are sums of as many bits: whole numbers that stay exact. */
+/** The digest is a sum of 48-bit hashes, which a double represents exactly. */
 const DIGEST_BYTES = 6
 const DIGEST_RANGE = 2 ** (8 * DIGEST_BYTES)
 
 export class GroupMembers {
   readonly #byPlace = new Map<string, Member>()
-  /** Client id → connections. */
+  /** Number of connections by client id. */
   readonly #connections = new Map<string, number>()
-  /** Undefined: a client came or went since it was asked for. */
+  /** Cached; undefined after a client joins or leaves. */
   #sortedIds: readonly string[] | undefined
   #digest = 0
 
-  /** Connections, not clients. */
+  /** Number of connections, not of clients. */
   get size(): number {
     return this.#byPlace.size
   }
@@ -35,7 +34,7 @@ export class GroupMembers {
     return this.#byPlace.entries()
   }
 
-  /** True: the client was no member before. */
+  /** Returns true if the client is a new member. */
   set(place: string, member: Member): boolean {
     const { clientId } = member
     if (this.#byPlace.get(place)?.clientId === clientId) {
@@ -52,7 +51,7 @@ export class GroupMembers {
     return true
   }
 
-  /** True: that was the client's last connection. */
+  /** Returns true if this was the client's last connection. */
   delete(place: string): boolean {
     const member = this.#byPlace.get(place)
     if (member === undefined) return false
@@ -68,13 +67,13 @@ export class GroupMembers {
     return true
   }
 
-  /** Each client once, in order. The same array until one comes or goes. */
+  /** The sorted, distinct client ids. Returns the same array until a client joins or leaves. */
   clientIds(): readonly string[] {
     this.#sortedIds ??= [...this.#connections.keys()].sort()
     return this.#sortedIds
   }
 
-  /** The same as long as `clientIds` gives the same, on every node; however many there are, it costs nothing to ask. */
+  /** An order-independent digest of `clientIds`, equal on all nodes. Takes constant time. */
   get digest(): string {
     return this.#digest.toString(36)
   }

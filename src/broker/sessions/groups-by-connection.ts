@@ -1,4 +1,4 @@
-/** In which groups a connection has members: who goes costs no look at all others, where there are thousands of groups. */
+/** Index of groups by connection, so that a disconnect does not scan thousands of groups. */
 export class GroupsByConnection {
   readonly #groups = new Map<string, Set<string>>()
 

@@ -1,25 +1,25 @@
 /**
- * Producers that are connected, by group and by client (RocketMQ ProducerManager). Volatile; a part of `Clients`. They come
- * and go by the thousand when a machine does: one that goes costs nothing that grows with those that stay.
+ * In-memory registry of connected producers by group and by client (RocketMQ ProducerManager); part of `Clients`.
+ * Thousands may disconnect together, so the cost of a removal does not depend on the number of producers.
  */
 import type { Member } from './clients.ts'
 import { GroupsByConnection } from './groups-by-connection.ts'
 
 export class Producers {
-  /** By group, then by place. */
+  /** By group, then by connection. */
   readonly #groups = new Map<string, Map<string, Member>>()
-  /** By client, then by place and group: what was heard last comes last. */
+  /** By client, then by connection and group, with the latest heartbeat last. */
   readonly #byClient = new Map<string, Map<string, Member>>()
   readonly #groupsAt = new GroupsByConnection()
   readonly #keyOf: (member: Member) => string
   #count = 0
 
-  /** `keyOf`: one key for each place. */
+  /** `keyOf` returns a unique key for the member's connection. */
   constructor(keyOf: (member: Member) => string) {
     this.#keyOf = keyOf
   }
 
-  /** Memberships of a client in a group. */
+  /** Number of memberships (one client in one group). */
   get count(): number {
     return this.#count
   }
@@ -33,12 +33,12 @@ export class Producers {
     return members === undefined ? undefined : [...members.values()]
   }
 
-  /** Whether somebody at the place of `key` is in the group. */
+  /** Whether the connection `key` has a member in the group. */
   has(group: string, key: string): boolean {
     return this.#groups.get(group)?.has(key) === true
   }
 
-  /** Where it was heard last, whatever the group. */
+  /** The client's member with the latest heartbeat, in any group. */
   byClient(clientId: string): Member | undefined {
     return [...(this.#byClient.get(clientId)?.values() ?? [])].at(-1)
   }
@@ -56,7 +56,7 @@ export class Producers {
     this.#count++
   }
 
-  /** Whoever was at the place of `key` is gone. */
+  /** Removes all members on the connection `key`. */
   left(key: string): void {
     for (const group of this.#groupsAt.of(key)) this.#drop(group, key)
   }

@@ -1,16 +1,19 @@
 /**
- * Members of a group that subscribe to different topics, or filter one differently. Queues are shared out as if all wanted the
- * same: what a member does not want of its queues is passed over for the whole group.
+ * Detects group members that subscribe to different topics or use different filters. Queue assignment assumes identical
+ * subscriptions, so messages that one member filters out are skipped for the whole group.
  */
 import { isRetryTopic } from '../../message/topic-name.ts'
 import type { Heartbeat, SubscriptionInfo } from '../api/shapes.ts'
 import type { Clients, ConsumerGroup } from './clients.ts'
 import { isTagExpression } from './subscription.ts'
 
-/** To be told to a client that may not know them: as many as a person reads. */
+/** Limits the topics reported to a client, to keep its warning readable. */
 const TOPICS_MAX = 20
 
-/** Topics of which this client wants something else than another member did last. Asked before its heartbeat is taken. */
+/**
+ * Topics for which this client's subscription differs from the group's current one. Call it before registering the
+ * heartbeat.
+ */
 export function subscribedApart(
   clients: Pick<Clients, 'clientIds' | 'consumerGroup'>,
   { clientId, consumers, withoutSubscriptions }: Heartbeat,
@@ -28,7 +31,7 @@ export function subscribedApart(
   return topics.slice(0, TOPICS_MAX)
 }
 
-/** As nearly all do, every 30 s: in the same words. */
+/** Fast path for the common case of textually identical subscriptions. */
 function saysTheSame(own: readonly SubscriptionInfo[], known: ConsumerGroup['subscriptions']): boolean {
   return (
     own.length === known.size &&
@@ -39,7 +42,7 @@ function saysTheSame(own: readonly SubscriptionInfo[], known: ConsumerGroup['sub
   )
 }
 
-/** The same for all ways to say it: clients write the tags in any order, with spaces or without. */
+/** A canonical form of the filter, ignoring the order of tags and whitespace. */
 function wishOf(subscription: SubscriptionInfo | undefined): string | undefined {
   if (subscription === undefined) return undefined
   const { expressionType, subString } = subscription

@@ -1,8 +1,7 @@
 /**
- * Pulls of consumers that this node does not know yet. When a leader has died, its consumers pull from the next one at
- * once, and a stock client sends its first heartbeat only after that. If such a pull were refused, the consumer would wait
- * a second before it tries again (ClientConfig.pullTimeDelayMillsWhenException). So the pull waits a moment for the
- * heartbeat.
+ * Holds pulls of unregistered consumers until their heartbeat arrives. After a failover, a stock client pulls from the
+ * new leader before it sends a heartbeat. Rejecting that pull would delay the consumer by a second
+ * (ClientConfig.pullTimeDelayMillsWhenException).
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 import type { Clients } from './clients.ts'
@@ -10,9 +9,9 @@ import type { Clients } from './clients.ts'
 export interface SubscriptionWaitsDeps {
   readonly clock: Clock
   readonly clients: Pick<Clients, 'onGroupChanged'>
-  /** Pulls that wait at once; more are answered at once. */
+  /** Maximum number of waiting pulls; further pulls do not wait. */
   readonly maxWaiting: number
-  /** How long one waits at most. */
+  /** Maximum wait per pull. */
   readonly waitMs: number
 }
 
@@ -31,7 +30,9 @@ export class SubscriptionWaits {
     deps.clients.onGroupChanged((group) => this.#wake(group))
   }
 
-  /** Calls `resume` once the members or topics of the group changed, or the time is up. False when there is no room. */
+  /**
+   * Calls `resume` when the group's members or topics change, or on timeout. Returns false if `maxWaiting` is reached.
+   */
   wait(group: string, resume: () => void): boolean {
     if (this.#count >= this.#deps.maxWaiting) return false
     const waiting = this.#groups.get(group) ?? new Set()

@@ -1,4 +1,4 @@
-/** What a consumer wants of a topic (RocketMQ SubscriptionData, FilterAPI, ExpressionMessageFilter). */
+/** A consumer's subscription to a topic (RocketMQ SubscriptionData, FilterAPI, ExpressionMessageFilter). */
 import { SqlFilter } from '../../filter/sql-filter.ts'
 import { errorCode } from '../../lib/errors.ts'
 import { javaHashCode } from '../../message/tags-code.ts'
@@ -7,9 +7,9 @@ import { refusal } from '../common/errors.ts'
 
 export interface Subscription {
   readonly data: SubscriptionInfo
-  /** Hashes of the tags wanted; undefined: all messages. */
+  /** Hash codes of the subscribed tags; undefined matches all messages. */
   readonly tagsCodes: ReadonlySet<number> | undefined
-  /** Of an SQL92 subscription; undefined also for one that cannot be parsed: nothing is pulled by it. */
+  /** The compiled SQL92 filter. Also undefined if the expression is invalid, in which case pulls are rejected. */
   readonly filter: SqlFilter | undefined
 }
 
@@ -19,7 +19,7 @@ export function isTagExpression(type: string | undefined): boolean {
   return type === undefined || type === '' || type === 'TAG'
 }
 
-/** Throws RocketMQ's refusal of anything but tags while `enablePropertyFilter` is off, as it is unless set. */
+/** Throws RocketMQ's error for a filter type other than TAG while `enablePropertyFilter` is off (the default). */
 export function checkExpressionType(
   type: string | undefined,
   options: { readonly enablePropertyFilter: boolean },
@@ -28,13 +28,13 @@ export function checkExpressionType(
   throw refusal('BROKER_UNSUPPORTED', `The broker does not support consumer to filter message by ${type}`)
 }
 
-/** A subscription as it came in a heartbeat. */
+/** Builds a subscription from heartbeat data. */
 export function subscriptionOf(data: SubscriptionInfo): Subscription {
   if (!isTagExpression(data.expressionType)) {
     return { data, tagsCodes: undefined, filter: readable(data.expressionType, data.subString) }
   }
   if (data.classFilterMode || data.subString === ALL) return { data, tagsCodes: undefined, filter: undefined }
-  // Clients in other languages leave out the codes, or the tags.
+  // Non-Java clients may omit either the codes or the tags.
   const codes = new Set(data.codeSet)
   for (const tag of data.tagsSet) codes.add(javaHashCode(tag))
   if (codes.size > 0) return { data, tagsCodes: codes, filter: undefined }
@@ -42,7 +42,7 @@ export function subscriptionOf(data: SubscriptionInfo): Subscription {
   return parseSubscription({ topic, expression, type, version }, compileFilter)
 }
 
-/** A subscription as a request carries it. */
+/** A subscription as given in a request. */
 interface Expression {
   readonly topic: string
   readonly expression: string | undefined
@@ -51,8 +51,8 @@ interface Expression {
 }
 
 /**
- * The subscription of an expression `A || B`, `*` or nothing, or of an SQL92 expression. Throws
- * BROKER_SUBSCRIPTION_UNREADABLE or FILTER_SYNTAX.
+ * Parses a tag expression (`A || B`, `*` or empty) or an SQL92 expression. Throws `BROKER_SUBSCRIPTION_UNREADABLE` or
+ * `FILTER_SYNTAX`.
  */
 export function parseSubscription(given: Expression, compile: typeof compileFilter): Subscription {
   const { topic, type, version } = given
@@ -77,13 +77,16 @@ export function parseSubscription(given: Expression, compile: typeof compileFilt
   return { data, tagsCodes: new Set(data.codeSet), filter: undefined }
 }
 
-/** A filter of a type other than tags. Throws BROKER_SUBSCRIPTION_UNREADABLE or FILTER_SYNTAX. */
+/** Compiles a filter of a type other than TAG. Throws `BROKER_SUBSCRIPTION_UNREADABLE` or `FILTER_SYNTAX`. */
 export function compileFilter(type: string, expression: string): SqlFilter {
   if (type === 'SQL92') return SqlFilter.compile(expression)
-  throw refusal('BROKER_SUBSCRIPTION_UNREADABLE', `no filter of type ${type}`)
+  throw refusal('BROKER_SUBSCRIPTION_UNREADABLE', `unsupported filter type ${type}; use TAG or SQL92`)
 }
 
-/** Heartbeats with an unreadable expression are taken, as in RocketMQ: a client's other subscriptions go on. */
+/**
+ * As in RocketMQ, a heartbeat with an invalid expression is accepted, so that the client's other subscriptions keep
+ * working.
+ */
 function readable(type: string, expression: string): SqlFilter | undefined {
   try {
     return compileFilter(type, expression)

@@ -1,13 +1,14 @@
 /**
- * What was sent and consumed: totals, rates and figures per topic and group over a minute, an hour and a day (RocketMQ
- * BrokerStatsManager, StatsItemSet, StoreStatsService, BrokerStats). For people; not replicated, begins anew at start.
+ * Send and consume statistics: totals, rates, and per-topic and per-group values over a minute, an hour and a day
+ * (RocketMQ BrokerStatsManager, StatsItemSet, StoreStatsService, BrokerStats). They are not replicated and reset on
+ * restart.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { type MessagesDraft, draftMessages, draftLength } from '../../message/batch-draft.ts'
 import type { RecordDraft } from '../../message/record.ts'
 import type { Command } from '../common/ports.ts'
 
-/** RocketMQ's names of the figures, but for the last. */
+/** The statistic names are RocketMQ's, except for the last. */
 export const StatName = {
   TOPIC_PUT_NUMS: 'TOPIC_PUT_NUMS',
   TOPIC_PUT_SIZE: 'TOPIC_PUT_SIZE',
@@ -25,7 +26,7 @@ export interface StatSnapshot {
   readonly sum: number
   /** Per second. */
   readonly tps: number
-  /** Average of one addition. */
+  /** Average value per recorded event. */
   readonly avgpt: number
 }
 
@@ -49,7 +50,7 @@ interface Item {
   readonly day: Sample[]
 }
 
-/** Counters since start; `rates` looks at their growth. */
+/** Counters since startup; `rates` derives rates from them. */
 const counterNames = [
   'putMessages',
   'putRequests',
@@ -80,9 +81,9 @@ const RATE_SECONDS = [10, 60, 600] as const
 
 export interface BrokerStatsDeps {
   readonly clock: Clock
-  /** Key of the BROKER_* figures. */
+  /** The key of the BROKER_* statistics. */
   readonly clusterName: string
-  /** Figures (name and key) kept at once; what comes beyond is counted in the totals only. */
+  /** Maximum number of (name, key) items. Further items count only toward the totals. */
   readonly maxItems: number
 }
 
@@ -91,10 +92,10 @@ export class BrokerStats {
   /** By name, then by key. */
   readonly #items = new Map<string, Map<string, Item>>()
   #itemCount = 0
-  /** What a send to a topic is counted under, in one look-up: every send comes by here, and there may be many topics. */
+  /** Caches the items of each topic, so that the send path needs one lookup. */
   readonly #puts = new Map<string, readonly Item[]>()
   readonly #counters: Counters = zeroCounters()
-  /** One a second, for ten minutes. */
+  /** One sample per second, for ten minutes. */
   readonly #seconds: CounterSample[] = []
   readonly #timers: Timer[]
   #yesterday = { put: 0, get: 0 }
@@ -117,7 +118,7 @@ export class BrokerStats {
     return this.#counters
   }
 
-  /** Messages of one send were stored. */
+  /** Counts the stored messages of one send. */
   put({ topic, messages, bytes }: PutCounts): void {
     this.#counters.putRequests++
     this.#counters.putMessages += messages
@@ -128,7 +129,7 @@ export class BrokerStats {
     count(all, messages)
   }
 
-  /** The leader stored messages by itself: their time had come, or their transaction's end. Each counts for its own topic. */
+  /** Counts messages that the leader wrote itself, such as due or committed ones, each under its own topic. */
   delivered(messages: readonly RecordDraft[]): void {
     for (const message of messages) this.put(putOf(message))
   }
@@ -137,7 +138,7 @@ export class BrokerStats {
     this.#counters.putFailed++
   }
 
-  /** Messages went out to a consumer. */
+  /** Counts messages delivered to a consumer. */
   got(topic: string, group: string, messages: number, bytes: number): void {
     this.#counters.getFound++
     this.#counters.getMessages += messages
@@ -166,14 +167,14 @@ export class BrokerStats {
     return items
   }
 
-  /** Undefined where there are too many. */
+  /** Returns undefined if `maxItems` is reached. */
   #item(name: StatName, key: string): Item | undefined {
     let items = this.#items.get(name)
     if (items === undefined) this.#items.set(name, (items = new Map()))
     let item = items.get(key)
     if (item === undefined) {
       if (this.#itemCount >= this.#deps.maxItems) return undefined
-      // The first sample is what the item began with: a young item has figures, too.
+      // An initial zero sample lets a new item report values before the first sampling.
       const start = { atMs: this.#deps.clock.monotonicMs(), sum: 0, times: 0 }
       item = { sum: 0, times: 0, minute: [start], hour: [start], day: [start] }
       items.set(key, item)
@@ -182,7 +183,7 @@ export class BrokerStats {
     return item
   }
 
-  /** Undefined when nothing was counted under the name and key. */
+  /** Returns undefined if nothing was recorded for the name and key. */
   report(name: string, key: string): StatReport | undefined {
     const item = this.#items.get(name)?.get(key)
     if (item === undefined) return undefined
@@ -193,17 +194,17 @@ export class BrokerStats {
     }
   }
 
-  /** All that was counted under the name since start (of a topic: since it was made), by key. */
+  /** Totals by key since startup, or since the topic was created. */
   sums(name: StatName): (readonly [key: string, sum: number])[] {
     return Array.from(this.#items.get(name) ?? [], ([key, { sum }]) => [key, sum] as const)
   }
 
-  /** Additions' sum per second over the last minute. */
+  /** The rate per second over the last minute. */
   tps(name: StatName, key: string): number {
     return this.report(name, key)?.minute.tps ?? 0
   }
 
-  /** A topic or a group that is deleted takes its figures with it, on every node: they are bounded, and others come. */
+  /** Drops the statistics of a deleted topic or group on every node, which frees capacity for new items. */
   applied({ table, op, args }: Command): void {
     const [name] = args
     if (op !== 'delete' || typeof name !== 'string') return
@@ -213,7 +214,7 @@ export class BrokerStats {
     } else if (table === 'subscriptionGroups') this.#forget((key) => key.endsWith(`@${name}`))
   }
 
-  /** Growth per second of a counter over the last 10, 60 and 600 seconds. */
+  /** A counter's rate per second over the last 10, 60 and 600 seconds. */
   rates(name: CounterName): number[] {
     const nowMs = this.#deps.clock.monotonicMs()
     return RATE_SECONDS.map((seconds) => {

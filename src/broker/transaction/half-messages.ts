@@ -1,6 +1,6 @@
 /**
- * The forms that a message of a transaction takes (RocketMQ TransactionalMessageBridge, EndTransactionProcessor,
- * DefaultTransactionalMessageCheckListener). Pure.
+ * Pure conversions between the forms of a transactional message (RocketMQ TransactionalMessageBridge,
+ * EndTransactionProcessor, DefaultTransactionalMessageCheckListener).
  */
 import {
   checkPropertiesBytes,
@@ -15,17 +15,17 @@ import { recordLength, writeRecord } from '../../message/record-writer.ts'
 import { SysFlag, withTransactionType } from '../../message/sys-flag.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
 
-/** RocketMQ TransactionalMessageUtil: what the records of the op queue are tagged with. */
+/** The tag of records in the op queue (RocketMQ TransactionalMessageUtil). */
 const REMOVE_TAG = 'd'
 /**
- * What a half gets while it waits: how often it was asked about, where it was first, and once it is committed when it is due.
- * One that could not take it would keep all behind it from being asked about.
+ * Space reserved for properties that are added later: the check count, the original queue offset and the due time. A
+ * half message that could not hold them would block the checks of all later ones.
  */
 const GROWTH_BYTES = 128
 
-/** A message on its way to `draft.topic` as it waits for its transaction's end. Throws MESSAGE_BAD_PROPERTIES. */
+/** Converts a message for `draft.topic` into a half message. Throws `MESSAGE_BAD_PROPERTIES`. */
 export function halfDraft(draft: RecordDraft, uniqueKey: string): RecordDraft {
-  // Who sends on what was committed elsewhere may bring how often that was asked about.
+  // A message that is resent after an earlier transaction may still carry that transaction's check count.
   const own = removeProperty(draft.properties, PropertyName.TRANSACTION_CHECK_TIMES)
   const properties = withRealPlace(replaceProperty(own, PropertyName.TRANSACTION_ID, uniqueKey), draft)
   checkPropertiesBytes(properties.length + GROWTH_BYTES)
@@ -33,14 +33,17 @@ export function halfDraft(draft: RecordDraft, uniqueKey: string): RecordDraft {
   return { ...draft, topic: SystemTopic.transactionHalf, queueId: 0, sysFlag, properties }
 }
 
-/** The message of a committed transaction. But for its place it keeps the properties of its half, as RocketMQ's does. */
+/**
+ * The message of a committed transaction. As in RocketMQ, it keeps the half message's properties except for the
+ * destination.
+ */
 export function committedDraft(half: StoredMessage, place: Place): RecordDraft {
   const sysFlag = withTransactionType(half.sysFlag, SysFlag.transactionCommit)
   const properties = withoutRealPlace(half.properties)
   return draftFrom(half, { sysFlag, preparedTransactionOffset: half.offset, properties, ...place })
 }
 
-/** The half once more, for the end of its queue; it remembers where it was first. `checkTimes`: asked so often. */
+/** A copy of the half message to append to its queue, with its original queueOffset and the number of checks so far. */
 export function renewedHalf(half: StoredMessage, checkTimes: number): RecordDraft {
   let { properties } = half
   if (checkTimes > 0) properties = replaceProperty(properties, PropertyName.TRANSACTION_CHECK_TIMES, String(checkTimes))
@@ -48,18 +51,18 @@ export function renewedHalf(half: StoredMessage, checkTimes: number): RecordDraf
   return draftFrom(half, { topic: SystemTopic.transactionHalf, queueId: 0, properties })
 }
 
-/** The queueOffset at which the producer was told that its half is. */
+/** The original queueOffset of the half message, as returned to the producer. */
 export function originOf(half: StoredMessage): number {
   const origin = Number(findProperty(half.properties, PropertyName.TRAN_PREPARED_QUEUE_OFFSET) ?? Number.NaN)
   return Number.isSafeInteger(origin) && origin >= 0 ? origin : half.queueOffset
 }
 
-/** A half that nobody ended, for the topic in which an operator finds it. */
+/** Moves an unresolved half message to TRANS_CHECK_MAX_TIME_TOPIC, where operators can find it. */
 export function discardedDraft(half: StoredMessage): RecordDraft {
   return draftFrom(half, { topic: SystemTopic.transactionCheckMax, queueId: 0 })
 }
 
-/** What stock tools read in the op queue: these halves ended. */
+/** The op queue record from which stock tools learn that these half messages have ended. */
 export function opDraft(queueOffsets: readonly number[], storeHost: Host, nowMs: number): RecordDraft {
   return {
     topic: SystemTopic.transactionOp,
@@ -76,7 +79,7 @@ export function opDraft(queueOffsets: readonly number[], storeHost: Host, nowMs:
   }
 }
 
-/** The half as its producer is shown it: a stored message of the topic it is meant for. */
+/** The record sent to the producer in a transaction check: the half message under its real topic. */
 export function shownRecord(half: StoredMessage, place: Place): Buffer {
   const draft = draftFrom(half, place)
   const record = Buffer.alloc(recordLength(draft))
@@ -84,13 +87,16 @@ export function shownRecord(half: StoredMessage, place: Place): Buffer {
   return record
 }
 
-/** How often the producer was asked. */
+/** Number of transaction checks so far. */
 export function checkTimesOf(half: RecordDraft): number {
   const times = Number.parseInt(findProperty(half.properties, PropertyName.TRANSACTION_CHECK_TIMES) ?? '0', 10)
   return times > 0 ? times : 0
 }
 
-/** Asked for by the producer of this half alone: no check before so many milliseconds. Undefined: as configured. */
+/**
+ * The producer's minimum delay before the first check of this message, in milliseconds. Undefined: use the configured
+ * one.
+ */
 export function immunityMs(half: RecordDraft): number | undefined {
   const text = findProperty(half.properties, PropertyName.CHECK_IMMUNITY_TIME_IN_SECONDS)
   if (text === undefined || !/^\d{1,12}$/.test(text)) return undefined

@@ -1,14 +1,14 @@
 /**
- * Which halves of transactions are pending: a replicated table. The half topic's one queue says which halves there are;
- * this table says which of them ended (were committed, rolled back, discarded, or stored again at the queue's end). Its
- * one operation lies in the same entry as the effect, so that a transaction ends once, whoever leads.
+ * Replicated table of pending half messages. The half topic's single queue lists all half messages; this table marks
+ * those that have ended (committed, rolled back, discarded or re-appended). The mark is in the same entry as its
+ * effect, so a transaction ends exactly once across failovers.
  *
  * | op | arguments | effect |
  * | --- | --- | --- |
- * | `end` | list of queueOffsets in the half queue | these halves are pending no more |
+ * | `end` | list of queueOffsets in the half queue | marks them as ended |
  *
- * A row is one bit for each of 1,024 halves. Rows below the first pending half are gone, and halves that stay pending are
- * stored again at the queue's end every now and then, so the table is a bit for every half of the last while.
+ * A row is a bitmap of 1,024 half messages. Rows below the first pending message are deleted, and long-pending messages
+ * are re-appended periodically, so the table covers only recent messages.
  */
 import { assert } from '../../lib/assert.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
@@ -23,17 +23,17 @@ export class PendingHalfMessages implements ReplicatedTable {
   readonly #rows = new TableRows<Buffer | number>()
   #from = 0
 
-  /** The first half that may be pending: all before it ended. */
+  /** The first queueOffset that may be pending; all earlier ones have ended. */
   get from(): number {
     return this.#from
   }
 
-  /** Whether the half at `queueOffset`, which is in the queue, is pending. */
+  /** Whether the half message at `queueOffset`, which must exist, is pending. */
   isPending(queueOffset: number): boolean {
     return queueOffset >= this.#from && !this.#isEnded(queueOffset)
   }
 
-  /** The first of `[at, end)` that is pending. */
+  /** The first pending queueOffset in `[at, end)`. */
   next(at: number, end: number): number | undefined {
     const queueOffset = this.#notEnded(Math.max(at, this.#from))
     return queueOffset < end ? queueOffset : undefined
@@ -44,12 +44,12 @@ export class PendingHalfMessages implements ReplicatedTable {
   }
 
   apply(op: string, args: readonly unknown[]): undefined {
-    assert(op === 'end', 'no operation %', op)
+    assert(op === 'end', 'unknown operation %', op)
     const [list] = args
-    assert(Array.isArray(list), 'halves end as a list')
+    assert(Array.isArray(list), 'the argument of end must be a list')
     const queueOffsets: readonly unknown[] = list
     for (const queueOffset of queueOffsets) {
-      assert(typeof queueOffset === 'number' && this.isPending(queueOffset), 'a half ends once')
+      assert(typeof queueOffset === 'number' && this.isPending(queueOffset), 'a half message must end only once')
       this.#mark(queueOffset)
     }
     this.#advance()
@@ -67,7 +67,7 @@ export class PendingHalfMessages implements ReplicatedTable {
   load(rows: Iterable<readonly [key: string, value: unknown]>): void {
     this.#rows.load(rows, (value) => {
       if (typeof value === 'number') return value
-      assert(typeof value === 'string', 'a row of halves is bits in base64')
+      assert(typeof value === 'string', 'a half message row must be a base64 bitmap')
       return Buffer.from(value, 'base64')
     })
     const from = this.#rows.get(FROM)
@@ -82,8 +82,8 @@ export class PendingHalfMessages implements ReplicatedTable {
   }
 
   /**
-   * The first from `at` on that did not end, or is not there yet. Eight at a time: behind one half that stays pending may be
-   * all that ended within an hour.
+   * The first queueOffset from `at` that has not ended; it may not exist yet. Skips whole bytes, because an hour of
+   * ended messages may follow one that is still pending.
    */
   #notEnded(at: number): number {
     let queueOffset = at
@@ -120,7 +120,7 @@ export class PendingHalfMessages implements ReplicatedTable {
   }
 }
 
-/** Of fixed width, so that rows come in the order of the queue. */
+/** Keys have a fixed width, so that rows sort in queue order. */
 function keyOf(queueOffset: number): string {
   return Math.floor(queueOffset / HALVES_PER_ROW)
     .toString(36)

@@ -1,9 +1,10 @@
 /**
- * Asks producers what became of transactions that they did not end (RocketMQ TransactionalMessageServiceImpl.check). On
- * the leader, every transactionCheckInterval, oldest half first. That a half was asked about is recorded before its
- * producer is asked, by storing it again at the queue's end with its number of checks, in the entry that ends the old
- * one. A leader that dies between the two leaves the question unasked; so before a half is given up, the leader that does
- * so has asked once itself.
+ * Checks unresolved transactions with their producers (RocketMQ TransactionalMessageServiceImpl.check). Runs on the
+ * leader every `transactionCheckInterval`, oldest first.
+ *
+ * A check is recorded before it is sent: one entry ends the half message and re-appends it with a higher check count. A
+ * leader may fail between recording and sending, so a leader discards a half message only after it has sent at least
+ * one check itself.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
@@ -51,8 +52,8 @@ export interface TransactionChecksDeps {
   }
 }
 
-/** What is done about a pending half. */
-type Verdict = 'wait' | 'keep' | 'renew' | 'check' | 'askAgain' | 'discard'
+/** The action to take for a pending half message. */
+type Verdict = 'wait' | 'keep' | 'renew' | 'check' | 'recheck' | 'discard'
 type Judge = (half: StoredMessage) => Verdict
 
 interface Move {
@@ -63,9 +64,11 @@ interface Move {
 
 const BATCH_MESSAGES = 64
 const BATCH_BYTES = 256 * 1024
-/** A half that must not be checked for long is stored again after so long: `PendingHalfMessages` has a bit for each that came since. */
+/**
+ * A half message that is not checked is re-appended after this time, which bounds the bitmap in `PendingHalfMessages`.
+ */
 const RENEW_AFTER_MS = 3_600_000
-/** An interval that is changed counts after so long at most, however long the former one was. */
+/** A change of the check interval takes effect within this time. */
 const LOOK_MS = 30_000
 
 export class TransactionChecks {
@@ -73,11 +76,11 @@ export class TransactionChecks {
   #timer: Timer | undefined
   #isClosed = false
   #term = -1
-  /** Halves, by queueOffset, that were asked about in this term. */
+  /** The queueOffsets of half messages that were checked in this term. */
   #asked = new Set<number>()
   readonly #seen = new MessageAgeTracker(RENEW_AFTER_MS)
   readonly #time: RetentionClock
-  /** By `#time`, when the pass began: for a clock that is days ahead no half is too old. */
+  /** The start of the pass according to `#retentionClock`, so that a wall clock jump does not expire half messages. */
   #agedMs = 0
   #storedAgainBytes = 0
 
@@ -92,7 +95,7 @@ export class TransactionChecks {
     this.#timer?.cancel()
   }
 
-  /** One pass over the pending halves. Never rejects: what could not be done is done by the next pass. */
+  /** Makes one pass over the pending half messages. Never rejects: the next pass retries whatever failed. */
   async check(): Promise<void> {
     const { leadership, log, halves, clock } = this.#deps
     if (!leadership.isReady) return
@@ -104,16 +107,16 @@ export class TransactionChecks {
       await this.#pass((half) => this.#verdict(half, startMs))
     } catch (error) {
       if (errorCode(error) === 'RMQ_ASSERTION') throw error
-      log.warn({ error: errorMessage(error) }, 'transactions are checked later')
+      log.warn({ error: errorMessage(error) }, 'transaction check failed; will retry')
     }
   }
 
-  /** What `keepBefore` has stored so far. */
+  /** Total bytes that `keepBefore` has re-appended. */
   get storedAgainBytes(): number {
     return this.#storedAgainBytes
   }
 
-  /** Stores again the halves that are pending in records before `offset`. */
+  /** Re-appends the pending half messages that are stored before `offset`. */
   async keepBefore(offset: number): Promise<void> {
     this.#beginTerm()
     await this.#pass((half) => (half.offset < offset ? 'keep' : 'wait'), offset)
@@ -130,21 +133,21 @@ export class TransactionChecks {
     const { clock, options } = this.#deps
     const leftMs = sinceMs + options.transactionCheckInterval - clock.monotonicMs()
     if (leftMs <= 0) return void this.check().finally(() => this.#schedule())
-    // Rounded up: of a difference of times a shred may be left, in which a clock does not move.
+    // Rounded up, because a timer for a fraction of a millisecond may fire without the clock advancing.
     this.#timer = clock.after(Math.min(Math.ceil(leftMs), LOOK_MS), () => this.#schedule(sinceMs))
   }
 
-  /** Over the pending halves, oldest first, up to the first one in a record at `until` or behind it. */
+  /** Visits the pending half messages, oldest first, until it reaches CommitLog offset `until`. */
   async #pass(judge: Judge, until = Infinity): Promise<void> {
     const { halves, store, clock } = this.#deps
-    // What is stored again during the pass is left for the next one.
+    // Messages re-appended during this pass are left for the next one.
     const end = store.queueBounds(SystemTopic.transactionHalf, 0)?.max ?? 0
     this.#seen.look(end, clock.monotonicMs())
     let at = halves.next(0, end)
     while (at !== undefined && this.#leads()) {
       const read = await this.#read(at)
       if (!this.#leads()) return
-      if (read === 'lost' || read === 'damaged') {
+      if (read === 'lost' || read === 'corrupt') {
         if (read === 'lost') await this.#giveUp(at)
         at = halves.next(at + 1, end)
         continue
@@ -160,18 +163,21 @@ export class TransactionChecks {
     }
   }
 
-  /** Where the first half is damaged on this disk a peer may bring it again. The others do not wait for that. */
-  async #read(queueOffset: number): Promise<PullResult | 'lost' | 'damaged'> {
+  /** A record that is corrupt on this disk may still be repaired from a peer. Later records do not wait for that. */
+  async #read(queueOffset: number): Promise<PullResult | 'lost' | 'corrupt'> {
     const place = { topic: SystemTopic.transactionHalf, queueId: 0, queueOffset }
     try {
       return await this.#deps.store.pull({ ...place, maxCount: BATCH_MESSAGES, maxBytes: BATCH_BYTES })
     } catch (error) {
       if (!isRot(error)) throw error
-      return this.#deps.rotten.areLost(error) ? 'lost' : 'damaged'
+      return this.#deps.rotten.areLost(error) ? 'lost' : 'corrupt'
     }
   }
 
-  /** What cannot be read can be neither asked about nor delivered; and retention waits for each half that is pending. */
+  /**
+   * Ends an unrecoverable half message. It can be neither checked nor delivered, and would block retention while
+   * pending.
+   */
   async #giveUp(queueOffset: number): Promise<void> {
     const { halves, claims, rotten } = this.#deps
     if (!halves.isPending(queueOffset) || claims.has(queueOffset)) return
@@ -193,28 +199,32 @@ export class TransactionChecks {
       await autoCreate.topic(topicConfig(SystemTopic.transactionCheckMax, place))
     }
     const moves: Move[] = []
-    // Nothing is awaited from here to the claim.
+    // There must be no await between here and the claim.
     for (const half of found) {
       const verdict = verdictOf(half)
-      if (verdict === 'askAgain') this.#ask(half)
+      if (verdict === 'recheck') this.#ask(half)
       else if (verdict !== 'wait') moves.push({ half, verdict, draft: draftOf(half, verdict) })
     }
     if (moves.length > 0) await this.#move(moves)
   }
 
-  /** RocketMQ's needDiscard, immunity and needSkip: a producer that can be asked may have a clock that is days behind. */
+  /**
+   * RocketMQ's needDiscard, immunity and needSkip. Age alone does not discard the message of a connected producer,
+   * whose clock may be days behind.
+   */
   #verdict(half: StoredMessage, startMs: number): Verdict {
     const { options, clock } = this.#deps
     const bornMs = startMs - half.bornTimestampMs
     const isLast = checkTimesOf(half) >= options.transactionCheckMax
     if (isLast && this.#asked.has(half.queueOffset)) return 'discard'
     const ownMs = immunityMs(half)
-    // The age by the wall clocks is too low where the producer's was ahead or this one is behind.
+    // The wall-clock age is too low if the producer's clock was ahead or this node's is behind.
     const seenMs = this.#seen.ageMs(half.queueOffset, clock.monotonicMs())
     const isImmune =
       ownMs === undefined ? bornMs >= 0 && bornMs <= options.transactionTimeOut : Math.max(bornMs, seenMs) <= ownMs
-    // Nobody was asked where nobody is there, and it does not count: RocketMQ gives up what its producer slept through.
-    if (this.#producersOf(half).length > 0 && (isLast || !isImmune)) return isLast ? 'askAgain' : 'check'
+    // Unlike in RocketMQ, a check counts only if a producer is connected, so an offline producer does not lose its
+    // transactions.
+    if (this.#producersOf(half).length > 0 && (isLast || !isImmune)) return isLast ? 'recheck' : 'check'
     if (this.#agedMs - half.bornTimestampMs > options.fileReservedTime * 3_600_000) return 'discard'
     return Math.max(seenMs, startMs - half.storeTimestampMs) > RENEW_AFTER_MS ? 'renew' : 'wait'
   }
@@ -244,15 +254,15 @@ export class TransactionChecks {
       release()
       return stored
     } catch (error) {
-      // What may be in the log is not proposed again before its fate is known.
+      // The entry may be in the log, so it is not proposed again until its outcome is known.
       if (errorCode(error) !== 'BROKER_OUTCOME_UNKNOWN') release()
       throw error
     }
   }
 
   /**
-   * 39, to one connection of the half's producer group, with each check to the next one: there may be some that never answer. Who
-   * left a moment ago is asked with the next check.
+   * Sends CHECK_TRANSACTION_STATE to one connection of the producer group. Successive checks rotate through the
+   * connections, because some may never respond. If none is connected, the next check retries.
    */
   #ask(half: StoredMessage): void {
     const { relay, brokerName } = this.#deps

@@ -1,7 +1,7 @@
 /**
- * Ends of transactions (RocketMQ EndTransactionProcessor). What ends a half, the record that tells stock tools so, and
- * the message that a commit makes are one entry: it is applied once, however often the producer says so and whoever
- * leads meanwhile. Ends of one turn of the event loop share entries.
+ * Commits and rolls back transactions (RocketMQ EndTransactionProcessor). One entry ends the half message and carries
+ * the op record for stock tools and the committed message, so it takes effect exactly once despite retries and
+ * failovers. Requests of one event loop turn share entries.
  */
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { errorCode, toError } from '../../lib/errors.ts'
@@ -22,13 +22,13 @@ import type { PendingHalfMessages } from './pending-half-messages.ts'
 
 export interface TransactionsDeps {
   readonly halves: PendingHalfMessages
-  /** Halves that an entry in flight ends or moves, by queueOffset. */
+  /** The queueOffsets of half messages that an in-flight entry ends or re-appends. */
   readonly claims: Claims<number>
   readonly store: Pick<MessageStore, 'recordAt' | 'byKey'>
   readonly proposals: Pick<Proposals, 'commandWithRecords'>
   readonly leadership: Pick<Leadership, 'isReady'>
   readonly topics: Pick<Topics, 'get'>
-  /** The message as it is stored: under its topic, or where it waits for its time. */
+  /** Routes a message to its topic or, if it is delayed, to a schedule topic. */
   readonly placed: (draft: RecordDraft) => RecordDraft
   readonly stats: Pick<BrokerStats, 'delivered'>
   readonly clock: Clock
@@ -36,10 +36,10 @@ export interface TransactionsDeps {
   readonly options: { readonly transactionTimeOut: number }
 }
 
-/** What a producer says about a half of its own. */
+/** A producer's decision for one of its half messages. */
 export interface TransactionEnd {
   readonly group: string
-  /** As the send of the half was answered, or as the check-back said. */
+  /** From the send response or the transaction check. */
   readonly queueOffset: number
   readonly offset: number
   readonly isCommit: boolean
@@ -55,7 +55,7 @@ interface Ending {
 
 const ENDS_PER_ENTRY = 64
 const BYTES_PER_ENTRY = 256 * 1024
-/** A half that is just being ended or moved by somebody else is looked at again after so long, so often. */
+/** Retry interval and retry limit while another entry is ending or re-appending the half message. */
 const CLAIMED_WAIT_MS = 20
 const CLAIMED_WAITS = 100
 
@@ -68,17 +68,17 @@ export class Transactions {
   }
 
   /**
-   * Ends the half. Returns whether this was what ended it: false, it had ended before. Rejects with BROKER_REJECTED for a
-   * half that is not there or not this group's, BROKER_ILLEGAL_OPERATION for an end that came after the half's own time
-   * limit, BROKER_TOPIC_NOT_EXIST, or as `Proposals` does.
+   * Ends the transaction. Returns false if it had already ended. Rejects with `BROKER_REJECTED` if the half message
+   * does not exist or belongs to another group, `BROKER_ILLEGAL_OPERATION` if its immunity time has passed,
+   * `BROKER_TOPIC_NOT_EXIST`, or the errors of `Proposals`.
    */
   async end(wanted: TransactionEnd): Promise<boolean> {
     const { claims, clock, leadership, halves } = this.#deps
     const half = await this.#checked(wanted)
     for (let waits = 0; waits < CLAIMED_WAITS; waits++) {
       const current = await this.#current(half)
-      // Until a leader is ready, entries of earlier terms may be on their way that end the half: it ends once.
-      if (!leadership.isReady) throw refusal('BROKER_NOT_LEADER', 'leadership moved before the transaction ended')
+      // Until the leader is ready, unapplied entries of earlier terms may still end the half message.
+      if (!leadership.isReady) throw refusal('BROKER_NOT_LEADER', 'leadership changed before the transaction ended')
       if (current === undefined) return false
       if (!claims.has(current.queueOffset) && halves.isPending(current.queueOffset)) {
         await this.#propose(current, wanted.isCommit)
@@ -86,7 +86,7 @@ export class Transactions {
       }
       await sleep(clock, CLAIMED_WAIT_MS)
     }
-    throw refusal('BROKER_BUSY', 'the transaction is being ended or checked')
+    throw refusal('BROKER_BUSY', 'the transaction is being ended or checked; retry later')
   }
 
   async #checked({ group, queueOffset, offset, isFromCheck }: TransactionEnd): Promise<StoredMessage> {
@@ -100,7 +100,10 @@ export class Transactions {
     const isLate =
       ownMs !== undefined && clock.nowMs() - half.bornTimestampMs > Math.max(ownMs, options.transactionTimeOut)
     if (isLate && !isFromCheck) {
-      throw refusal('BROKER_ILLEGAL_OPERATION', 'the half’s own time for its end is over: wait for the check')
+      throw refusal(
+        'BROKER_ILLEGAL_OPERATION',
+        'the check immunity time of the half message has passed; wait for the transaction check',
+      )
     }
     if (findProperty(half.properties, PropertyName.PGROUP) !== group) {
       throw refusal('BROKER_REJECTED', 'The producer group wrong')
@@ -111,13 +114,13 @@ export class Transactions {
     return half
   }
 
-  /** The half, or what it is now if it was stored again since; undefined when the transaction ended. */
+  /** The half message or its latest re-appended copy; undefined if the transaction has ended. */
   async #current(half: StoredMessage): Promise<StoredMessage | undefined> {
     const { halves, store } = this.#deps
     if (halves.isPending(half.queueOffset)) return half
     const key = findProperty(half.properties, PropertyName.UNIQ_KEY)
     if (key === undefined) return undefined
-    // What it became lies behind it: nothing older is looked through, which may be days of the index.
+    // Copies follow the original, so the search skips the older part of the index, which may span days.
     const range = { beginMs: 0, endMs: Number.MAX_SAFE_INTEGER, fromOffset: half.offset }
     const { records } = await store.byKey({ topic: SystemTopic.transactionHalf, key, maxCount: 64, ...range })
     return records
@@ -176,7 +179,7 @@ export class Transactions {
       failure = toError(error)
     }
     for (const { release, done } of endings) {
-      // What may be in the log is not proposed again before its fate is known.
+      // The entry may be in the log, so it is not proposed again until its outcome is known.
       if (errorCode(failure) !== 'BROKER_OUTCOME_UNKNOWN') release()
       done(failure)
     }

@@ -1,4 +1,4 @@
-/** What the control of access remembers of requests, to be quick with the next ones. */
+/** Memory bounds of the authentication and authorization caches. */
 import { expect, test } from 'vitest'
 import { AclPolicy } from '../../../src/broker/auth/acl-policy.ts'
 import { Signatures } from '../../../src/remoting/signature.ts'
@@ -7,7 +7,7 @@ import { SigningKey } from '../../../src/net/signing-key.ts'
 
 const MiB = 1024 * 1024
 
-/** What `work` leaves in memory while what it returns is still used. */
+/** The heap bytes retained by the value that `work` returns. */
 async function leftBy(work: () => { readonly isThere: () => boolean }): Promise<number> {
   await collectGarbage()
   const before = process.memoryUsage().heapUsed
@@ -20,7 +20,7 @@ async function leftBy(work: () => { readonly isThere: () => boolean }): Promise<
 
 const longName = (at: number): string => Buffer.alloc(2 * MiB, `${at} `).toString()
 
-test('is nothing of the names in a header that is as long as it may be, whoever sent it', async () => {
+test('the signature cache does not retain oversized header field names', async () => {
   const left = await leftBy(() => {
     const signatures = new Signatures()
     const key = new SigningKey('secret')
@@ -34,7 +34,7 @@ test('is nothing of the names in a header that is as long as it may be, whoever 
   expect(left).toBeLessThan(10 * MiB)
 })
 
-test('is no decision about a topic that no topic can be called', async () => {
+test('the decision cache does not retain oversized topic names', async () => {
   const left = await leftBy(() => {
     const rights = new AclPolicy([])
     const decide = (at: number): string => rights.decide({ type: 'Topic', name: longName(at), actions: [] }, '::1')

@@ -157,6 +157,6 @@ test.each([
   expect(error).not.toContain('hunter')
 })
 
-test('start-up fails if nothing says where the file is', () => {
+test('start-up fails if the location of the ACL file is not configured', () => {
   expect(() => readBrokerOptions(properties, machine)).toThrow(/aclFile is not set.*ROCKETMQ_HOME/)
 })

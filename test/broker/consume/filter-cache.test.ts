@@ -1,15 +1,15 @@
 import { describe, expect, test } from 'vitest'
 import { FilterCache } from '../../../src/broker/consume/filter-cache.ts'
 
-describe('the filters that requests carry', () => {
-  test('one that comes again is not read again', () => {
+describe('FilterCache', () => {
+  test('compiles a repeated expression only once', () => {
     const { compile } = new FilterCache()
     const first = compile('SQL92', 'a > 1')
     expect(compile('SQL92', 'a > 2')).not.toBe(first)
     expect(compile('SQL92', 'a > 1')).toBe(first)
   })
 
-  test('what cannot be read is refused each time, and so is a known expression of another type', () => {
+  test('always rejects an invalid expression, and a cached expression with an unsupported type', () => {
     const { compile } = new FilterCache()
     compile('SQL92', 'a > 1')
     for (let time = 0; time < 2; time++) {
@@ -21,9 +21,9 @@ describe('the filters that requests carry', () => {
   })
 
   test.each([
-    ['many short ones', 2_048, ''],
-    ['a few long ones', 33, 'x'.repeat(16_000)],
-  ])('%s make it forget, and it goes on keeping what comes then', (_, count, filling) => {
+    ['many short filters', 2_048, ''],
+    ['a few long filters', 33, 'x'.repeat(16_000)],
+  ])('is cleared by %s and keeps caching afterwards', (_, count, filling) => {
     const { compile } = new FilterCache()
     const first = compile('SQL92', 'a > 1')
     for (let n = 0; n < count; n++) compile('SQL92', `b = '${filling}${n}'`)

@@ -10,7 +10,7 @@ let commits: OffsetCommits
 let leadership: { isReady: boolean; term: number; onChange: (listener: () => void) => void }
 let roleChanged: () => void
 let proposed: Deferred<unknown>[]
-/** What happened, in order. */
+/** Events, in order. */
 let seen: string[]
 
 beforeEach(() => {
@@ -44,7 +44,7 @@ const transfer = (): Promise<void> =>
   withOffsets(
     {
       status: () => {
-        throw new Error('nobody asks')
+        throw new Error('unexpected call')
       },
       transferLeadership: (to) => {
         seen.push(`transfer to ${to}`)
@@ -54,8 +54,8 @@ const transfer = (): Promise<void> =>
     commits,
   ).transferLeadership('n1')
 
-describe('before leadership is handed over', () => {
-  test('offsets that wait for their period are committed at once, and the transfer waits for them', async () => {
+describe('before a leadership transfer', () => {
+  test('flushes pending offsets immediately and delays the transfer until they commit', async () => {
     commits.offer(offsetOf(0, 5))
     clock.advance(1)
     expect(seen).toHaveLength(1)
@@ -71,7 +71,7 @@ describe('before leadership is handed over', () => {
     expect(seen[2]).toBe('transfer to n1')
   })
 
-  test('a command that is under way is waited for, and what came behind it goes with another', async () => {
+  test('waits for an in-flight command, then flushes later offsets in a second one', async () => {
     commits.offer(offsetOf(0, 5))
     clock.advance(1)
     commits.offer(offsetOf(0, 6))
@@ -86,16 +86,16 @@ describe('before leadership is handed over', () => {
     expect(seen.at(-1)).toBe('transfer to n1')
   })
 
-  test('offsets that come meanwhile are for the next leader', async () => {
+  test('rejects new commits during the transfer', async () => {
     const transferred = transfer()
-    expect(() => commits.offer(offsetOf(0, 7))).toThrow('handed over')
-    expect(() => commits.commit(offsetOf(0, 7))).toThrow('handed over')
+    expect(() => commits.offer(offsetOf(0, 7))).toThrow('leadership transfer')
+    expect(() => commits.commit(offsetOf(0, 7))).toThrow('leadership transfer')
     await transferred
     commits.offer(offsetOf(0, 7))
     expect(commits.pending('t', 'g', 0)).toBe(7)
   })
 
-  test('a commit that does not come keeps leadership from moving for 200 ms and no longer', async () => {
+  test('delays the transfer by at most 200 ms if the commit stalls', async () => {
     commits.offer(offsetOf(0, 5))
     const transferred = transfer()
     await settle()
@@ -107,11 +107,11 @@ describe('before leadership is handed over', () => {
     expect(seen[1]).toBe('transfer to n1')
   })
 
-  test('a hand-over that fails leaves this node committing offsets as before', async () => {
+  test('resumes committing after a failed transfer', async () => {
     commits.offer(offsetOf(0, 5))
     const handedOver = commits.handOver(200)
     await settle()
-    proposed[0]?.reject(refusal('BROKER_BUSY', 'not now'))
+    proposed[0]?.reject(refusal('BROKER_BUSY', 'busy'))
     await handedOver
     commits.resume()
     clock.advance(200)
@@ -125,15 +125,15 @@ function lead(isReady: boolean, term: number): void {
   roleChanged()
 }
 
-describe('after another node has led', () => {
-  test('offsets that waited are not handed on: their consumers may have told it of later ones', async () => {
+describe('after a leadership change', () => {
+  test('discards pending offsets, because another leader may have newer ones', async () => {
     commits.offer(offsetOf(0, 5))
     clock.advance(1)
     const heard: (string | undefined)[] = []
     commits.commit(offsetOf(1, 7), (error) => heard.push(error?.message))
     lead(false, 2)
-    expect(heard).toEqual(['leadership moved before it was committed'])
-    // What was on its way is undecided.
+    expect(heard).toEqual(['leadership changed before the offset was committed'])
+    // The in-flight command has an unknown outcome.
     proposed[0]?.reject(refusal('BROKER_OUTCOME_UNKNOWN', 'timed out waiting for a quorum'))
     await settle()
     clock.advance(1_000)

@@ -11,7 +11,7 @@ function held() {
   return { clock, hold, ended, park }
 }
 
-test('each pull waits for its own time, also beside others of its queue', () => {
+test('expires each pull at its own deadline, even within one queue', () => {
   const { clock, hold, ended, park } = held()
   park('late', 0, 15_100)
   park('early', 0, 1_000)
@@ -28,7 +28,7 @@ test('each pull waits for its own time, also beside others of its queue', () => 
   expect(hold.parkedCount).toBe(0)
 })
 
-test('a pull that got its message is not ended again when its time is up', () => {
+test('does not resume a pull again at its deadline after a message woke it', () => {
   const { clock, hold, ended, park } = held()
   park('first', 0, 1_000)
   hold.arrived('T', 0, 6)
@@ -38,7 +38,7 @@ test('a pull that got its message is not ended again when its time is up', () =>
   expect(hold.parkedCount).toBe(0)
 })
 
-test('a pull that parks anew while others are ended waits for its new time', () => {
+test('honors the new deadline of a pull that parks again during a sweep', () => {
   const { clock, hold, ended, park } = held()
   const deadlineMs = 1_000
   const resume = (): boolean => park('again', 0, 1_200)

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import type { StoredMessage } from '../../../src/message/record.ts'
+import { RequestCode } from '../../../src/remoting/codes.ts'
 import { DELAYS_MS, sendHeader } from '../../gateway/remoting/bindings/harness.ts'
 import { explore, losses, type Scenario } from './explore.ts'
 import { expectOnceAndInTime, messagesEntry, topicEntry } from './expectations.ts'
@@ -18,7 +19,7 @@ const levels = new Map([
 async function sendAll(group: Group): Promise<void> {
   for (const [text, level] of levels) {
     const properties = `DELAY\u0001${level}\u0002UNIQ_KEY\u0001${text}\u0002`
-    await group.ask(10, sendHeader('T', { properties }), text)
+    await group.ask(RequestCode.SEND_MESSAGE, sendHeader('T', { properties }), text)
   }
 }
 
@@ -65,7 +66,7 @@ const retried: Scenario<undefined> = {
   prepared: [topicEntry('T'), messagesEntry('T', ['again', 'hopeless'])],
   async run(group) {
     const back = (offset: number, given: object) =>
-      group.ask(36, { group: 'CG', offset, delayLevel: 1, maxReconsumeTimes: 2, ...given })
+      group.ask(RequestCode.CONSUMER_SEND_MSG_BACK, { group: 'CG', offset, delayLevel: 1, maxReconsumeTimes: 2, ...given })
     for (const message of group.leader.harness.log.messages('T', 0)) {
       const reply = await back(message.offset, textOf(message) === 'hopeless' ? { delayLevel: -1 } : {})
       expect(reply.code).toBe(0)

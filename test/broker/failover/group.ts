@@ -1,5 +1,6 @@
 /** A succession of leaders over one shared log, and a client that retries until it gets a response. */
 import { digestRows } from '../../../src/broker/metadata/table-rows.ts'
+import { ResponseCode } from '../../../src/remoting/codes.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { createHarness, type Harness, type TestReply } from '../../gateway/remoting/bindings/harness.ts'
 import type { MemoryEntry } from '../../gateway/remoting/bindings/memory-log.ts'
@@ -80,7 +81,7 @@ export class Group {
     }
     const [reply] = replies
     if (reply === undefined || !leader.leads || !leader.step('respond')) return undefined
-    const isUnknown = reply.code === 14 || reply.code === 2 || reply.remark?.startsWith('UNKNOWN') === true
+    const isUnknown = reply.code === ResponseCode.SERVICE_NOT_AVAILABLE || reply.code === ResponseCode.SYSTEM_BUSY || reply.remark?.startsWith('UNKNOWN') === true
     return isUnknown ? undefined : reply
   }
 

@@ -2,6 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { popRetryTopic } from '../../../src/message/pop-retries.ts'
 import { subscriptionGroup } from '../../../src/broker/metadata/subscription-groups.ts'
 import { decodeRecords, type StoredMessage } from '../../../src/message/record.ts'
+import { RequestCode } from '../../../src/remoting/codes.ts'
 import type { MemoryEntry } from '../../gateway/remoting/bindings/memory-log.ts'
 import type { TestReply } from '../../gateway/remoting/bindings/harness.ts'
 import { messagesEntry, topicEntry } from './expectations.ts'
@@ -47,7 +48,7 @@ class Consumer {
   async pop(): Promise<Delivery[]> {
     const header = { consumerGroup: 'CG', topic: 'T', queueId: this.#isOrdered ? 0 : -1, maxMsgNums: 2 }
     const times = { invisibleTime: INVISIBLE_MS, pollTime: 0, bornTime: 0, initMode: 0 }
-    const reply = await this.#group.try(200_050, { ...header, ...times, order: this.#isOrdered })
+    const reply = await this.#group.try(RequestCode.POP_MESSAGE, { ...header, ...times, order: this.#isOrdered })
     if (reply?.code !== 0) return []
     const found = decodeRecords(reply.bytes).map((message) => this.#delivery(reply, message))
     this.deliveries.push(...found)
@@ -55,14 +56,14 @@ class Consumer {
   }
 
   async acknowledge(delivery: Delivery): Promise<void> {
-    expect((await this.#group.ask(200_051, { consumerGroup: 'CG', ...delivery.receipt })).code).toBe(0)
+    expect((await this.#group.ask(RequestCode.ACK_MESSAGE, { consumerGroup: 'CG', ...delivery.receipt })).code).toBe(0)
     delivery.ackedMs = this.#group.clock.nowMs()
   }
 
   async hideLonger(delivery: Delivery): Promise<void> {
     const { receipt } = delivery
     const asked = { consumerGroup: 'CG', ...receipt, invisibleTime: LONGER_MS }
-    const { code } = await this.#group.ask(200_053, asked)
+    const { code } = await this.#group.ask(RequestCode.CHANGE_MESSAGE_INVISIBLETIME, asked)
     expect(code).toBe(0)
     // A retry after a lost response succeeds without changing anything.
     delivery.visibleMs = delivery.atMs + LONGER_MS

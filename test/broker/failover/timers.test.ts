@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { findProperty } from '../../../src/message/properties.ts'
 import type { StoredMessage } from '../../../src/message/record.ts'
+import { RequestCode } from '../../../src/remoting/codes.ts'
 import { sendHeader } from '../../gateway/remoting/bindings/harness.ts'
 import { expectOnceAndInTime, topicEntry } from './expectations.ts'
 import { explore, losses, type Scenario } from './explore.ts'
@@ -24,14 +25,14 @@ const timed: Scenario<undefined> = {
     let recallHandle: unknown
     for (const [text, delayMs] of delaysMs) {
       const properties = `TIMER_DELIVER_MS\u0001${startMs + delayMs}\u0002UNIQ_KEY\u0001${text}\u0002`
-      const { code, fields } = await group.ask(10, sendHeader('T', { properties }), text)
+      const { code, fields } = await group.ask(RequestCode.SEND_MESSAGE, sendHeader('T', { properties }), text)
       expect(code).toBe(0)
       if (text === 'recalled') recallHandle = fields['recallHandle']
     }
     await group.wait(300)
     keep(group)
     await group.wait(200)
-    expect((await group.ask(370, { topic: 'T', recallHandle: String(recallHandle) })).code).toBe(0)
+    expect((await group.ask(RequestCode.RECALL_MESSAGE, { topic: 'T', recallHandle: String(recallHandle) })).code).toBe(0)
     await group.wait(7_000)
     return undefined
   },

@@ -2,6 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { findProperty } from '../../../src/message/properties.ts'
 import type { StoredMessage } from '../../../src/message/record.ts'
 import type { Request } from '../../../src/remoting/connection.ts'
+import { RequestCode } from '../../../src/remoting/codes.ts'
 import { FakeOrigin, sendHeader } from '../../gateway/remoting/bindings/harness.ts'
 import { topicEntry } from './expectations.ts'
 import { explore, losses, type Scenario } from './explore.ts'
@@ -40,7 +41,7 @@ class Transacting implements Scenario<number> {
 
   joined({ harness }: Leader): void {
     const body = { clientID: 'p1', producerDataSet: [{ groupName: 'PG' }], consumerDataSet: [] }
-    harness.send(34, {}, JSON.stringify(body), { origin: this.#producer })
+    harness.send(RequestCode.HEART_BEAT, {}, JSON.stringify(body), { origin: this.#producer })
   }
 
   /**
@@ -52,7 +53,7 @@ class Transacting implements Scenario<number> {
     for (const [text, { first }] of said) {
       const properties = `TRAN_MSG\u0001true\u0002PGROUP\u0001PG\u0002UNIQ_KEY\u0001${text}\u0002`
       const bornTimestamp = group.clock.nowMs()
-      const { code, fields } = await group.ask(10, sendHeader('T', { sysFlag: 4, properties, bornTimestamp }), text)
+      const { code, fields } = await group.ask(RequestCode.SEND_MESSAGE, sendHeader('T', { sysFlag: 4, properties, bornTimestamp }), text)
       expect(code).toBe(0)
       const place: Place = {
         tranStateTableOffset: Number(fields['queueOffset']),
@@ -67,7 +68,7 @@ class Transacting implements Scenario<number> {
       await group.wait(200)
       for (; answered < this.#producer.received.length; answered++) {
         const question = this.#producer.received[answered]
-        if (question?.code !== 39) continue
+        if (question?.code !== RequestCode.CHECK_TRANSACTION_STATE) continue
         const asked = said.get(String(question.header?.['msgId']))?.asked
         if (asked === undefined) unanswered++
         else await this.#end(group, placeIn(question), asked, true)
@@ -93,7 +94,7 @@ class Transacting implements Scenario<number> {
 
   async #end(group: Group, place: Place, commitOrRollback: number, fromTransactionCheck = false): Promise<void> {
     const header = { producerGroup: 'PG', msgId: 'U', ...place, commitOrRollback, fromTransactionCheck }
-    expect((await group.ask(37, header)).code).toBe(0)
+    expect((await group.ask(RequestCode.END_TRANSACTION, header)).code).toBe(0)
   }
 }
 

@@ -14,7 +14,7 @@ const context = { principal: { username: 'app' }, session: new ForwardedSession(
 const message = { topic: 'T', queueId: 0, body: Buffer.from('a'), bornMs: 1 }
 const queue = { topic: 'T', queueId: 0 }
 
-/** Node n0 in a group that n1 leads. `respond` plays the leader. */
+/** Node n0 in a group led by n1. `respond` simulates the leader. */
 function follower(respond: (attempt: number) => Error | ServiceAnswer) {
   const clock = new ManualClock()
   const locator = new LeaderLocator({ ownId: 'n0', clock, maxWaiting: 10 })

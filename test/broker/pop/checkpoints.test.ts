@@ -3,7 +3,7 @@ import { PopCheckpoints, popChanges } from '../../../src/broker/pop/checkpoints.
 
 const queue = { topic: 'T', group: 'CG', queueId: 3 }
 
-test('where a message was moved to is found without a look at all that is in flight', () => {
+test('finds a moved message without scanning the checkpoints of other queues', () => {
   const table = new PopCheckpoints({ offsetOf: () => undefined, commit: () => {} })
   const pop = (queueId: number, start: number): unknown =>
     popChanges.pop(
@@ -23,7 +23,7 @@ test('where a message was moved to is found without a look at all that is in fli
   expect([table.inFlight(queue), table.inFlight({ ...queue, queueId: 5 })]).toEqual([400, 0])
 })
 
-test('the first message that is in flight is known: how late its group is, is told by it', () => {
+test('reports the first in-flight offset, from which consumer lag is computed', () => {
   const table = new PopCheckpoints({ offsetOf: () => undefined, commit: () => {} })
   const pop = (start: number): unknown => {
     const taken = { popTimeMs: 1_000, invisibleMs: 10, from: undefined, next: start + 2, offsets: [start, start + 1] }

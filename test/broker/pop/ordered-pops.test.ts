@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { OrderedPops, orderChanges } from '../../../src/broker/pop/ordered-pops.ts'
 
-test('an ordered pop of a node that led until a moment ago records nothing beside what the next leader gave', () => {
+test("rejects a deposed leader's ordered pop while the next leader's pop blocks the queue", () => {
   const ordered = new OrderedPops({ offsetOf: () => 6, commit: () => undefined })
   const queue = { topic: 'T', group: 'G', queueId: 0 }
   const apply = (popTimeMs: number, attemptId?: string): unknown => {
@@ -11,8 +11,8 @@ test('an ordered pop of a node that led until a moment ago records nothing besid
   }
   expect(apply(1_000)).toEqual([0, 0])
   expect(apply(1_001)).toBe(false)
-  // Once they are visible again, whoever asks gets them.
+  // Once the messages are visible again, any consumer can pop them.
   expect(apply(2_500, 'x')).toEqual([1, 1])
-  // The same attempt did not hear the answer.
+  // A retry of the same attempt does not count as another delivery.
   expect(apply(2_501, 'x')).toEqual([1, 1])
 })

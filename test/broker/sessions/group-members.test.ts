@@ -13,8 +13,8 @@ const member = (clientId: string): Member => ({
   lastHeartbeatAtMs: 0,
 })
 
-describe('the members of a group', () => {
-  test('come with their first connection and go with their last', () => {
+describe('GroupMembers', () => {
+  test('adds a client with its first connection and removes it with its last', () => {
     const members = new GroupMembers()
     expect(members.set('/1', member('a'))).toBe(true)
     expect(members.set('n1/7', member('a'))).toBe(false)
@@ -26,7 +26,7 @@ describe('the members of a group', () => {
     expect([members.size, members.clientIds()]).toEqual([0, []])
   })
 
-  test('are listed once and in order, and sorted again only after one came or went', () => {
+  test('lists distinct sorted ids, and sorts again only after a client joins or leaves', () => {
     const members = new GroupMembers()
     for (const id of ['b', 'a']) members.set(`/${id}`, member(id))
     members.set('/other', member('b'))
@@ -40,7 +40,7 @@ describe('the members of a group', () => {
     expect(members.clientIds()).toEqual(['a', 'b', 'c'])
   })
 
-  test('have a digest that is the same as long as they are, whatever the order in which they came', () => {
+  test('has a digest that depends only on the set of client ids', () => {
     const [members, others] = [new GroupMembers(), new GroupMembers()]
     for (const id of ['b', 'a']) members.set(`/${id}`, member(id))
     const two = members.digest
@@ -55,7 +55,7 @@ describe('the members of a group', () => {
     expect(members.digest).toBe(new GroupMembers().digest)
   })
 
-  test('are replaced where another client speaks over the same connection', () => {
+  test('replaces a member when another client uses the same connection', () => {
     const members = new GroupMembers()
     members.set('/1', member('a'))
     expect(members.set('/1', member('b'))).toBe(true)
@@ -64,7 +64,7 @@ describe('the members of a group', () => {
   })
 })
 
-test('where no more clients are taken, those that are members stay it by their heartbeats', () => {
+test('a full registry still accepts heartbeats from existing members', () => {
   const clock = new ManualClock()
   const clients = new Clients({ clock, options: { expireMs: 120_000, maxMembers: 2 } })
   const group = { groupName: 'CG', consumeType: 'CONSUME_PASSIVELY', messageModel: 'CLUSTERING', unitMode: false }
@@ -92,7 +92,7 @@ test('where no more clients are taken, those that are members stay it by their h
   clients.close()
 })
 
-test('who goes costs nothing that grows with the clients that stay', () => {
+test('removing a producer does not scan the other producers', () => {
   const clients = new Clients({ clock: new ManualClock(), options: { expireMs: 120_000, maxMembers: 1_000 } })
   let looks = 0
   for (let id = 0; id < 500; id++) {
@@ -112,7 +112,7 @@ test('who goes costs nothing that grows with the clients that stay', () => {
   clients.close()
 })
 
-test('a producer is found where it was heard last, and where it still is once that connection is gone', () => {
+test('finds a producer by its latest heartbeat, and falls back to another connection after a disconnect', () => {
   const clients = new Clients({ clock: new ManualClock(), options: { expireMs: 120_000, maxMembers: 1_000 } })
   const beat = (producerGroup: string, connectionId: number): void =>
     clients.heartbeat(
@@ -141,7 +141,7 @@ test('a producer is found where it was heard last, and where it still is once th
   clients.close()
 })
 
-test('a node that stood still reads the heartbeats that waited before it forgets anybody', () => {
+test('processes buffered heartbeats after a process pause before expiring clients', () => {
   const clock = new ManualClock()
   const clients = new Clients({ clock, options: { expireMs: 120_000, maxMembers: 1_000 } })
   const consumer = {
@@ -165,7 +165,7 @@ test('a node that stood still reads the heartbeats that waited before it forgets
   clients.close()
 })
 
-test('a connection that ends costs no look at the groups that it has nothing to do with', () => {
+test('closing a connection does not scan unrelated groups', () => {
   const clients = new Clients({ clock: new ManualClock(), options: { expireMs: 120_000, maxMembers: 1_000 } })
   const group = { consumeType: 'CONSUME_PASSIVELY', messageModel: 'CLUSTERING', unitMode: false }
   for (let id = 0; id < 200; id++) {

@@ -4,7 +4,7 @@ import { subscribedApart } from '../../../src/broker/sessions/subscription-misma
 import { ManualClock } from '../../support/manual-clock.ts'
 import type { Heartbeat } from '../../../src/broker/api/shapes.ts'
 
-/** What a heartbeat of `clientId` that subscribes to `topics` is told, after that of another member. */
+/** The mismatched topics reported to `clientId` for `topics`, after another member has subscribed to `others`. */
 function told(
   others: readonly string[],
   topics: readonly string[],
@@ -42,16 +42,16 @@ function told(
   return subscribedApart(clients, heartbeat(clientId, topics))
 }
 
-test('a member is told of topics that only it, or only another subscribes to, but for those of retries', () => {
+test('reports topics that only one of two members subscribes to, except retry topics', () => {
   expect(told(['T', 'U', '%RETRY%G'], ['U', 'V'])).toEqual(['V', 'T'])
 })
 
-test('a member is told nothing where it is alone, and where all get everything', () => {
+test('reports nothing for a sole member or a broadcast group', () => {
   expect(told(['T'], ['U'], { clientId: 'a' })).toEqual([])
   expect(told(['T'], ['U'], { messageModel: 'BROADCASTING' })).toEqual([])
 })
 
-test('a member is told of no more topics than a person reads', () => {
+test('reports at most 20 topics', () => {
   const many = Array.from({ length: 1_000 }, (_, n) => `T${n}`)
   expect(told(many, ['U'])).toHaveLength(20)
 })

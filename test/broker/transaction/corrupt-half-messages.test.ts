@@ -1,18 +1,19 @@
 import { expect, test } from 'vitest'
 import { TransactionChecks } from '../../../src/broker/transaction/transaction-checks.ts'
 import { silentLog } from '../../../src/lib/log.ts'
+import { RequestCode } from '../../../src/remoting/codes.ts'
 import { createHarness, FakeOrigin, identity, sendHeader } from '../../gateway/remoting/bindings/harness.ts'
 
-test('producers are asked about their halves though others are damaged, which are given up once no other node can have them', async () => {
+test('checks valid half messages despite corrupt ones, and drops those once no replica can repair them', async () => {
   const harness = createHarness()
   const { clock, log, store } = harness
   const checks = new TransactionChecks({ ...harness, proposals: log, brokerName: identity.brokerName, log: silentLog })
   const producer = new FakeOrigin()
   const body = { clientID: 'p1', producerDataSet: [{ groupName: 'PG' }], consumerDataSet: [] }
-  await harness.ask(34, {}, JSON.stringify(body), { origin: producer })
+  await harness.ask(RequestCode.HEART_BEAT, {}, JSON.stringify(body), { origin: producer })
   for (let at = 0; at < 6; at++) {
     const properties = `TRAN_MSG\u0001true\u0002PGROUP\u0001PG\u0002UNIQ_KEY\u0001U${at}\u0002`
-    await harness.ask(10, sendHeader('T', { properties, bornTimestamp: clock.nowMs() }), 'x')
+    await harness.ask(RequestCode.SEND_MESSAGE, sendHeader('T', { properties, bornTimestamp: clock.nowMs() }), 'x')
   }
   const halves = log.messages('RMQ_SYS_TRANS_HALF_TOPIC', 0)
   for (const at of [1, 2, 4]) store.rotten.add(halves[at]?.offset ?? 0)
@@ -24,12 +25,13 @@ test('producers are asked about their halves though others are damaged, which ar
     await checking
   }
   await check()
-  const asked = producer.received.filter(({ code }) => code === 39).map(({ header }) => header?.['transactionId'])
+  const asked = producer.received.filter(({ code }) => code === RequestCode.CHECK_TRANSACTION_STATE).map(({ header }) => header?.['transactionId'])
   expect(asked).toEqual(['U0', 'U3', 'U5'])
   const pending = (): readonly boolean[] => [1, 2, 4].map((at) => harness.halves.isPending(at))
   expect(pending()).toEqual([true, true, true])
 
-  // Nobody has them any more, and the disk does not give them for a minute: or the log could never let go of them.
+  // With no peer left, the records are dropped after a minute of failed reads; otherwise they would block retention
+  // forever.
   harness.peers.pop()
   await check()
   expect(pending()).toEqual([true, true, true])

@@ -8,12 +8,12 @@ function end(halves: PendingHalfMessages, queueOffsets: readonly number[]): void
   halves.apply('end', halves.end(queueOffsets).args)
 }
 
-/** Of the row that many thousands of halves behind. */
+/** The key of the row with this index. */
 const keyOf = (place: number): string => place.toString(36).padStart(9, '0')
 
-describe('the table of pending halves', () => {
+describe('PendingHalfMessages', () => {
   test.prop([fc.array(fc.nat(3_000), { maxLength: 400 }), fc.nat(20)], { numRuns: 50 })(
-    'knows which ended, and a replica that began with its snapshot knows the same',
+    'tracks ended messages, and a replica restored from a snapshot agrees',
     (offsets, every) => {
       const halves = new PendingHalfMessages()
       const ended = new Set<number>()
@@ -45,14 +45,14 @@ describe('the table of pending halves', () => {
     },
   )
 
-  test('forgets what lies before the first pending one', () => {
+  test('deletes rows below the first pending message', () => {
     const halves = new PendingHalfMessages()
     for (let offset = 0; offset < 5_000; offset++) end(halves, [offset])
     expect(halves.from).toBe(5_000)
     expect([...halves.rows()]).toHaveLength(2)
   })
 
-  test('goes over what ended behind a half that stays pending by the thousand: it may be all of an hour', () => {
+  test('skips ended messages after a pending one with one lookup per row', () => {
     const count = 100 * 1_024
     const row = Buffer.alloc(128, 0xff).toString('base64')
     const halves = new PendingHalfMessages()
@@ -71,9 +71,9 @@ describe('the table of pending halves', () => {
     expect([...halves.rows()]).toEqual([['from', count]])
   })
 
-  test('ends a half once', () => {
+  test('rejects ending a half message twice', () => {
     const halves = new PendingHalfMessages()
     end(halves, [7])
-    expect(() => end(halves, [7])).toThrow('a half ends once')
+    expect(() => end(halves, [7])).toThrow('a half message must end only once')
   })
 })

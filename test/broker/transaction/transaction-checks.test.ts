@@ -1,6 +1,7 @@
 import { describe, expect, test, vi } from 'vitest'
 import { decodeProperties } from '../../../src/message/properties.ts'
 import { decodeRecord } from '../../../src/message/record.ts'
+import { RequestCode, ResponseCode } from '../../../src/remoting/codes.ts'
 import { FakeOrigin } from '../../gateway/remoting/bindings/harness.ts'
 import { wait } from '../../gateway/remoting/bindings/topic-harness.ts'
 import {
@@ -16,13 +17,13 @@ import {
   asked,
 } from './transaction-world.ts'
 
-describe('a half that nobody ended', () => {
-  test('is asked about at one of its producers after transactionTimeOut, again and again, counted', async () => {
+describe('an unresolved half message', () => {
+  test('is checked repeatedly after transactionTimeOut, with an increasing check count', async () => {
     const world = begin()
     await heartbeat(world)
     await wait(world, 27_000)
     await sendHalf(world)
-    // The first pass, at 30 s, finds the half too young.
+    // At the first pass, after 30 s, the half message is not yet due for a check.
     await wait(world, 4_000)
     expect(asked(world)).toEqual([])
     await wait(world, 60_000)
@@ -43,45 +44,45 @@ describe('a half that nobody ended', () => {
     })
   })
 
-  test('ends as its producer says when asked', async () => {
+  test("is resolved by the producer's response to a check", async () => {
     const world = begin()
     await heartbeat(world)
     await sendHalf(world)
     await wait(world, 31_000)
     const [half] = asked(world)
-    if (half === undefined) throw new Error('it was asked about')
-    expect((await world.ask(37, endHeader(half, COMMIT, { fromTransactionCheck: true }))).code).toBe(0)
+    if (half === undefined) throw new Error('expected a transaction check')
+    expect((await world.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, { fromTransactionCheck: true }))).code).toBe(0)
     await wait(world, 61_000)
     expect(texts(world, 'T', 1)).toEqual(['paid'])
     expect(asked(world)).toHaveLength(1)
   })
 
-  test('ends once when its producer ends it by the place it was told first, after it was asked about', async () => {
+  test('is committed once by its original offset after it was checked', async () => {
     const world = begin()
     await heartbeat(world)
     const first = await sendHalf(world)
     await wait(world, 61_000)
     expect(asked(world)).toHaveLength(2)
-    expect((await world.ask(37, endHeader(first, COMMIT))).code).toBe(0)
-    for (const half of asked(world)) await world.ask(37, endHeader(half, COMMIT, { fromTransactionCheck: true }))
+    expect((await world.ask(RequestCode.END_TRANSACTION, endHeader(first, COMMIT))).code).toBe(0)
+    for (const half of asked(world)) await world.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, { fromTransactionCheck: true }))
     await wait(world, 61_000)
     expect(texts(world, 'T', 1)).toEqual(['paid'])
     expect(asked(world)).toHaveLength(2)
   })
 
-  test('is looked for behind its first place alone when it is ended there: the index may reach back for days', async () => {
+  test('is looked up only from its original offset onward, not in the whole index', async () => {
     const world = begin()
     await heartbeat(world)
     const half = await sendHalf(world)
     const [{ offset } = { offset: -1 }] = world.log.messages('RMQ_SYS_TRANS_HALF_TOPIC', 0)
     await wait(world, 31_000)
     const byKey = vi.spyOn(world.store, 'byKey')
-    expect((await world.ask(37, endHeader(half, COMMIT))).code).toBe(0)
+    expect((await world.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(0)
     expect(byKey.mock.calls.map(([query]) => [query.beginMs, query.fromOffset])).toEqual([[0, offset]])
     expect(texts(world, 'T', 1)).toEqual(['paid'])
   })
 
-  test('is given up after transactionCheckMax checks, for an operator to find and to resume', async () => {
+  test('is discarded after transactionCheckMax checks, and an operator can resume it', async () => {
     const world = begin()
     world.options.transactionCheckMax = 2
     await heartbeat(world)
@@ -92,26 +93,26 @@ describe('a half that nobody ended', () => {
     expect(world.halves.from).toBe(3)
     const [given] = world.log.messages(GIVEN_UP, 0)
     const msgId = `7F00000100002A9F${(given?.offset ?? 0).toString(16).toUpperCase().padStart(16, '0')}`
-    expect((await world.ask(323, { msgId })).code).toBe(0)
+    expect((await world.ask(RequestCode.RESUME_CHECK_HALF_MESSAGE, { msgId })).code).toBe(0)
     await wait(world, 31_000)
     const half = asked(world).at(-1)
-    if (half === undefined) throw new Error('it was asked about')
-    await world.ask(37, endHeader(half, COMMIT, { fromTransactionCheck: true }))
+    if (half === undefined) throw new Error('expected a transaction check')
+    await world.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, { fromTransactionCheck: true }))
     expect(texts(world, 'T', 1)).toEqual(['paid'])
   })
 
-  test('is stored again before retention drops it, and ends by the place that its producer was told first', async () => {
+  test('is re-appended before retention deletes it, and can still be committed by its original offset', async () => {
     const world = begin()
     await heartbeat(world)
     const [half, stays] = [await sendHalf(world), await sendHalf(world)]
     await world.checks.keepBefore(stays.offset)
     expect([world.halves.from, texts(world, HALF).length]).toEqual([1, 3])
     expect(asked(world)).toEqual([])
-    expect((await world.ask(37, endHeader(half, COMMIT))).code).toBe(0)
+    expect((await world.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(0)
     expect(texts(world, 'T', 1)).toEqual(['paid'])
   })
 
-  test('is asked about at each of its producers: one that sends ordinary messages alone never answers', async () => {
+  test('is checked with each producer in turn, because non-transactional producers never respond', async () => {
     const world = begin()
     await heartbeat(world)
     await heartbeat({ ...world, producer: new FakeOrigin('10.0.0.10') })
@@ -124,7 +125,7 @@ describe('a half that nobody ended', () => {
     expect(new Set(firstPlaces)).toEqual(new Set(['0', '1']))
   })
 
-  test('is asked about as often as any other where it is sent on with the properties of one that was', async () => {
+  test('gets the full number of checks even if it was sent with a check count', async () => {
     const world = begin()
     await heartbeat(world)
     await sendHalf(world, { properties: 'TRANSACTION_CHECK_TIMES\u000115\u0002' })
@@ -134,16 +135,16 @@ describe('a half that nobody ended', () => {
   })
 
   test.each(['', 'xyz', '7F00000100002A9F0000000000000000', '7F00000100002A9F00000000000FFFFF'])(
-    'is not resumed by the id %j, which names none that was given up',
+    'is not resumed by the id %j, which matches no discarded message',
     async (msgId) => {
       const world = begin()
       await sendHalf(world)
-      expect((await world.ask(323, { msgId })).code).toBe(1)
+      expect((await world.ask(RequestCode.RESUME_CHECK_HALF_MESSAGE, { msgId })).code).toBe(ResponseCode.SYSTEM_ERROR)
       expect(texts(world, HALF)).toHaveLength(1)
     },
   )
 
-  test('is not asked about before its own immunity is over', async () => {
+  test('is not checked before its immunity time has passed', async () => {
     const world = begin()
     await heartbeat(world)
     await sendHalf(world, { properties: 'CHECK_IMMUNITY_TIME_IN_SECONDS\u0001100\u0002' })
@@ -155,7 +156,7 @@ describe('a half that nobody ended', () => {
     expect(asked(world)).toHaveLength(5)
   })
 
-  test('is stored again every hour while it is immune, uncounted, so that the log may let go of its front', async () => {
+  test('is re-appended hourly while immune, without counting a check, so that retention can proceed', async () => {
     const world = begin()
     await heartbeat(world)
     await sendHalf(world, { properties: 'CHECK_IMMUNITY_TIME_IN_SECONDS\u000190000\u0002' })
@@ -167,7 +168,7 @@ describe('a half that nobody ended', () => {
     expect(asked(world)).toEqual([])
   })
 
-  test('is stored again after an hour also where it was stored by a clock that was a year ahead', async () => {
+  test('is re-appended after an hour even if it was stored while the clock was a year ahead', async () => {
     const world = begin()
     const yearMs = 365 * 86_400_000
     const bornTimestamp = world.clock.nowMs()
@@ -178,7 +179,7 @@ describe('a half that nobody ended', () => {
     expect([texts(world, HALF), world.halves.from]).toEqual([['paid', 'paid'], 1])
   })
 
-  test('whose producers are all away waits for one, and is asked about then', async () => {
+  test('waits while all producers are offline and is checked when one connects', async () => {
     const world = begin()
     world.options.transactionCheckMax = 2
     await sendHalf(world)
@@ -187,12 +188,12 @@ describe('a half that nobody ended', () => {
     await heartbeat(world)
     await wait(world, 31_000)
     const [half] = asked(world)
-    if (half === undefined) throw new Error('it was asked about')
-    await world.ask(37, endHeader(half, COMMIT, { fromTransactionCheck: true }))
+    if (half === undefined) throw new Error('expected a transaction check')
+    await world.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, { fromTransactionCheck: true }))
     expect(texts(world, 'T', 1)).toEqual(['paid'])
   })
 
-  test('is asked about soon where that was to be in an hour, and the interval is changed', async () => {
+  test('is checked soon after a one-hour check interval is shortened', async () => {
     const world = begin()
     world.checks.close()
     world.options.transactionCheckInterval = 3_600_000
@@ -205,28 +206,28 @@ describe('a half that nobody ended', () => {
     expect(asked(world)).toHaveLength(1)
   })
 
-  test('is not given up for a clock that is days ahead for a while', async () => {
+  test('is not discarded when the clock temporarily jumps days ahead', async () => {
     const world = begin()
     const half = await sendHalf(world)
     world.clock.jumpWall(90 * 3_600_000)
     await wait(world, 31_000)
     world.clock.jumpWall(-90 * 3_600_000)
-    expect((await world.ask(37, endHeader(half, COMMIT))).code).toBe(0)
+    expect((await world.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(0)
     expect(texts(world, 'T', 1)).toEqual(['paid'])
   })
 
-  test('of a producer whose clock is days behind is asked about, and not given up for its age', async () => {
+  test("is checked, not discarded, if the producer's clock is days behind", async () => {
     const world = begin()
     await heartbeat(world)
     await sendHalf(world, { bornTimestamp: world.clock.nowMs() - 73 * 3_600_000 })
     await wait(world, 31_000)
     const [half] = asked(world)
-    if (half === undefined) throw new Error('it was asked about')
-    await world.ask(37, endHeader(half, COMMIT, { fromTransactionCheck: true }))
+    if (half === undefined) throw new Error('expected a transaction check')
+    await world.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, { fromTransactionCheck: true }))
     expect([texts(world, 'T', 1), texts(world, GIVEN_UP)]).toEqual([['paid'], []])
   })
 
-  test('older than the log is kept is given up, not lost', async () => {
+  test('is moved to the discard topic when it is older than the retention period', async () => {
     const world = begin()
     await sendHalf(world, { bornTimestamp: world.clock.nowMs() - 73 * 3_600_000 })
     await wait(world, 31_000)

@@ -1,8 +1,9 @@
-/** A broker with a topic and a producer of transactions, for their tests. */
+/** Test fixture: a broker with one topic and a transactional producer. */
 import { expect } from 'vitest'
 import type { Proposals } from '../../../src/broker/common/ports.ts'
 import { TransactionChecks } from '../../../src/broker/transaction/transaction-checks.ts'
 import { silentLog } from '../../../src/lib/log.ts'
+import { RequestCode } from '../../../src/remoting/codes.ts'
 import { FakeOrigin, type Harness, identity, sendHeader } from '../../gateway/remoting/bindings/harness.ts'
 import { withTopic } from '../../gateway/remoting/bindings/topic-harness.ts'
 
@@ -47,7 +48,7 @@ export async function sendHalf(
 ): Promise<Half> {
   const properties = `TRAN_MSG\u0001true\u0002PGROUP\u0001PG\u0002UNIQ_KEY\u0001U1\u0002${given.properties ?? ''}`
   const bornTimestamp = given.bornTimestamp ?? harness.clock.nowMs()
-  const reply = await harness.ask(10, sendHeader('T', { queueId: 1, sysFlag: 4, properties, bornTimestamp }), 'paid')
+  const reply = await harness.ask(RequestCode.SEND_MESSAGE, sendHeader('T', { queueId: 1, sysFlag: 4, properties, bornTimestamp }), 'paid')
   expect(reply).toMatchObject({ code: 0, fields: { queueId: 1, transactionId: 'U1' } })
   const id = String(reply.fields['msgId'])
   return { queueOffset: Number(reply.fields['queueOffset']), offset: Number.parseInt(id.slice(-16), 16) }
@@ -67,16 +68,16 @@ export function endHeader(half: Half, commitOrRollback: number, given: Record<st
 
 export async function heartbeat(world: World): Promise<void> {
   const body = { clientID: 'p1', producerDataSet: [{ groupName: 'PG' }], consumerDataSet: [] }
-  await world.ask(34, {}, JSON.stringify(body), { origin: world.producer })
+  await world.ask(RequestCode.HEART_BEAT, {}, JSON.stringify(body), { origin: world.producer })
 }
 
 export const texts = (harness: Harness, topic: string, queueId = 0): string[] =>
   harness.log.messages(topic, queueId).map(({ body }) => body.toString())
 
-/** The halves that the producer was asked about, as it would say where they are. */
+/** The positions of the half messages in the checks that the producer received. */
 export function asked(world: World): Half[] {
   return world.producer.received
-    .filter(({ code }) => code === 39)
+    .filter(({ code }) => code === RequestCode.CHECK_TRANSACTION_STATE)
     .map(({ header }) => ({
       queueOffset: Number(header?.['tranStateTableOffset']),
       offset: Number(header?.['commitLogOffset']),
