@@ -106,7 +106,7 @@ function raftRows(
     // What elections may have lost (losses.ts), oldest first.
     losses: JSON.stringify(tables.losses.all),
     cutQueues: JSON.stringify(deps.cutQueues.all),
-    rottenMessages: JSON.stringify(deps.stats.sums('ROTTEN_NUMS').map(([topic, messages]) => ({ topic, messages }))),
+    rottenMessages: JSON.stringify(deps.stats.sums('CORRUPT_NUMS').map(([topic, messages]) => ({ topic, messages }))),
   }
   return Object.fromEntries(Object.entries(rows).map(([key, value]) => [`raftmq.${key}`, String(value)]))
 }

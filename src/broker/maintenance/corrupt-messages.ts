@@ -88,7 +88,7 @@ export class CorruptMessages {
 
   /** Counts and logs `messages` skipped messages of `topic`, starting at `position`. */
   passedOver(topic: string, place: RottenPlace, messages: number): void {
-    this.#deps.stats.add('ROTTEN_NUMS', topic, messages)
+    this.#deps.stats.add('CORRUPT_NUMS', topic, messages)
     this.#deps.log.error({ topic, ...place, messages }, 'skipped corrupt messages because no replica has a valid copy')
   }
 

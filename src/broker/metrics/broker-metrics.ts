@@ -122,7 +122,7 @@ export const families: readonly Family[] = [
   counter(
     'raftmq_rotten_messages_total',
     'Messages that have rotted and that no other node has: they come to nobody',
-    (seen) => seen.deps.stats.sums('ROTTEN_NUMS').map(([topic, value]) => ({ labels: { topic }, value })),
+    (seen) => seen.deps.stats.sums('CORRUPT_NUMS').map(([topic, value]) => ({ labels: { topic }, value })),
   ),
   raft('namesrvsRejecting', 'Name servers that are reachable and reject the registration of this node'),
   raft('diskFull', 'Whether the disk is full, and this node takes no writes'),

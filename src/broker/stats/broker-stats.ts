@@ -18,7 +18,7 @@ export const StatName = {
   SNDBCK_PUT_NUMS: 'SNDBCK_PUT_NUMS',
   BROKER_PUT_NUMS: 'BROKER_PUT_NUMS',
   BROKER_GET_NUMS: 'BROKER_GET_NUMS',
-  ROTTEN_NUMS: 'ROTTEN_NUMS',
+  CORRUPT_NUMS: 'CORRUPT_NUMS',
 } as const
 export type StatName = (typeof StatName)[keyof typeof StatName]
 

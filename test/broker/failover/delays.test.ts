@@ -66,7 +66,13 @@ const retried: Scenario<undefined> = {
   prepared: [topicEntry('T'), messagesEntry('T', ['again', 'hopeless'])],
   async run(group) {
     const back = (offset: number, given: object) =>
-      group.ask(RequestCode.CONSUMER_SEND_MSG_BACK, { group: 'CG', offset, delayLevel: 1, maxReconsumeTimes: 2, ...given })
+      group.ask(RequestCode.CONSUMER_SEND_MSG_BACK, {
+        group: 'CG',
+        offset,
+        delayLevel: 1,
+        maxReconsumeTimes: 2,
+        ...given,
+      })
     for (const message of group.leader.harness.log.messages('T', 0)) {
       const reply = await back(message.offset, textOf(message) === 'hopeless' ? { delayLevel: -1 } : {})
       expect(reply.code).toBe(0)

@@ -81,7 +81,10 @@ export class Group {
     }
     const [reply] = replies
     if (reply === undefined || !leader.leads || !leader.step('respond')) return undefined
-    const isUnknown = reply.code === ResponseCode.SERVICE_NOT_AVAILABLE || reply.code === ResponseCode.SYSTEM_BUSY || reply.remark?.startsWith('UNKNOWN') === true
+    const isUnknown =
+      reply.code === ResponseCode.SERVICE_NOT_AVAILABLE ||
+      reply.code === ResponseCode.SYSTEM_BUSY ||
+      reply.remark?.startsWith('UNKNOWN') === true
     return isUnknown ? undefined : reply
   }
 

@@ -32,7 +32,9 @@ const timed: Scenario<undefined> = {
     await group.wait(300)
     keep(group)
     await group.wait(200)
-    expect((await group.ask(RequestCode.RECALL_MESSAGE, { topic: 'T', recallHandle: String(recallHandle) })).code).toBe(0)
+    expect((await group.ask(RequestCode.RECALL_MESSAGE, { topic: 'T', recallHandle: String(recallHandle) })).code).toBe(
+      0,
+    )
     await group.wait(7_000)
     return undefined
   },

@@ -53,7 +53,11 @@ class Transacting implements Scenario<number> {
     for (const [text, { first }] of said) {
       const properties = `TRAN_MSG\u0001true\u0002PGROUP\u0001PG\u0002UNIQ_KEY\u0001${text}\u0002`
       const bornTimestamp = group.clock.nowMs()
-      const { code, fields } = await group.ask(RequestCode.SEND_MESSAGE, sendHeader('T', { sysFlag: 4, properties, bornTimestamp }), text)
+      const { code, fields } = await group.ask(
+        RequestCode.SEND_MESSAGE,
+        sendHeader('T', { sysFlag: 4, properties, bornTimestamp }),
+        text,
+      )
       expect(code).toBe(0)
       const place: Place = {
         tranStateTableOffset: Number(fields['queueOffset']),

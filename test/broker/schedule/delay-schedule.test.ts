@@ -109,7 +109,7 @@ describe('a delayed message', () => {
     expect(delivered(harness)).toEqual(['before'])
     await wait(harness, 2_000)
     expect(delivered(harness)).toEqual(['before', 'behind'])
-    expect(harness.stats.sums('ROTTEN_NUMS')).toEqual([['SCHEDULE_TOPIC_XXXX', 2]])
+    expect(harness.stats.sums('CORRUPT_NUMS')).toEqual([['SCHEDULE_TOPIC_XXXX', 2]])
   })
 
   test('is delivered after a transient read failure, even on a single node', async () => {
@@ -121,7 +121,7 @@ describe('a delayed message', () => {
     harness.store.rotten.clear()
     await wait(harness, 300)
     expect(delivered(harness)).toEqual(['m'])
-    expect(harness.stats.sums('ROTTEN_NUMS')).toEqual([])
+    expect(harness.stats.sums('CORRUPT_NUMS')).toEqual([])
   })
 
   test('is retried if its delivery is rejected as busy', async () => {

@@ -59,7 +59,7 @@ describe('a timer message', () => {
     harness.store.rotten.clear()
     await wait(harness, 300)
     expect(delivered(harness)).toEqual(['U1', 'U3', 'U2'])
-    expect(harness.stats.sums('ROTTEN_NUMS')).toEqual([])
+    expect(harness.stats.sums('CORRUPT_NUMS')).toEqual([])
   })
 
   test('that is corrupt on a single node is skipped and counted', async () => {
@@ -68,12 +68,12 @@ describe('a timer message', () => {
     harness.store.rotten.add(harness.log.messages(TIMER, 0)[0]?.offset ?? 0)
     await wait(harness, 2_000)
     expect(delivered(harness)).toEqual(['U2'])
-    expect(harness.stats.sums('ROTTEN_NUMS')).toEqual([])
+    expect(harness.stats.sums('CORRUPT_NUMS')).toEqual([])
     await wait(harness, 62_000)
     harness.store.rotten.clear()
     await wait(harness, 300)
     expect(delivered(harness)).toEqual(['U2'])
-    expect(harness.stats.sums('ROTTEN_NUMS')).toEqual([[TIMER, 1]])
+    expect(harness.stats.sums('CORRUPT_NUMS')).toEqual([[TIMER, 1]])
   })
 
   test('is delivered immediately if it is already due', async () => {

@@ -25,7 +25,9 @@ test('checks valid half messages despite corrupt ones, and drops those once no r
     await checking
   }
   await check()
-  const asked = producer.received.filter(({ code }) => code === RequestCode.CHECK_TRANSACTION_STATE).map(({ header }) => header?.['transactionId'])
+  const asked = producer.received
+    .filter(({ code }) => code === RequestCode.CHECK_TRANSACTION_STATE)
+    .map(({ header }) => header?.['transactionId'])
   expect(asked).toEqual(['U0', 'U3', 'U5'])
   const pending = (): readonly boolean[] => [1, 2, 4].map((at) => harness.halves.isPending(at))
   expect(pending()).toEqual([true, true, true])
@@ -39,5 +41,5 @@ test('checks valid half messages despite corrupt ones, and drops those once no r
   await check()
   checks.close()
   expect(pending()).toEqual([false, false, false])
-  expect(harness.stats.sums('ROTTEN_NUMS')).toEqual([['RMQ_SYS_TRANS_HALF_TOPIC', 3]])
+  expect(harness.stats.sums('CORRUPT_NUMS')).toEqual([['RMQ_SYS_TRANS_HALF_TOPIC', 3]])
 })

@@ -51,7 +51,9 @@ describe('an unresolved half message', () => {
     await wait(world, 31_000)
     const [half] = asked(world)
     if (half === undefined) throw new Error('expected a transaction check')
-    expect((await world.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, { fromTransactionCheck: true }))).code).toBe(0)
+    expect(
+      (await world.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, { fromTransactionCheck: true }))).code,
+    ).toBe(0)
     await wait(world, 61_000)
     expect(texts(world, 'T', 1)).toEqual(['paid'])
     expect(asked(world)).toHaveLength(1)
@@ -64,7 +66,8 @@ describe('an unresolved half message', () => {
     await wait(world, 61_000)
     expect(asked(world)).toHaveLength(2)
     expect((await world.ask(RequestCode.END_TRANSACTION, endHeader(first, COMMIT))).code).toBe(0)
-    for (const half of asked(world)) await world.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, { fromTransactionCheck: true }))
+    for (const half of asked(world))
+      await world.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, { fromTransactionCheck: true }))
     await wait(world, 61_000)
     expect(texts(world, 'T', 1)).toEqual(['paid'])
     expect(asked(world)).toHaveLength(2)

@@ -48,7 +48,11 @@ export async function sendHalf(
 ): Promise<Half> {
   const properties = `TRAN_MSG\u0001true\u0002PGROUP\u0001PG\u0002UNIQ_KEY\u0001U1\u0002${given.properties ?? ''}`
   const bornTimestamp = given.bornTimestamp ?? harness.clock.nowMs()
-  const reply = await harness.ask(RequestCode.SEND_MESSAGE, sendHeader('T', { queueId: 1, sysFlag: 4, properties, bornTimestamp }), 'paid')
+  const reply = await harness.ask(
+    RequestCode.SEND_MESSAGE,
+    sendHeader('T', { queueId: 1, sysFlag: 4, properties, bornTimestamp }),
+    'paid',
+  )
   expect(reply).toMatchObject({ code: 0, fields: { queueId: 1, transactionId: 'U1' } })
   const id = String(reply.fields['msgId'])
   return { queueOffset: Number(reply.fields['queueOffset']), offset: Number.parseInt(id.slice(-16), 16) }

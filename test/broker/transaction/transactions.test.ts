@@ -43,21 +43,31 @@ describe('a half message', () => {
   test('is rejected with rejectTransactionMessage', async () => {
     const world = begin()
     world.options.rejectTransactionMessage = true
-    const reply = await world.ask(RequestCode.SEND_MESSAGE, sendHeader('T', { properties: 'TRAN_MSG\u0001true\u0002' }), 'x')
-    expect(reply).toMatchObject({ code: ResponseCode.NO_PERMISSION, remark: expect.stringContaining('transaction message is forbidden') })
+    const reply = await world.ask(
+      RequestCode.SEND_MESSAGE,
+      sendHeader('T', { properties: 'TRAN_MSG\u0001true\u0002' }),
+      'x',
+    )
+    expect(reply).toMatchObject({
+      code: ResponseCode.NO_PERMISSION,
+      remark: expect.stringContaining('transaction message is forbidden'),
+    })
     expect(world.log.queues.size).toBe(0)
   })
 
   test('is rejected at send time if its delay is invalid, because a commit error would not reach the producer', async () => {
     const world = begin()
     const properties = `TRAN_MSG\u0001true\u0002TIMER_DELAY_SEC\u0001${2 ** 31}\u0002`
-    expect((await world.ask(RequestCode.SEND_MESSAGE, sendHeader('T', { properties }), 'x')).code).toBe(ResponseCode.MESSAGE_ILLEGAL)
+    expect((await world.ask(RequestCode.SEND_MESSAGE, sendHeader('T', { properties }), 'x')).code).toBe(
+      ResponseCode.MESSAGE_ILLEGAL,
+    )
     expect(world.log.queues.size).toBe(0)
   })
 
   test('is an ordinary message if only its sysFlag marks it as transactional', async () => {
     const world = begin()
-    for (const sysFlag of [4, 12]) await world.ask(RequestCode.SEND_MESSAGE, sendHeader('T', { queueId: 1, sysFlag }), 'x')
+    for (const sysFlag of [4, 12])
+      await world.ask(RequestCode.SEND_MESSAGE, sendHeader('T', { queueId: 1, sysFlag }), 'x')
     expect(world.log.messages('T', 1).map(({ sysFlag }) => sysFlag)).toEqual([0, 0])
   })
 })
@@ -66,7 +76,8 @@ describe('END_TRANSACTION', () => {
   test('delivers a committed message once despite repeated requests', async () => {
     const world = begin()
     const half = await sendHalf(world)
-    for (let i = 0; i < 3; i++) expect((await world.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(0)
+    for (let i = 0; i < 3; i++)
+      expect((await world.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(0)
     const [message, ...more] = world.log.messages('T', 1)
     expect(more).toEqual([])
     expect(message).toMatchObject({ sysFlag: COMMIT, preparedTransactionOffset: half.offset })
@@ -79,7 +90,10 @@ describe('END_TRANSACTION', () => {
     const world = begin()
     const half = await sendHalf(world)
     world.log.isHolding = true
-    const replies = [world.send(RequestCode.END_TRANSACTION, endHeader(half, COMMIT)), world.send(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))]
+    const replies = [
+      world.send(RequestCode.END_TRANSACTION, endHeader(half, COMMIT)),
+      world.send(RequestCode.END_TRANSACTION, endHeader(half, COMMIT)),
+    ]
     await world.turn(3)
     world.log.isHolding = false
     world.log.release()
@@ -102,7 +116,9 @@ describe('END_TRANSACTION', () => {
     const world = begin()
     const half = await sendHalf(world)
     expect((await world.ask(RequestCode.END_TRANSACTION, endHeader(half, ROLLBACK))).code).toBe(0)
-    expect((await world.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).remark).toBe('the transaction had ended before')
+    expect((await world.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).remark).toBe(
+      'the transaction had ended before',
+    )
     expect(texts(world, 'T', 1)).toEqual([])
     expect(texts(world, OP)).toEqual(['0,'])
   })
@@ -154,8 +170,12 @@ describe('END_TRANSACTION', () => {
     const world = begin()
     const half = await sendHalf(world, { properties: 'CHECK_IMMUNITY_TIME_IN_SECONDS\u000110\u0002' })
     await wait(world, 11_000)
-    expect((await world.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(ResponseCode.ILLEGAL_OPERATION)
-    expect((await world.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, { fromTransactionCheck: true }))).code).toBe(0)
+    expect((await world.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(
+      ResponseCode.ILLEGAL_OPERATION,
+    )
+    expect(
+      (await world.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT, { fromTransactionCheck: true }))).code,
+    ).toBe(0)
     expect(texts(world, 'T', 1)).toEqual(['paid'])
   })
 
@@ -163,7 +183,9 @@ describe('END_TRANSACTION', () => {
     const world = begin()
     const half = await sendHalf(world)
     world.topics.apply('delete', ['T'], { timestampMs: 2 })
-    expect((await world.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(ResponseCode.TOPIC_NOT_EXIST)
+    expect((await world.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).code).toBe(
+      ResponseCode.TOPIC_NOT_EXIST,
+    )
     expect(world.halves.isPending(half.queueOffset)).toBe(true)
   })
 
@@ -177,7 +199,8 @@ describe('END_TRANSACTION', () => {
 
   test('counts a commit, but not a rollback, in the statistics of the real topic', async () => {
     const world = begin()
-    for (const state of [COMMIT, ROLLBACK]) await world.ask(RequestCode.END_TRANSACTION, endHeader(await sendHalf(world), state))
+    for (const state of [COMMIT, ROLLBACK])
+      await world.ask(RequestCode.END_TRANSACTION, endHeader(await sendHalf(world), state))
     expect(Object.fromEntries(world.stats.sums('TOPIC_PUT_NUMS'))).toEqual({ [HALF]: 2, T: 1 })
   })
 

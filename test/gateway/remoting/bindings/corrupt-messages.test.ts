@@ -33,7 +33,7 @@ describe('messages that have rotted on a node by itself', () => {
       expect(await pull(harness, 2, group)).toMatchObject({ code: 20, fields: { nextBeginOffset: 4, maxOffset: 6 } })
     }
     expect(bodies(await pull(harness, 4))).toEqual(['m4', 'm5'])
-    expect(harness.stats.sums('ROTTEN_NUMS')).toEqual([['T', 2]])
+    expect(harness.stats.sums('CORRUPT_NUMS')).toEqual([['T', 2]])
   })
 
   test('keep none behind them from being popped, and no checkpoint of a pop from its end', async () => {
@@ -54,7 +54,7 @@ describe('messages that have rotted on a node by itself', () => {
     expect((await pull(harness, 2)).code).toBe(1)
     harness.store.rotten.clear()
     expect(bodies(await pull(harness, 2))).toEqual(['m2', 'm3', 'm4', 'm5'])
-    expect(harness.stats.sums('ROTTEN_NUMS')).toEqual([])
+    expect(harness.stats.sums('CORRUPT_NUMS')).toEqual([])
   })
 })
 
@@ -63,5 +63,5 @@ test('consumers are led at once past messages that no node of a group has any mo
   harness.peers.push('n1')
   harness.store.isRotLost = true
   expect(await pull(harness, 2)).toMatchObject({ code: 20, fields: { nextBeginOffset: 4, maxOffset: 6 } })
-  expect(harness.stats.sums('ROTTEN_NUMS')).toEqual([['T', 2]])
+  expect(harness.stats.sums('CORRUPT_NUMS')).toEqual([['T', 2]])
 })
