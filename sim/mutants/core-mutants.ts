@@ -75,8 +75,8 @@ export const coreMutants: readonly Mutant[] = [
   {
     name: 'votes of logs in doubt complete a quorum',
     file: 'raft/core/candidate',
-    find: '(this.#doubts.has(voter) ? undefined : this.#votes.get(voter))',
-    replace: '(this.#votes.get(voter))',
+    find: 'this.#doubts.has(voter) ? undefined : this.#votes.get(voter)',
+    replace: 'this.#votes.get(voter)',
     scope: 'core',
     script: 'untrusted-log-completes-no-quorum',
     known: 'NATS 7567, Redpanda: why fsync',

@@ -306,6 +306,10 @@ export class ScriptedGroup {
           this.#check(() => this.#elections.leads(id, term))
           this.#check(() => this.#committed.leads(view()))
         },
+        stable: (index) => {
+          if (index <= node.disk.startIndex || node.disk.entryAt(index)?.term === disk.entryAt(index)?.term) return
+          this.#say(`VIOLATION ${id} reports entry ${index} as stable before it is on disk`)
+        },
         truncated: (index) => this.#say(`${id} truncates after ${index}`),
         reset: (state) => {
           this.#say(`${id} installs snapshot ${state.start.index}`)

@@ -29,7 +29,7 @@ describe('a fault planted in Raft is seen by the script that was written for it'
         /* @vite-ignore */ join(folder, 'src/raft/driver/replica.ts')
       )
       const text = readFileSync(new URL(`../raft/scripts/${script}.txt`, import.meta.url), 'utf8')
-      expect(await runScript(text, module.Replica)).toMatch(/VIOLATION| fails: /)
+      expect(await runScript(text, module.Replica)).toMatch(/^(?:VIOLATION|\w+ fails: )/m)
     })
   }
 })
