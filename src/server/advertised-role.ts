@@ -1,9 +1,10 @@
-/** What name servers are told of this node's leadership. */
+/** The leadership state that this node advertises to name servers. */
 import type { Leadership } from '../broker/replication/leadership.ts'
 
 /**
- * A leader is announced once the topics that every group begins with are there (`isFormed`), or cannot be written. What a slave says is never
- * weighed against another's by its term: it comes with an empty disk, and so with none, again and again.
+ * A leader is advertised once the system topics exist (`isInitialized`), or if it is read-only and cannot create them.
+ * A slave always advertises term 0 so that name servers never rank slaves by term: a slave often rejoins with an empty
+ * disk and no term.
  */
 export function announced(
   leadership: Pick<Leadership, 'isReady' | 'isReadOnly' | 'term'>,

@@ -1,8 +1,9 @@
 /**
- * One broker node: builds its parts, starts and stops them in order. No logic of its own.
+ * A broker node. Creates its components and starts and stops them in order.
  *
- *   start   folder taken → ports open (requests are forwarded) → log, tables and queues open → Raft → name servers
- *   stop    leadership handed over → routes withdrawn → requests in flight answered → everything flushed → folder left
+ * - Start: lock the data directory, open the ports (requests are forwarded), open the log, tables and queues, start
+ *   Raft, register with name servers.
+ * - Stop: transfer leadership, unregister, complete in-flight requests, flush, unlock the data directory.
  */
 import { deferred } from '../lib/deferred.ts'
 import { refusal } from '../broker/common/errors.ts'
@@ -46,7 +47,7 @@ const RETRY_REGISTRATION_MS = 500
 
 export class BrokerNode implements RunningBroker {
   readonly #configuration: LiveConfiguration
-  /** Of the live configuration: some change while the node runs. */
+  /** Live options: some values change at run time. */
   readonly #options: BrokerOptions
   readonly #parts: BrokerParts
   readonly #leadership: Leadership
@@ -61,7 +62,7 @@ export class BrokerNode implements RunningBroker {
   #registration: NamesrvRegistration | undefined
   #accessCheck: AccessCheck | undefined
   #closing: Promise<void> | undefined
-  /** Behind this entry the group has gone on without what is committed here. */
+  /** The index after which this node's committed entries diverge from the group's log. */
   #outvotedAfter: number | undefined
   #loggedRole = ''
   #toldStatus = ''
@@ -116,12 +117,12 @@ export class BrokerNode implements RunningBroker {
     return this.#ended.promise
   }
 
-  /** Of a slave: where its master is dialled from now on. */
+  /** Slaves only: sets the address used to connect to the master. */
   dialMaster(address: Address): void {
     this.#network.dial(MASTER_NODE_ID, address)
   }
 
-  /** Of a slave: it hears its master, and can answer. */
+  /** Slaves only: whether the master is known and reachable. */
   get hasMaster(): boolean {
     return this.#leadership.view.leader !== null && this.#network.peers.isReachable(MASTER_NODE_ID)
   }
@@ -144,7 +145,8 @@ export class BrokerNode implements RunningBroker {
         parts: this.#parts,
         tables,
         onDiskFull: (full) => this.#diskFull(full),
-        onRot: ({ first, last }) => this.#parts.log.error({ first, last }, 'damaged entries: a peer is asked for them'),
+        onRot: ({ first, last }) =>
+          this.#parts.log.error({ first, last }, 'corrupt log entries detected, requesting a copy from a peer'),
         fatal: (error) => this.#fatal(error),
       })
       this.#build(this.#folder, this.#state, tables)
@@ -158,13 +160,15 @@ export class BrokerNode implements RunningBroker {
         await this.#folder.close()
       }
       if (leader === undefined) throw error
-      const message = 'the tables are lost: the data is moved to former/ and this node is refilled from its leader'
+      const message = 'the metadata tables are lost: moved the data to former/ and resyncing this node from the leader'
       this.#parts.log.error({ leader: leader.id, reason: errorMessage(error) }, message)
       throw refusal('BROKER_LOG_DIVERGED', message)
     }
   }
 
-  /** A leader that is elected without this node has everything committed. Without one, this log may be the only copy. */
+  /**
+   * A leader elected without this node has every committed entry. Without such a leader, this log may be the only copy.
+   */
   #leaderToResyncFrom(): Promise<LeaderPlace | undefined> {
     const { peers, locator } = this.#network
     const hasPeers = this.#options.role !== 'slave' && peers.ids.length > 0
@@ -263,7 +267,8 @@ export class BrokerNode implements RunningBroker {
       controlsAccess: this.#accessCheck !== undefined,
       namesrvs: () => options.namesrvAddr.map(formatAddress),
       leadership: announced(leadership, { isFormed: () => founding.isDone, isSlave: options.role === 'slave' }),
-      // A group that cannot form because its names differ registers anyway, so that `raftmq status` can report it.
+      // A group that cannot bootstrap because of a name mismatch registers anyway, so that `raftmq status` can report
+      // it.
       isWhole: () =>
         core.replica.status().filled ||
         (leadership.view.leader === null && network.peers.refusals.some(({ reason }) => isNameMismatch(reason))),
@@ -287,7 +292,7 @@ export class BrokerNode implements RunningBroker {
     core.replica.setFitness({ diskFull: state.log.isDiskFull })
     core.start()
     this.#services.start()
-    // It may have been told while it recovered: then it ends, in order.
+    // If the removal was reported during recovery, this starts a graceful shutdown.
     network.peers.onRemoved(() => this.#removed())
   }
 
@@ -308,7 +313,7 @@ export class BrokerNode implements RunningBroker {
     const text = `${role} ${term} ${leader ?? ''}`
     if (text === this.#loggedRole) return
     this.#loggedRole = text
-    this.#parts.log.info({ role, term, leader }, 'the role changed')
+    this.#parts.log.info({ role, term, leader }, 'role changed')
   }
 
   #applied({ id }: AppliedEntry, command: Command | undefined): void {
@@ -319,13 +324,13 @@ export class BrokerNode implements RunningBroker {
   }
 
   #diskFull(full: boolean): void {
-    const text = full ? 'the disk is full: this node takes no writes until there is room' : 'the disk has room again'
+    const text = full ? 'disk full: this node rejects writes until space is freed' : 'disk space is available again'
     this.#parts.log.warn({}, text)
     this.#core?.replica.setFitness({ diskFull: full })
     this.#tell()
   }
 
-  /** Tells what changed, at the end of the turn and only if it did. */
+  /** Publishes the status at the end of the event loop turn, if it changed. */
   #tell(): void {
     this.#parts.clock.endOfTurn(() => {
       const { status } = this
@@ -336,15 +341,18 @@ export class BrokerNode implements RunningBroker {
     })
   }
 
-  /** The group goes on without this node: what its clients wait for is answered, then it ends. */
+  /** This node was removed from the group. Completes pending requests and shuts down. */
   #removed(): void {
     if (this.#closing !== undefined) return
     const { nodeId, dLegerGroup } = this.#options
-    const reason = refusal('BROKER_REMOVED', `${nodeId} was removed from ${dLegerGroup}, for good; this node stops`)
+    const reason = refusal(
+      'BROKER_REMOVED',
+      `${nodeId} was permanently removed from ${dLegerGroup} and is shutting down`,
+    )
     this.#parts.log.warn({}, reason.message)
-    // Nobody waits for this: what its end meets is the reason of its end.
+    // No caller awaits this promise, so a shutdown error is reported through `ended`.
     this.#closing = this.#close(reason).catch((error: unknown) => {
-      this.#parts.log.error({ reason: errorMessage(error) }, 'this node cannot end in order')
+      this.#parts.log.error({ reason: errorMessage(error) }, 'graceful shutdown failed')
       return this.#abandon(toError(error))
     })
   }
@@ -360,10 +368,10 @@ export class BrokerNode implements RunningBroker {
     this.#ended.resolve(reason)
   }
 
-  /** The disk or an invariant failed: nothing is answered any more, nothing more is written. */
+  /** Stops after a disk failure or an invariant violation, without further responses or writes. */
   #fatal(error: Error): void {
     if (this.#closing !== undefined) return
-    this.#parts.log.error({ reason: faultText(error) }, 'this node cannot go on and stops')
+    this.#parts.log.error({ reason: faultText(error) }, 'fatal error, stopping this node')
     this.#closing = this.#abandon(error)
   }
 

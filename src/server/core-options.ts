@@ -1,4 +1,4 @@
-/** What the parts of a node's heart go by, made of the node's options. */
+/** Derives the configuration of Raft and the proposal pipeline from the broker options. */
 import { type RaftConfig, raftConfig, watchTimes } from '../raft/protocol/config.ts'
 import type { Membership } from '../raft/protocol/types.ts'
 import type { ProposalOptions } from '../broker/replication/proposals.ts'
@@ -7,8 +7,9 @@ import { MASTER_NODE_ID, type BrokerOptions } from '../broker/config/options.ts'
 import { placesOfFile } from '../broker/peers/peer-addresses.ts'
 
 /**
- * Under load appends carry the commit. With Raft's own 1 ms, a moderate load makes two more messages of almost every
- * commit, and a turn more of every follower. Consumers pull from the leader.
+ * Under load, AppendEntries messages carry the commit index. With the Raft default of 1 ms, moderate load would add two
+ * messages and a follower wake-up to almost every commit. The delay does not affect consumers, which pull from the
+ * leader.
  */
 const COMMIT_DELAY_MS = 5
 const ENTRY_BYTES_MAX = 512 * 1024
@@ -31,7 +32,7 @@ export function raftConfigOf(options: BrokerOptions): RaftConfig {
   })
 }
 
-/** Who takes part until the log says so: everybody whom the file names, and the master of a slave. */
+/** The initial membership, used until the log contains one: the configured peers and, on a slave, its master. */
 export function membershipOfFile(options: BrokerOptions): Membership {
   const named = options.peers.map(({ id }) => id)
   const [voters, learners] = options.role === 'slave' ? [[MASTER_NODE_ID], named] : [named, []]
@@ -49,7 +50,7 @@ export function proposalOptionsOf(options: BrokerOptions): ProposalOptions {
   }
 }
 
-/** Undefined where sends do not wait for slaves: on all but a SYNC_MASTER. */
+/** Undefined unless this node is a SYNC_MASTER, the only role whose sends wait for slaves. */
 export function slaveAckOptionsOf(options: BrokerOptions): SlaveAcksDeps['options'] | undefined {
   if (options.role !== 'master' || options.brokerRole !== 'SYNC_MASTER') return undefined
   return {

@@ -1,6 +1,6 @@
 /**
- * What a node remembers of a log that may lack what the node acknowledged: it is in doubt, and the hard state says so
- * until a leader has filled it (docs/concepts/durability.md).
+ * Marks the log as untrusted when it may be missing acknowledged entries. The mark stays in the hard state until the
+ * node has caught up with a leader (docs/concepts/durability.md).
  */
 import type { Log } from '../lib/log.ts'
 import type { HardStateFile } from '../store/directory/hard-state.ts'
@@ -21,19 +21,19 @@ export class LogTrust {
   }
 
   /**
-   * The log ends in bytes that a process which died did not leave so, and is about to lose them. What a loss of power kept
-   * from being written was never answered for; unless the machine stayed up: then it was rot, of entries that may be
-   * acknowledged.
+   * Called before truncating a damaged tail that a process crash cannot explain. Bytes left unwritten by a power loss
+   * were never acknowledged. If the machine did not reboot, however, the damage is corruption and the entries may have
+   * been acknowledged.
    */
   async tailIsDamaged(damage: TailDamage): Promise<void> {
     if (damage === 'unwritten' && !this.#deps.trust.isSameBoot) return
-    await this.#doubt('the disk damaged the end of the log')
+    await this.#doubt('the end of the log is corrupt')
   }
 
-  /** The log is open, and durable as it is. Only now may the trust file forget what the hard state remembers. */
+  /** Called once the log is open and durable. The trust file is cleared only after the hard state is saved. */
   async opened(lastStop: LastStop): Promise<void> {
     const { trust } = this.#deps
-    if (trust.isInDoubt(lastStop)) await this.#doubt('the machine went down while this node was in async flush')
+    if (trust.isInDoubt(lastStop)) await this.#doubt('the machine crashed while this node was in async flush mode')
     await trust.endUnsynced()
   }
 
@@ -41,7 +41,7 @@ export class LogTrust {
     const { hardState, log } = this.#deps
     log.warn(
       {},
-      `${why}: its log may lack what it acknowledged, and its vote completes no quorum until a leader has filled it`,
+      `${why}: acknowledged entries may be missing, so this node's vote cannot complete a quorum until it has caught up with a leader`,
     )
     await hardState.save({ ...hardState.value, trusted: false })
   }

@@ -10,9 +10,11 @@ import type { BrokerParts, RunningBroker } from './running-broker.ts'
 import { nodeFileSystem } from '../store/fs/node-file-system.ts'
 
 /**
- * Starts one broker node. Resolves once its log is open and it takes part in its group; whether it leads, and is ready
- * for traffic, is told by `parts.onStatus`. A slave that has no id yet resolves while it looks for its master. Rejects when
- * the folder, a port or the log cannot be had, or access control lacks peer authentication (`OPTIONS_INVALID`, `STORE_*`, `REMOTING_LISTEN_FAILED`, `REMOTING_TLS_FILE`, …).
+ * Starts a broker node. Resolves once its log is open and it participates in its group; leadership and readiness are
+ * reported through `parts.onStatus`. A slave without an id resolves while it is still looking for its master.
+ *
+ * Rejects if the data directory, a port or the log cannot be opened, or if access control is enabled without peer
+ * authentication (`OPTIONS_INVALID`, `STORE_*`, `REMOTING_LISTEN_FAILED`, `REMOTING_TLS_FILE`, …).
  */
 export async function startBroker(configuration: BrokerConfiguration, parts: BrokerParts): Promise<RunningBroker> {
   const { options } = configuration
@@ -41,7 +43,7 @@ async function openPlainAcl(options: BrokerOptions, { fileSystem = nodeFileSyste
 const requiresSecret = (options: BrokerOptions, { clusterSecret }: BrokerParts): boolean =>
   clusterSecret !== undefined && options.raftPeerSecretRequired
 
-/** Every node has a peer port, a single master too, and a peer may do everything. */
+/** Every node has a peer port, even a standalone master, and peers are fully trusted. */
 function checkPeerAuthentication(options: BrokerOptions, parts: BrokerParts): void {
   if (requiresSecret(options, parts) || options['tls.server.mode'] === 'enforcing') return
   if (controlsAccess(options)) {
@@ -50,7 +52,7 @@ function checkPeerAuthentication(options: BrokerOptions, parts: BrokerParts): vo
         ? 'set clusterSecretFile (or RAFTMQ_CLUSTER_SECRET) to the same secret on all nodes, for example from "openssl rand -hex 32"'
         : 'remove raftPeerSecretRequired=false'
     throw invalidOptions([
-      `access control is on, but anybody could bypass it at the peer port ${options.peerListen.port}: ${fix}, ` +
+      `access control is enabled but can be bypassed through the unauthenticated peer port ${options.peerListen.port}: ${fix}, ` +
         'or use mutual TLS with tls.server.mode=enforcing (docs/operations/security.md)',
     ])
   }
@@ -61,7 +63,7 @@ function checkPeerAuthentication(options: BrokerOptions, parts: BrokerParts): vo
   )
 }
 
-/** Undefined where the cluster secret tells nodes from clients, and no names are configured. */
+/** Undefined if no names are configured and the cluster secret distinguishes nodes from clients. */
 function nodeNamesOf(options: BrokerOptions, parts: BrokerParts): NodeNames | undefined {
   const names = options['tls.node.names'].split(',').flatMap((name) => (name.trim() === '' ? [] : [name.trim()]))
   if (names.length > 0) return { names }
@@ -70,7 +72,7 @@ function nodeNamesOf(options: BrokerOptions, parts: BrokerParts): NodeNames | un
 
 async function speakingTls(options: BrokerOptions, parts: BrokerParts): Promise<BrokerParts> {
   const { clock, log, sockets = nodeSockets } = parts
-  // Loaded only where it is asked for: a node starts sooner without it.
+  // Loaded lazily to speed up start-up without TLS.
   const { serverSockets } = await import('../net/tls/server-sockets.ts')
   const { clients, nodes, inMode } = serverSockets({
     options,
@@ -81,6 +83,6 @@ async function speakingTls(options: BrokerOptions, parts: BrokerParts): Promise<
     log,
   })
   const metricsMode = options.metricsPromExporterTls ?? options['tls.server.mode']
-  const metricsSockets = inMode(metricsMode, logAbout({ port: 'of metrics' }, log))
+  const metricsSockets = inMode(metricsMode, logAbout({ port: 'metrics' }, log))
   return { ...parts, sockets: clients, peerSockets: nodes, metricsSockets }
 }

@@ -1,7 +1,7 @@
 /**
- * How a slave comes to its master: a name server that is told of the slave answers with the master of its group (103,
- * `masterAddr` and `haServerAddr`; RocketMQ BrokerController.handleRegisterBrokerResult), and the master is asked to take
- * it (`cluster/slave-joins.ts`).
+ * Master discovery for slaves. A name server responds to a slave's REGISTER_BROKER with the group's `masterAddr` and
+ * `haServerAddr` (RocketMQ BrokerController.handleRegisterBrokerResult). The slave then sends JOIN_MASTER to that
+ * master (`cluster/slave-joins.ts`).
  */
 import { RaftmqCode, ResponseCode } from '../remoting/codes.ts'
 import type { RemotingCommand } from '../remoting/command.ts'
@@ -14,22 +14,22 @@ import { registerRequest, type RegisteredSelf } from './register-request.ts'
 
 export interface MasterFinderDeps {
   readonly client: { invoke(address: string, request: Request, timeoutMs: number): Promise<RemotingCommand> }
-  /** For name servers: it proves the node identity, where `client` signs as a user. */
+  /** Authenticates to name servers as a node, whereas `client` signs as a user. */
   readonly namesrvClient: MasterFinderDeps['client']
   readonly self: RegisteredSelf
   readonly namesrvs: readonly string[]
-  /** For each question. */
+  /** Timeout per request. */
   readonly timeoutMs: number
 }
 
 export interface Master {
-  /** Where its clients connect, `host:port`. */
+  /** The client address, `host:port`. */
   readonly address: string
-  /** Where its slaves connect. */
+  /** The replication address for slaves. */
   readonly haAddress: Address
 }
 
-/** What a slave knows of itself; without `id` it asks for one. */
+/** The identity of a joining slave. Without `id`, the master assigns one. */
 export interface Comer {
   readonly id: string | undefined
   readonly clusterId: string | undefined
@@ -51,7 +51,7 @@ export class MasterFinder {
     this.#deps = deps
   }
 
-  /** Rejects with `BROKER_REJECTED` when no name server knows a master now. */
+  /** Rejects with `BROKER_REJECTED` if no name server currently lists a master. */
   async find(): Promise<Master> {
     const { namesrvClient, self, namesrvs, timeoutMs } = this.#deps
     const request = registerRequest(self, { brokerId: self.followerId, ...nothing })
@@ -65,11 +65,11 @@ export class MasterFinder {
     const remark = answers.flatMap((answer) => (answer.status === 'fulfilled' ? (answer.value.remark ?? []) : [])).at(0)
     throw refusal(
       'BROKER_REJECTED',
-      `no name server knows a master of ${self.brokerName}${remark === undefined ? '' : `: ${remark}`}`,
+      `no name server lists a master for ${self.brokerName}${remark === undefined ? '' : `: ${remark}`}`,
     )
   }
 
-  /** Resolves with the id that the master knows the slave by. Rejects with `BROKER_REJECTED` and what the master said. */
+  /** Resolves with the slave's node id. Rejects with `BROKER_REJECTED` and the master's remark. */
   async join({ address }: Master, { id, clusterId }: Comer): Promise<string> {
     const { client, self, timeoutMs } = this.#deps
     const header = {
@@ -81,7 +81,7 @@ export class MasterFinder {
     if (answer.code !== ResponseCode.SUCCESS) {
       throw refusal(
         'BROKER_REJECTED',
-        `the master at ${address} did not take it: ${answer.remark ?? `code ${answer.code}`}`,
+        `the master at ${address} rejected the join request: ${answer.remark ?? `code ${answer.code}`}`,
       )
     }
     return JoinMasterResponseHeader.decode(answer.fields).id

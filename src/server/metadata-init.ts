@@ -1,6 +1,6 @@
 /**
- * What every group begins with, and has again after an upgrade or where a file says more, or something else. A ready leader adds
- * what is not there yet.
+ * Creates the system topics and initial users. Every new leader adds whatever is missing or outdated, which also covers
+ * upgrades and configuration changes.
  */
 import type { Clock } from '../lib/clock.ts'
 import { errorMessage } from '../lib/errors.ts'
@@ -20,7 +20,7 @@ export interface MetadataInitDeps {
   readonly clock: Pick<Clock, 'after'>
   readonly log: Log
   readonly options: BrokerOptions
-  /** All of it is there. */
+  /** Called when initialization is complete. */
   readonly done: () => void
 }
 
@@ -34,7 +34,7 @@ export class MetadataInit {
     this.#deps = deps
   }
 
-  /** Of a ready leader: whether all of it is there. */
+  /** Whether this node is a ready leader and initialization is complete. */
   get isDone(): boolean {
     return this.#isDone
   }
@@ -44,14 +44,20 @@ export class MetadataInit {
     else this.#isDone = false
   }
 
-  /** Topics may be made by sends now: clients look for the one that those are made like before they send. */
+  /**
+   * Creates the auto-create template topic if `autoCreateTopicEnable` was turned on, because clients look it up before
+   * sending.
+   */
   settingsChanged(): void {
     const { tables, proposals, log, options } = this.#deps
     if (!this.#isDone || !options.autoCreateTopicEnable) return
     const missing = missingTopics(tables, options).filter(({ topicName }) => topicName === SystemTopic.autoCreate)
     if (missing.length === 0) return
     proposals.command(tables.topics.commands.form(missing)).catch((error: unknown) => {
-      log.warn({ reason: errorMessage(error) }, 'sends make topics from the next leader on, or where it is said again')
+      log.warn(
+        { reason: errorMessage(error) },
+        'cannot create the auto-create template topic: set autoCreateTopicEnable again, or the next leader will create it',
+      )
     })
   }
 
@@ -67,7 +73,7 @@ export class MetadataInit {
         if (leadsStill()) this.#end()
       },
       (error: unknown) => {
-        log.warn({ reason: errorMessage(error) }, 'what a group begins with is not made yet')
+        log.warn({ reason: errorMessage(error) }, 'metadata initialization failed, retrying')
         clock.after(AGAIN_MS, () => {
           if (leadsStill()) this.#add()
         })
@@ -88,7 +94,7 @@ function missingTopics({ topics }: Pick<MetadataInitDeps['tables'], 'topics'>, o
   return topicsOf(options).filter(({ topicName }) => !topics.has(topicName))
 }
 
-/** Topics of which the file says how they are, and nobody else may: it may say something else than when they were made. */
+/** Topics that are defined only by the configuration file and no longer match it. */
 function changedTopics({ topics }: Pick<MetadataInitDeps['tables'], 'topics'>, options: BrokerOptions): TopicConfig[] {
   const all = topicsOf(options)
   const ofFile = new Set([SystemTopic.autoCreate, options.brokerClusterName, options.brokerName])

@@ -1,10 +1,11 @@
 /**
- * Tells every name server who this node is: the ready leader as brokerId 0 with the group's topics, a follower under its
- * own number. The Raft term travels in `DataVersion.stateVersion`, which RocketMQ's name server compares too: an old
- * leader never overwrites a newer one's route (RocketMQ RouteInfoManager.registerBroker).
+ * Registers this node with every name server: the ready leader as brokerId 0 with the group's topics, and a follower
+ * under its own id. The Raft term is sent as `DataVersion.stateVersion`, which the stock name server also compares, so
+ * a stale leader never overwrites a newer leader's route (RocketMQ RouteInfoManager.registerBroker).
  *
- * A leader also checks every few seconds that the routes still show its registration (QUERY_DATA_VERSION), and repeats it if
- * not. The check renews its lease on the route at our name servers, and reveals that a stock one has silently ignored it.
+ * Every few seconds the leader also verifies its registration (QUERY_DATA_VERSION) and repeats it if necessary. The
+ * check renews the route lease on RaftMQ name servers and detects a stock name server that silently ignored the
+ * registration.
  */
 import { type Clock, oncePerTurn, type Timer } from '../lib/clock.ts'
 import { errorCode, errorMessage } from '../lib/errors.ts'
@@ -21,7 +22,7 @@ import { Perm } from '../lib/topic-flags.ts'
 export interface RegistrationDeps {
   readonly client: {
     invoke(address: string, request: Request, timeoutMs: number): Promise<RemotingCommand>
-    /** Ends the connection; the next request dials anew. */
+    /** Closes the connection. The next request reconnects. */
     disconnect(address: string, reason: string): void
   }
   readonly clock: Clock
@@ -29,7 +30,7 @@ export interface RegistrationDeps {
   readonly self: RegisteredSelf
   readonly namesrvs: () => readonly string[]
   readonly leadership: { readonly isReady: boolean; readonly term: number }
-  /** False while this node's disk is being filled: nobody is sent to a node that has not what the group has. */
+  /** False during the initial sync, so that clients are not routed to a node with incomplete data. */
   readonly isWhole: () => boolean
   readonly controlsAccess: boolean
   readonly logId: () => string | null
@@ -38,61 +39,61 @@ export interface RegistrationDeps {
     get(name: string): TopicConfig | undefined
     readonly version: { readonly timestampMs: number; readonly counter: number }
   }
-  /** A name server confirmed this node, or stopped to. */
+  /** Called when a name server confirms or stops confirming this node. */
   readonly changed: () => void
-  /** A name server has this node as its group's leader, for the first time in this term. */
+  /** Called when a name server first lists this node as the leader in the current term. */
   readonly leads: () => void
   readonly options: {
     readonly periodMs: number
     readonly timeoutMs: number
-    /** How soon a registration that failed is tried again. */
+    /** The delay before a failed registration is retried. */
     readonly retryMs: number
   }
 }
 
 interface Target {
-  /** The role that this name server confirmed last; undefined: none, it gets all topics. */
+  /** The role key that this name server last confirmed. If undefined, the next registration is a full one. */
   confirmed: string | undefined
-  /** The last term in which it had this node as the leader. */
+  /** The last term in which the name server listed this node as the leader. */
   ledTerm: number
-  /** The version of the topics table that it knows, or will once it has answered. */
+  /** The topic table version that was last sent to the name server. */
   counter: number
   busy: boolean
   warned: boolean
   dueMs: number
-  /** What it accepted last, and when to check that it still has it. */
+  /** The last accepted version, which is verified again at `checkDueMs`. */
   version: DataVersion | undefined
   checkDueMs: number
-  /** Consecutive checks that found another registration, or none. */
+  /** Consecutive checks that found a different registration or no registration. */
   failedChecks: number
-  /** Why it refused the last request. */
+  /** The reason the last request was rejected. */
   refusal: string | undefined
-  /** No retry before this, after a refusal: each one carries all topics. */
+  /** Backoff after a rejection, because every retry carries all topics. */
   pausedUntilMs: number
   warnedUnsecured: boolean
 }
 
-const REJECTED = 'a name server rejects this broker: clients that use it cannot find this node'
+const REJECTED = 'registration rejected: clients of this name server cannot find this node'
 const CHECK_PERIOD_MS = 5_000
 const REFUSAL_PAUSE_MS = 1_000
 /** One failed check is repaired by registering again; a second one shows that this does not help. */
 const FAILED_CHECKS_MAX = 2
 const NOT_LISTED =
-  'it accepts the registration but does not keep it: another master of this name, or one with a higher term, holds the route'
+  'the registration is accepted but not listed: another master with this name or a higher term holds the route'
 
 const MASTER_ID = 0
-/** `brokerPermission` where nothing is forbidden. */
+/** The unrestricted value of `brokerPermission`. */
 const READ_AND_WRITE = Perm.read | Perm.write
-/** A stop waits no longer for a name server (RocketMQ BrokerOuterAPI.unregisterBroker). */
+/** The longest time a shutdown waits for a name server (RocketMQ BrokerOuterAPI.unregisterBroker). */
 const UNREGISTER_WITHIN_MS = 3_000
 
 export class NamesrvRegistration {
   readonly #deps: RegistrationDeps
   readonly #targets = new Map<string, Target>()
-  /** Topics changed lately, with the version of the table that brought the change. */
+  /** Recently changed topics, with the table version of each change. */
   readonly #changed = new Map<string, number>()
   readonly #timer: Timer
-  /** Once, however much changed in this turn. */
+  /** Coalesces all changes in one event loop turn into one run. */
   readonly #schedule: () => void
   #closed = false
 
@@ -102,22 +103,22 @@ export class NamesrvRegistration {
     this.#schedule = oncePerTurn(deps.clock, () => this.#run())
   }
 
-  /** The role changed: registers at once. */
+  /** Registers again immediately after a role change. */
   roleChanged(): void {
     for (const target of this.#targets.values())
       Object.assign(target, { confirmed: undefined, failedChecks: 0, pausedUntilMs: 0 })
     this.#schedule()
   }
 
-  /** Topics were made, changed or deleted: what changed in one turn is registered together. */
+  /** Registers created, updated or deleted topics. Changes in one event loop turn are batched. */
   topicChanged(topics: Iterable<string>): void {
     for (const topic of topics) this.#changed.set(topic, this.#deps.topics.version.counter)
     this.#schedule()
   }
 
   /**
-   * The connection to a name server ended: it forgets who registered by it (RocketMQ BrokerHousekeepingService), and one
-   * that was started again knows nobody.
+   * Registers again after a lost connection. A name server drops the registrations of a closed connection (RocketMQ
+   * BrokerHousekeepingService) and loses all of them when it restarts.
    */
   connectionLost(address: string): void {
     const target = this.#targets.get(address)
@@ -126,13 +127,13 @@ export class NamesrvRegistration {
     this.#schedule()
   }
 
-  /** True when every name server has confirmed this node in its present role and term. */
+  /** True if every name server has confirmed this node's current role and term. */
   get isConfirmed(): boolean {
     const role = this.#roleKey()
     return this.#deps.namesrvs().every((address) => this.#targets.get(address)?.confirmed === role)
   }
 
-  /** The name servers that can be reached and do not accept this node. */
+  /** The reachable name servers that reject this node. */
   get rejections(): NamesrvRejections {
     return [...this.#targets].flatMap(([namesrv, { refusal, failedChecks }]) => {
       const reason = refusal ?? (failedChecks >= FAILED_CHECKS_MAX ? NOT_LISTED : undefined)
@@ -140,19 +141,19 @@ export class NamesrvRegistration {
     })
   }
 
-  /** Says nothing any more: name servers see that the connection ends. */
+  /** Stops without unregistering. Name servers detect the closed connection. */
   abandon(): void {
     this.#closed = true
     this.#timer.cancel()
   }
 
-  /** Takes this node out of all routes; for a clean stop. */
+  /** Unregisters this node during a graceful shutdown. */
   async close(): Promise<void> {
     this.abandon()
     const { client, options } = this.#deps
     const request: Request = { code: RequestCode.UNREGISTER_BROKER, header: this.#place() }
     const timeoutMs = Math.min(options.timeoutMs, UNREGISTER_WITHIN_MS)
-    // A name server that cannot be reached forgets this node by itself.
+    // An unreachable name server expires the registration by itself.
     await Promise.allSettled(this.#deps.namesrvs().map((address) => client.invoke(address, request, timeoutMs)))
   }
 
@@ -165,7 +166,7 @@ export class NamesrvRegistration {
     return this.#deps.leadership.isReady ? MASTER_ID : this.#deps.self.followerId
   }
 
-  /** A name server that knows another one than this is told everything. */
+  /** A change of this key triggers a full registration. */
   #roleKey(): string {
     return `${this.#brokerId()}/${this.#deps.leadership.term}/${this.#deps.self.permission}`
   }
@@ -205,7 +206,7 @@ export class NamesrvRegistration {
     if (version === undefined) return
     target.checkDueMs = clock.monotonicMs() + CHECK_PERIOD_MS
     const request = { code: RequestCode.QUERY_DATA_VERSION, header: this.#place(), body: DataVersion.encode(version) }
-    // A name server that does not answer is noticed by the next registration.
+    // The next registration detects an unresponsive name server.
     const response = await client.invoke(address, request, options.timeoutMs).catch(() => undefined)
     if (this.#closed || response === undefined || target.busy || target.version !== version) return
     if (response.code !== ResponseCode.SUCCESS) return
@@ -226,7 +227,7 @@ export class NamesrvRegistration {
     target.busy = true
     const role = this.#roleKey()
     const { counter } = topics.version
-    // Now and then everything, in case the name server lost something.
+    // Periodic registrations are full ones, in case the name server lost state.
     const isWhole = target.confirmed !== role || target.counter === counter
     const version = this.#version()
     const request = this.#request(isWhole, target.counter, version)
@@ -238,7 +239,7 @@ export class NamesrvRegistration {
       this.#warnIfUnsecured(address, target, response)
       target.refusal = undefined
       target.version = version
-      // Frequent registrations must not postpone the check for good.
+      // Frequent registrations must not postpone the check indefinitely.
       if (target.checkDueMs === 0) target.checkDueMs = clock.monotonicMs() + CHECK_PERIOD_MS
       target.confirmed = role
       target.counter = counter
@@ -249,11 +250,11 @@ export class NamesrvRegistration {
       target.confirmed = undefined
       target.refusal = undefined
       target.failedChecks = 0
-      // Nothing more until the timer's next round.
+      // The next timer tick retries.
       target.busy = false
       if (this.#closed) return
-      // Where packets were dropped, a connection passes nothing for minutes after the way is free again; a new one does.
-      if (errorCode(error) === 'REMOTING_TIMEOUT') client.disconnect(address, 'it did not answer in time')
+      // After packet loss, TCP backoff can stall a connection for minutes once the network recovers, so reconnect.
+      if (errorCode(error) === 'REMOTING_TIMEOUT') client.disconnect(address, 'the request timed out')
       if (!target.warned)
         log.warn({ namesrv: address, reason: errorMessage(error) }, 'cannot register with a name server')
       target.warned = true
@@ -264,7 +265,7 @@ export class NamesrvRegistration {
     this.#deps.changed()
     this.#noteLed(target)
     this.#forget()
-    // What changed while it was on its way goes now.
+    // Send the changes that were made while this request was in flight.
     if (!this.#closed && this.#isBehind(target)) void this.#register(address, target)
   }
 
@@ -281,7 +282,7 @@ export class NamesrvRegistration {
       return
     target.warnedUnsecured = true
     const advice =
-      'a name server did not verify this node, so anybody may be able to change its routes: give it the cluster secret'
+      'a name server did not authenticate this node, so its routes may be unprotected: configure the cluster secret on the name server'
     this.#deps.log.warn({ namesrv }, advice)
   }
 
@@ -292,10 +293,10 @@ export class NamesrvRegistration {
     this.#deps.leads()
   }
 
-  /** Drops changes that every name server knows of, or will be told with everything else. */
+  /** Discards changes that every name server has received or will receive in a full registration. */
   #forget(): void {
     let known = Number.POSITIVE_INFINITY
-    // Who is being told everything needs what changed since that was written.
+    // A full registration in flight still needs the changes made after it was encoded.
     for (const { confirmed, busy, counter } of this.#targets.values()) {
       if (busy || confirmed !== undefined) known = Math.min(known, counter)
     }
@@ -305,7 +306,8 @@ export class NamesrvRegistration {
   #version(): DataVersion {
     const { self, topics, leadership } = this.#deps
     const { timestampMs, counter } = topics.version
-    // A name server passes over topics of a version that it has, and a permission changes no topic.
+    // Name servers ignore topics with a known version. A permission change does not advance the table version, so it is
+    // mixed in here.
     return { stateVersion: leadership.term, timestamp: timestampMs + READ_AND_WRITE - self.permission, counter }
   }
 
@@ -314,8 +316,8 @@ export class NamesrvRegistration {
     const isLeader = leadership.isReady
     const { permission } = self
     const changed = [...this.#changed].flatMap(([name, at]) => (at > since ? (topics.get(name) ?? []) : []))
-    // Producers go by the routes: what is not to be written is in none of theirs (BrokerController.registerBrokerAll).
-    // As pairs: a topic may be called `__proto__`, which cannot be assigned.
+    // Producers follow the routes, so apply `brokerPermission` to every topic (BrokerController.registerBrokerAll).
+    // Entries are built as pairs because a topic may be named `__proto__`, which cannot be assigned.
     const rows = Array.from(isWhole ? topics.all() : changed, (topic) => {
       const row = permission === READ_AND_WRITE ? topic : { ...topic, perm: topic.perm & permission }
       return [topic.topicName, row] as const

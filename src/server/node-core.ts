@@ -1,6 +1,6 @@
 /**
- * The replicated heart of a node: Raft over its log, the state machine with its tables, and the door to both. Built once
- * the node's state is open.
+ * The replication core of a node: the Raft replica, the state machine and the proposal pipeline. Created after the
+ * node's state is open.
  */
 import { sleep } from '../lib/clock.ts'
 import { Replica } from '../raft/driver/replica.ts'
@@ -41,13 +41,16 @@ export interface NodeCoreDeps {
   readonly tables: NodeTables
   readonly network: NodeNetwork
   readonly leadership: Leadership
-  /** An entry was applied, with its command if it has one. */
+  /** Called after an entry is applied, with its command if it has one. */
   readonly applied: (entry: AppliedEntry, command: Command | undefined) => void
-  /** The log says, for good, that this node is no member any more. */
+  /** Called when the removal of this node from the group is committed. */
   readonly removed: () => void
-  /** The group has gone on without what is committed here behind `index`: the node ends with `BROKER_LOG_DIVERGED`. */
+  /**
+   * Called when committed entries after `index` diverge from the leader's log. The node then stops with
+   * `BROKER_LOG_DIVERGED`.
+   */
   readonly outvoted: (index: number) => void
-  /** Messages arrived: who waits for them is woken. */
+  /** Called after a batch of entries is applied, to wake held requests. */
   readonly settled: () => void
   readonly fatal: (error: Error) => void
 }
@@ -57,11 +60,11 @@ const DECIDED_LOOK_MS = 5
 export class NodeCore {
   readonly replica: Replica<Draft>
   readonly machine: StateMachine
-  /** For processors: commands are proposed wherever the leader is. */
+  /** For request handlers. Commands are forwarded to the leader if necessary. */
   readonly proposals: Proposals
   readonly counters: QueueCounters
   readonly members: Members
-  /** Of a SYNC_MASTER. */
+  /** Defined only on a SYNC_MASTER. */
   readonly slaveAcks: SlaveAcks | undefined
   readonly #local: LocalProposals
   readonly #earlyGate: EarlyGate
@@ -102,12 +105,12 @@ export class NodeCore {
     })
   }
 
-  /** Bytes that a leader has taken and not decided, and of those acknowledged and not known to be committed. */
+  /** The bytes that a leader has in flight, and those it acknowledged before commit. */
   get undecided(): Pick<LocalProposals, 'inFlightBytes' | 'unreplicatedBytes'> {
     return this.#local
   }
 
-  /** Whether a leader's state is taking the place of what this node has. */
+  /** Whether a snapshot from the leader is being installed. */
   get isReplacing(): boolean {
     return this.#isReplacing
   }
@@ -120,8 +123,9 @@ export class NodeCore {
   }
 
   /**
-   * Before a clean stop, once leadership is given away if somebody takes it: resolves when all that came to this node is
-   * decided, or after `withinMs`. Who still leads takes nothing new, or it would have no end.
+   * Resolves when all in-flight proposals are complete, or after `withinMs`. Called during a graceful shutdown, after
+   * the leadership transfer. If this node is still the leader, it stops accepting requests so that the backlog can
+   * drain.
    */
   async decided(withinMs: number): Promise<void> {
     const { leadership, network, parts } = this.#deps
@@ -131,10 +135,10 @@ export class NodeCore {
       await sleep(parts.clock, DECIDED_LOOK_MS)
   }
 
-  /** Nothing is applied any more. Resolves when nothing of it touches the disk. */
+  /** Stops applying entries. Resolves when no disk I/O is pending. */
   async stop(): Promise<void> {
     const stopped = this.replica.stop()
-    // A write that waits for room on the disk may wait for ever, and nobody was answered for it.
+    // A write that waits for disk space could block forever, and it has not been acknowledged.
     this.#deps.state.log.endWaits()
     await stopped
     this.machine.stop()
@@ -142,7 +146,7 @@ export class NodeCore {
     this.slaveAcks?.close()
   }
 
-  /** Applies what is committed: to the tables, then to queues and indexes. */
+  /** The state machine applies committed entries to the tables, then to the queues and indexes. */
   #newMachine(): StateMachine {
     const { parts, state, tables, leadership, applied, settled, fatal } = this.#deps
     const { store, log, givenUp } = state
@@ -172,7 +176,6 @@ export class NodeCore {
     )
   }
 
-  /** Raft over this node's log. */
   #newReplica(): Replica<Draft> {
     const { options, parts, state, network } = this.#deps
     const { store } = state
@@ -184,7 +187,7 @@ export class NodeCore {
         isRoomTaken: () => state.reserve.isLent,
         setDurable: (durable) => state.setDurable(durable),
         mayCut: (index) => {
-          // Queues may stand at a later entry than the tables.
+          // The queues may be ahead of the tables.
           if (index >= Math.max(this.machine.committedIndex, store.appliedIndex)) return
           this.#deps.outvoted(index)
           throw outvoted(options.nodeId, index)
@@ -217,8 +220,9 @@ export class NodeCore {
       group: {
         earlyTerm: () => tables.losses.early.term,
         tell: async (term) => {
-          // The file was written meanwhile. Named by another term, this one would never be accounted for.
-          if (leadership.term !== term) throw notLeader(`term ${term} is over`)
+          // The term may have changed during the file write. A record proposed in a later term would never be resolved
+          // by a loss report.
+          if (leadership.term !== term) throw notLeader(`term ${term} has ended`)
           await this.#local.command(lossCommands.early({ term, maxBytes: options.maxUnreplicatedBytes }))
         },
       },
@@ -227,7 +231,7 @@ export class NodeCore {
     })
   }
 
-  /** The door to this node's log; open while it leads. */
+  /** Proposes entries to the local log while this node is the leader. */
   #newLocalProposals(): LocalProposals {
     const { options, parts, tables, leadership, network } = this.#deps
     return new LocalProposals({
@@ -254,7 +258,7 @@ export class NodeCore {
       },
       roleChanged: (role) => leadership.roleChanged(role),
       readOnly: (isReadOnly) => leadership.readOnlyChanged(isReadOnly),
-      // What a truncation cut off is decided when an entry is committed in its place.
+      // A truncated proposal is resolved when another entry commits at its index.
       truncated: () => {},
       stable: (index) => this.#local.stable(index),
       members: (current, committed) => {
@@ -262,21 +266,22 @@ export class NodeCore {
         this.members.changed(current, committed)
         if (isRemoved(committed.membership, options.nodeId)) removed()
       },
-      // `#replace` did what there is to do.
+      // Already handled by `#installSnapshot`.
       reset: () => {},
       learnersMoved: () => this.slaveAcks?.look(),
       fatal,
     }
   }
 
-  /** A leader replaces what this node has: nothing is applied until it is done, or given up. */
+  /** Installs a snapshot from the leader. No entries are applied until it completes or is rejected. */
   async #replace(meta: ResetMeta, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     this.machine.stop()
     this.#isReplacing = true
     try {
       await this.#deps.state.replace(meta, chunks)
     } catch (error) {
-      // What is half replaced is applied to by nobody: the node ends, and its next start finishes the reset.
+      // Never apply entries to a partially installed snapshot: the node stops, and the next start completes the
+      // installation.
       if (isResetRefusal(error)) this.#restart()
       throw error
     }
@@ -296,12 +301,12 @@ export class NodeCore {
 function outvoted(id: string, index: number): Error {
   return refusal(
     'BROKER_LOG_DIVERGED',
-    `the leader's log lacks what ${id} has committed behind entry ${index}: others lost it with their power; ${id} keeps those ` +
-      'messages (raftmq lost list) and its data (the folder former), and begins anew',
+    `the leader's log is missing entries that ${id} committed after index ${index}, because other nodes lost them in a power failure; ${id} saves those ` +
+      'messages (raftmq lost list), moves its data to former/ and resyncs from the leader',
   )
 }
 
-/** Where applying goes on: behind what both queues and tables have; each passes over what it has already. */
+/** Applying resumes after the lower of the queue and table indexes. Each skips the entries it already has. */
 function startOf(
   state: NodeState,
   tables: NodeTables,

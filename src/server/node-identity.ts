@@ -3,7 +3,7 @@ import type { BrokerOptions } from '../broker/config/options.ts'
 import { formatAddress } from '../broker/config/options-values.ts'
 import { ipBytes } from '../net/ip-bytes.ts'
 
-/** As its options say. Message ids need an address, also where clients are told a name. */
+/** Derives the broker identity from the options. Message ids need an IP address even if a host name is advertised. */
 export function identityOf(options: BrokerOptions): BrokerIdentity {
   const ip = ipBytes(options.storeHostAddress)
   return {

@@ -1,4 +1,4 @@
-/** The log of a node as its last stop left it: opened, and what that stop may have cost noted. */
+/** Opens a node's CommitLog and records any data loss that the last shutdown may have caused. */
 import type { CommitLog } from '../store/commitlog/commit-log.ts'
 import { storeErrors } from '../store/common/errors.ts'
 import type { DataFolder } from '../store/directory/data-directory.ts'
@@ -11,11 +11,11 @@ export interface NodeLogDeps extends Pick<NodeStateDeps, 'options' | 'parts' | '
   readonly folder: DataFolder
   readonly files: StateFiles
   readonly slowDisk: SlowDisk
-  /** As `CommitLogHooks.installReset`. */
+  /** See `CommitLogHooks`. */
   readonly installReset: () => Promise<void>
 }
 
-/** Rejects as `openCommitLog` does, and with `STORE_TABLES_LOST` where tables lack what was before the log. */
+/** Rejects like `openCommitLog`, and with `STORE_TABLES_LOST` if the tables end before the log starts. */
 export async function openNodeLog(deps: NodeLogDeps): Promise<CommitLog> {
   const { trust, hardState } = deps.files
   const logTrust = new LogTrust({ trust, hardState, log: deps.parts.log })
@@ -35,7 +35,7 @@ function openLog(deps: NodeLogDeps, logTrust: LogTrust): Promise<CommitLog> {
     clock,
     options: {
       ...DEFAULT_COMMIT_LOG_OPTIONS,
-      // Raft's leader says what stable means; before one is heard it is the stricter.
+      // The Raft leader sets the flush mode. Use the stricter one until a leader is known.
       mode: 'sync',
       segmentBytes: options.mappedFileSizeCommitLog,
       tailCacheBytes: options.tailCacheBytes,
@@ -54,7 +54,7 @@ function openLog(deps: NodeLogDeps, logTrust: LogTrust): Promise<CommitLog> {
         const { term } = early.value
         if (term === 0) return
         for (const { offset, end } of damaged) {
-          parts.log.warn({ term, offset, end }, 'bytes of the log that is cut have rotted and cannot be set aside')
+          parts.log.warn({ term, offset, end }, 'cannot save corrupt entries before truncating the log')
           await early.rotted(offset, end)
         }
         await lost.setAside(to.offset, frames, early.value)
@@ -80,7 +80,8 @@ async function noteLastStop(deps: NodeLogDeps, log: CommitLog, logTrust: LogTrus
   const { folder, options } = deps
   const { early, lost, trust } = deps.files
   const lastStop = folder.isNew || folder.wasLeftInOrder ? 'clean' : 'unclean'
-  // What it acknowledged early, and had neither sent nor flushed, is in no log: nobody can count it, and its bound is told.
+  // Entries acknowledged early but neither replicated nor flushed are in no log and cannot be counted, so report an
+  // upper bound.
   if (early.value.term > 0 && trust.isInDoubt(lastStop)) {
     const { offset } = log.end
     await early.rotted(offset, offset + Math.min(options.maxUnflushedBytes, options.maxUnreplicatedBytes))

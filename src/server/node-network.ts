@@ -1,6 +1,6 @@
 /**
- * Everything of a node that speaks: the client port, the connections to peers, and who leads as far as anybody told.
- * It works before the log is open: a node that recovers forwards.
+ * A node's networking: the client port, peer connections and leader tracking. It starts before the log is open, so that
+ * a recovering node can forward requests.
  */
 import type { BrokerOptions } from '../broker/config/options.ts'
 import type { BrokerParts } from './running-broker.ts'
@@ -33,13 +33,13 @@ export interface NodeNetworkDeps {
   readonly identity: () => Omit<Identity, 'place' | 'maxUnflushedBytes' | 'nowMs'>
   readonly leadership: Leadership
   readonly isDiskFull: () => boolean
-  /** Undefined until the node is open, and where access is not controlled. */
+  /** Undefined until the node is open, or if access control is disabled. */
   readonly accessCheck: () => Pick<AccessCheck, 'precheck'> | undefined
 }
 
-/** Clients with a VIP channel connect so far below the port that they are told (RocketMQ MixAll.brokerVIPChannel). */
+/** VIP channel clients subtract this from the advertised port (RocketMQ MixAll.brokerVIPChannel). */
 const VIP_BELOW = 2
-/** Who waits for a leader beside what is forwarded. */
+/** The limit on callers that wait for a leader, in addition to forwarded requests. */
 const OTHER_WAITERS_MAX = 10_000
 const VIEW_METHOD = 'view'
 const isLeaderView = struct<LeaderView>({
@@ -50,7 +50,7 @@ const isLeaderView = struct<LeaderView>({
 const LINK_OPTIONS = { dialTimeoutMs: 1000, redialMinMs: 20, redialMaxMs: 500 }
 const MAX_MEMBERS = 200_000
 const OTHER_REQUESTS_BYTES = 8 * 1024 * 1024
-/** Of a pull that waits for messages. They may be many, and wait nearly all the time. */
+/** The memory budget per held pull. Long-polling pulls are numerous and idle most of the time. */
 const PARKED_PULL_BYTES = 512
 
 export class NodeNetwork {
@@ -58,11 +58,10 @@ export class NodeNetwork {
   readonly locator: LeaderLocator
   readonly clients: Clients
   readonly relay: ClientRelay
-  /** What gateways call. */
+  /** The entry point for gateways. */
   readonly api: ForwardingBroker
   readonly door: RequestDispatcher
   readonly server: RemotingServer
-  /** Where figures are asked for. */
   readonly metrics: MetricsServer | undefined
   /** For name servers. */
   readonly client: RemotingClient
@@ -113,7 +112,10 @@ export class NodeNetwork {
     const { openFilesMax } = deps.parts
     const connectionsMax = clientsTaken(openFilesMax)
     if (connectionsMax < CONNECTIONS_MAX)
-      log.warn({ openFilesMax, clients: connectionsMax }, 'few files may be open (ulimit -n): few clients are taken')
+      log.warn(
+        { openFilesMax, clients: connectionsMax },
+        'the open file limit (ulimit -n) is low, reducing the maximum number of client connections',
+      )
     this.server = new RemotingServer({
       host: options.bindAddress,
       port: options.listenPort,
@@ -127,7 +129,7 @@ export class NodeNetwork {
       bufferBytesMax: options.maxConnectionBufferBytes,
       unauthenticatedBufferBytesMax:
         options.authenticationEnabled || options.aclEnable ? options.maxUnauthenticatedBufferBytes : undefined,
-      // What waits for the log is these same bytes; a little more for everything else.
+      // In-flight proposals share these buffers. The rest is headroom for other requests.
       requestBytesInFlightMax:
         options.maxInFlightBytes + OTHER_REQUESTS_BYTES + options.maxHeldPulls * PARKED_PULL_BYTES,
     })
@@ -153,24 +155,24 @@ export class NodeNetwork {
     this.#shareViews()
   }
 
-  /** Called with its address when a connection to a name server ended, whoever ended it. */
+  /** Calls `listener` with the address when either side closes a name server connection. */
   onNamesrvLost(listener: (address: string) => void): void {
     this.#namesrvLost = listener
   }
 
-  /** Opens both ports. Rejects when one cannot be had. */
+  /** Opens the peer, client and metrics ports. Rejects if one cannot be bound. */
   async start(): Promise<void> {
     await this.peers.start()
     await this.server.listen()
     await this.metrics?.listen()
   }
 
-  /** The log says who takes part: links follow. */
+  /** Updates the peer connections after a membership change. */
   membersChanged(current: MembershipEntry, committed: MembershipEntry): void {
     this.#link(this.#places.membersChanged(current, committed))
   }
 
-  /** From now on `peer` is dialled there: a slave is told where its master is. */
+  /** Overrides the address of `peer`. Used when a slave discovers its master. */
   dial(peer: string, address: PeerAddress): void {
     this.#link(this.#places.dial(peer, address))
   }
@@ -189,7 +191,10 @@ export class NodeNetwork {
     await this.peers.close()
   }
 
-  /** Nodes tell each other who leads: one that recovers forwards by it, and a change is known at once everywhere. */
+  /**
+   * Nodes exchange their view of the leader, so that recovering nodes can forward requests and changes propagate
+   * immediately.
+   */
   #shareViews(): void {
     const { peers, locator, relay, clients } = this
     const { leadership, options } = this.#deps
@@ -202,7 +207,7 @@ export class NodeNetwork {
     })
     const own = (): LeaderView => {
       const { view } = leadership
-      // A leader that is not ready is none yet for those who forward.
+      // Do not advertise a leader as a forwarding target until it is ready.
       return view.leader === options.nodeId && !leadership.isServing ? { ...view, leader: null } : view
     }
     leadership.onChange(() => {

@@ -1,4 +1,4 @@
-/** What only the node itself knows of itself, for its runtime information (28); `raftmq status` reads the `raftmq.*` keys. */
+/** Collects node-level data for GET_BROKER_RUNTIME_INFO. `raftmq status` reads the `raftmq.*` keys. */
 import { frameTimestampMs } from '../message/entry-frame.ts'
 import type { Role } from '../raft/protocol/types.ts'
 import type { TruncatedQueues } from '../broker/consume/truncated-queues.ts'
@@ -47,7 +47,7 @@ export async function nodeRuntime(deps: NodeRuntimeDeps): Promise<NodeRuntime> {
   }
 }
 
-/** Empty on any node that does not lead. */
+/** Empty unless this node is the leader. */
 function followersOf({ state, core }: NodeRuntimeDeps) {
   const { progress, lastIndex } = core.replica.status()
   return Object.entries(progress).map(([id, follower]) => ({
@@ -78,7 +78,8 @@ function raftRows(
     clusterId: replica.clusterId ?? '',
     'mode.flush': mode?.flush ?? '',
     'mode.replication': mode?.replication ?? '',
-    // On a leader in async flush: it acknowledges as in sync flush, because no further member can be spared.
+    // True if a leader in async flush mode has fallen back to sync flush, because the group cannot tolerate another
+    // failure.
     'mode.flushing': String(replica.isFlushing),
     unreplicatedBytes: core.undecided.unreplicatedBytes,
     inFlightBytes: core.undecided.inFlightBytes,
@@ -103,7 +104,7 @@ function raftRows(
     peerRefusals: JSON.stringify(deps.peerRefusals),
     diskFull: String(log.isDiskFull || state.reserve.isGiven),
     followers: JSON.stringify(followers),
-    // What elections may have lost (losses.ts), oldest first.
+    // Possible data losses caused by elections (losses.ts), oldest first.
     losses: JSON.stringify(tables.losses.all),
     cutQueues: JSON.stringify(deps.cutQueues.all),
     rottenMessages: JSON.stringify(deps.stats.sums('CORRUPT_NUMS').map(([topic, messages]) => ({ topic, messages }))),
@@ -111,13 +112,13 @@ function raftRows(
   return Object.fromEntries(Object.entries(rows).map(([key, value]) => [`raftmq.${key}`, String(value)]))
 }
 
-/** Of a slave that, whatever Raft calls it: it never stands for election. */
+/** A slave is reported as such regardless of its Raft role, because it never campaigns. */
 function roleText({ options, leadership }: NodeRuntimeDeps, role: Role): string {
   if (options.role === 'slave') return 'slave'
   return role === 'leader' && !leadership.isReady ? 'leader (not ready)' : role
 }
 
-/** Store time of the first entry kept; -1 for an empty log. */
+/** The store time of the oldest retained entry, or -1 if the log is empty. */
 async function earliestTime(log: NodeState['log']): Promise<number> {
   const { offset } = log.start
   const frame = log.frameInMemory(offset) ?? (await log.frameAt(offset).catch(() => undefined))

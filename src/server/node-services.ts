@@ -1,4 +1,4 @@
-/** What stands between the processors and the heart of a node: the services of its rooms, put together. */
+/** Wires up the services between the request handlers and the replication core. */
 import { Admission } from '../broker/replication/admission.ts'
 import type { AutoCreate } from '../broker/metadata/auto-create.ts'
 import { ClientServices } from '../broker/consume/client-services.ts'
@@ -182,13 +182,13 @@ export class NodeServices {
     return new LocalBroker(deps)
   }
 
-  /** An unreachable name server does not count: its outage must not take every broker out of service. */
+  /** Ignores unreachable name servers: their outage must not take every broker out of service. */
   #rejection(): string | undefined {
     const [first] = this.#deps.namesrvRejections()
     return first && `name server ${first.namesrv} rejects this node: ${first.reason}`
   }
 
-  /** Messages were applied: pulls that wait for them are answered. */
+  /** Wakes the held pull and POP requests for queues with new messages. */
   arrived(touched: readonly Touched[]): void {
     for (const { topic, queueId, next } of touched) {
       this.#clients.hold.arrived(topic, queueId, next)
@@ -196,7 +196,7 @@ export class NodeServices {
     }
   }
 
-  /** An entry of `term` was applied, with its command if it has one. */
+  /** Called after an entry of `term` is applied, with its command if it has one. */
   applied(term: number, command: Command | undefined): void {
     this.#group.applied(term, command)
     if (command === undefined) return
@@ -209,19 +209,19 @@ export class NodeServices {
     this.#pop.popHold.wakeAll(topic)
   }
 
-  /** The entry that is being applied deletes the topic. */
+  /** Called while applying the entry that deletes `topic`. */
   topicGoes(topic: TopicConfig): void {
     this.#clients.topicGoes(topic)
   }
 
-  /** Takes up what a crash may have interrupted. */
+  /** Starts the services and resumes work that a crash may have interrupted. */
   start(): void {
     this.#retention.apply()
     this.#timed.start()
     this.#group.settleMode()
   }
 
-  /** Role, term, leader or readiness. */
+  /** Called when the role, term, leader or readiness changes. */
   roleChanged(): void {
     const { role, term } = this.#deps.leadership.view
     if (role === 'leader') this.#deps.tables.locks.elected(term)
@@ -230,12 +230,12 @@ export class NodeServices {
     this.#group.roleChanged()
   }
 
-  /** Name servers say that this node leads. */
+  /** Called when a name server lists this node as the leader. */
   leads(): void {
     this.#clients.sessions.leads()
   }
 
-  /** Before a clean stop. */
+  /** Prepares a graceful shutdown. */
   leave(): Promise<void> {
     return this.#group.leave()
   }

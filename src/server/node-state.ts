@@ -1,6 +1,6 @@
 /**
- * What a node keeps: its folder, the log, term and vote, what is derived from the log, and the replicated tables. Opened
- * in this order, closed in the other.
+ * A node's persistent state: the data directory, log, hard state, derived indexes and replicated tables. They are
+ * opened in this order and closed in reverse.
  */
 import { type HardState, emptyHardState } from '../raft/protocol/types.ts'
 import type { ResetMeta, ResetSource, StableStore } from '../raft/protocol/ports.ts'
@@ -36,7 +36,7 @@ import type { NodeTables } from './node-tables.ts'
 export interface NodeStateDeps {
   readonly options: BrokerOptions
   readonly parts: BrokerParts
-  /** Filled from their snapshot, which is written with every checkpoint of queues and indexes. */
+  /** Loaded from their snapshot, which is written with every checkpoint of the queues and indexes. */
   readonly tables: Pick<NodeTables, 'byName' | 'standsAt' | 'loaded'>
   readonly onDiskFull: (full: boolean) => void
   readonly onRot: (range: BadRange) => void
@@ -47,7 +47,7 @@ export interface NodeState {
   readonly folder: DataFolder
   readonly log: CommitLog
   readonly reserve: SpaceReserve
-  /** What stable means from here on (`LogStore.setDurable`). */
+  /** Sets whether entries must be flushed to count as stable (`LogStore.setDurable`). */
   setDurable(durable: boolean): void
   readonly slowDisk: SlowDisk
   readonly early: EarlyAckFile
@@ -56,25 +56,28 @@ export interface NodeState {
   readonly stableStore: StableStore
   readonly store: MessageStore
   readonly timers: TimerIndex
-  /** For a follower that is behind the start of this node's log. */
+  /** Opens a snapshot for a follower that is behind the start of this node's log. */
   openReset(): Promise<ResetSource>
-  /** Replaces everything by what a leader sent; nothing may be applied meanwhile. */
+  /** Replaces all state with a snapshot from the leader. No entries may be applied concurrently. */
   replace(meta: ResetMeta, chunks: AsyncIterable<Uint8Array>): Promise<void>
   bytesOnDisk(): Promise<number>
   close(): Promise<void>
   /**
-   * The group has gone on without what is committed here behind `index`: keeps that, and begins anew at the next start.
-   * Undefined: it has not.
+   * Saves the diverged entries after `index` and archives the data, so that the next start resyncs. Does nothing if
+   * `index` is undefined.
    */
   leaveForNew(index: number | undefined): Promise<void>
-  /** Lets go of files as they are, for a node that ends because its disk failed. */
+  /** Closes the files without flushing, after a disk failure. */
   abandon(): Promise<void>
 }
 
-/** Twice what may wait for the log by default (`maxInFlightBytes`): it is written before the word that segments may go. */
+/**
+ * Twice the default `maxInFlightBytes`, because pending entries are written before the entry that allows segment
+ * deletion.
+ */
 const RESERVE_BYTES_MAX = 64 * 1024 * 1024
 
-/** Takes the folder, or says why not (`STORE_*`). */
+/** Opens and locks the data directory. Rejects with `STORE_*`. */
 export async function openFolder(options: BrokerOptions, parts: BrokerParts): Promise<DataFolder> {
   const fileSystem = parts.fileSystem ?? nodeFileSystem
   const reserve = reserveOf(options, fileSystem)
@@ -85,7 +88,8 @@ export async function openFolder(options: BrokerOptions, parts: BrokerParts): Pr
       segmentFolder: options.storePathCommitLog,
       owner: { nodeId: options.nodeId, group: options.dLegerGroup },
     })
-  // The room that is kept back is another process's, where one works here: it is given away once that is known.
+  // The reserve may belong to another process that uses this directory, so release it only if opening fails for lack of
+  // space.
   const folder = await take().catch(async (error: unknown) => {
     if (!['ENOSPC', 'EDQUOT'].includes(errorCode(error) ?? '')) throw error
     await reserve.give()
@@ -127,7 +131,7 @@ export async function openNodeState(folder: DataFolder, deps: NodeStateDeps): Pr
     },
   )
   const flushSwitch = new FlushSwitch({ log, trust, fatal })
-  // First: a checkpoint that is cut while they load would say that the tables on disk stand at no entry at all.
+  // Load the tables first: a checkpoint taken during loading would record index 0 for them.
   await loadTables()
   const store = await MessageStore.open({
     fileSystem,
@@ -188,7 +192,7 @@ export async function openNodeState(folder: DataFolder, deps: NodeStateDeps): Pr
       return log.end.offset - log.start.offset + pageBytes + keyIndexBytes + checkpointBytes
     },
     async close() {
-      // Not all was written: the next start goes by what the disk took, as after the death of the process.
+      // Pending writes cannot complete. The next start recovers from the data on disk, as after a crash.
       if (log.isDiskFull) return abandon()
       await store.close()
       await tableStore.close()
@@ -203,7 +207,7 @@ export async function openNodeState(folder: DataFolder, deps: NodeStateDeps): Pr
   }
 }
 
-/** What lies beside the log. */
+/** The state stored next to the log. */
 export interface StateFiles {
   readonly tableStore: TableStore
   readonly timers: TimerIndex

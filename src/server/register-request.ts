@@ -1,4 +1,4 @@
-/** What a name server is told of a node (103, RocketMQ BrokerOuterAPI.registerBroker). */
+/** Builds REGISTER_BROKER requests (RocketMQ BrokerOuterAPI.registerBroker). */
 import { crc32 } from 'node:zlib'
 import { RequestCode } from '../remoting/codes.ts'
 import type { Request } from '../remoting/connection.ts'
@@ -13,23 +13,26 @@ export interface RegisteredSelf {
   readonly address: string
   /** Advertised to peers, `host:port`. */
   readonly haAddress: string
-  /** The brokerId of this node while it does not lead, from 1. */
+  /** The brokerId of this node while it is not the leader, starting at 1. */
   readonly followerId: number
   readonly isSlave: boolean
-  /** What its group allows, 4 to read and 2 to write (`brokerPermission`): it may change while the node runs. */
+  /** `brokerPermission`: 4 for read, 2 for write. May change at run time. */
   readonly permission: number
 }
 
 export interface Registered {
   readonly brokerId: number
-  /** Its topics are to be taken while nobody leads the group: RouteInfoManager's prime slave. */
+  /** Name servers use this node's topics while the group has no master (the prime slave in RouteInfoManager). */
   readonly standsIn: boolean
   readonly topics: Readonly<Record<string, TopicConfig>>
-  /** `topics` are all of them, not only those that changed. */
+  /** True if `topics` is the full set rather than an incremental update. */
   readonly isComplete: boolean
-  /** Tells the logs of two groups with one name apart; null until the group has formed. */
+  /** Distinguishes two groups with the same name. Null until the group has bootstrapped. */
   readonly logId: string | null
-  /** Clients are authenticated or authorized: name servers then demand admin credentials, too. Undefined: not known yet. */
+  /**
+   * Whether access control is enabled, in which case name servers also require admin credentials. Undefined if not yet
+   * known.
+   */
   readonly controlsAccess: boolean | undefined
   /** RocketMQ DataVersion. */
   readonly version: { readonly stateVersion: number; readonly timestamp: number; readonly counter: number }
@@ -72,10 +75,10 @@ export function registerRequest(self: RegisteredSelf, registered: Registered): R
     clusterName: self.clusterName,
     haServerAddr: self.haAddress,
     brokerId,
-    // What counts is that it is named; true would take from producers what they may write to.
+    // Only the presence of the field matters. `true` would remove the write permission from the routes.
     ...(standsIn ? { enableActingMaster: false } : {}),
     compressed: false,
-    // RocketMQ UtilAll.crc32 clears the sign.
+    // RocketMQ UtilAll.crc32 clears the sign bit.
     bodyCrc32: crc32(body) & 0x7fffffff,
     raftmqLogId: registered.logId ?? undefined,
     raftmqComplete: registered.isComplete,
@@ -84,7 +87,9 @@ export function registerRequest(self: RegisteredSelf, registered: Registered): R
   return { code: RequestCode.REGISTER_BROKER, header, body }
 }
 
-/** Of a slave its brokerId; RocketMQ's DLedgerRoleChangeHandler gives a follower the number in its id, plus one. */
+/**
+ * A slave uses its brokerId. A follower uses the number in its node id plus one (RocketMQ DLedgerRoleChangeHandler).
+ */
 function followerId({ role, brokerId, nodeId }: BrokerOptions): number {
   return role === 'slave' ? brokerId : Number.parseInt(nodeId.replaceAll(/\D/g, ''), 10) + 1
 }

@@ -1,6 +1,6 @@
 /**
- * A node that begins anew by itself where its group has gone on without what it had committed (`BROKER_LOG_DIVERGED`): to its
- * process it is one node, which follows again after a moment.
+ * Restarts a `BrokerNode` with empty state when its log diverges from the group's (`BROKER_LOG_DIVERGED`). The host
+ * process sees a single node that soon becomes a follower again.
  */
 import { deferred } from '../lib/deferred.ts'
 import { errorCode, toError } from '../lib/errors.ts'
@@ -11,13 +11,13 @@ import { BrokerNode } from './broker-node.ts'
 import type { BrokerApi } from '../broker/api/broker-api.ts'
 
 export class ResyncingNode implements RunningBroker {
-  /** Outlives the nodes: what was changed while one ran counts for the next. */
+  /** Shared across restarts, so that run-time changes are preserved. */
   readonly #configuration: LiveConfiguration
   readonly #parts: BrokerParts
   readonly #ended = deferred<Error | undefined>()
   #node: BrokerNode
   readonly api: BrokerApi = { call: (...args) => this.#node.api.call(...args) }
-  /** While it begins anew: resolves with whether there is a node to be ended. */
+  /** Defined during a restart. Resolves with whether the new node started. */
   #beginning: Promise<boolean> | undefined
   #isOver = false
 
@@ -39,7 +39,7 @@ export class ResyncingNode implements RunningBroker {
     return this.#ended.promise
   }
 
-  /** Rejects as `BrokerNode.start`. */
+  /** Rejects like `BrokerNode.start`. */
   async start(): Promise<void> {
     await this.#node.start().catch((error: unknown) => {
       if (errorCode(error) !== 'BROKER_LOG_DIVERGED') throw error

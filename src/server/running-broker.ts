@@ -1,4 +1,4 @@
-/** What a process that hosts a broker node gives to it, and has of it. */
+/** The interface between a broker node and its host process. */
 import type { Clock } from '../lib/clock.ts'
 import type { ClusterSecret } from '../lib/cluster-secret.ts'
 import type { Log } from '../lib/log.ts'
@@ -19,55 +19,58 @@ export interface BrokerParts {
   readonly clusterSecret?: ClusterSecret | undefined
   /** Loaded by `startBroker` with `aclEnable=true`. */
   readonly plainAcl?: { readonly current: PlainAcl } | undefined
-  /** Of this process: shown to people, and part of message ids. */
+  /** The process id, shown in status output and used in message ids. */
   readonly pid: number
-  /** Of the program that it is, for people; undefined: whoever hosts it does not say. */
+  /** The program version, shown in status output. */
   readonly version?: string | undefined
-  /** Files and connections that this process may have open at once; undefined: as many as it likes. */
+  /** The file descriptor limit of the process. Undefined means unlimited. */
   readonly openFilesMax?: number | undefined
-  /** The disk of its folder; this machine's where none is handed in. */
+  /** Defaults to the real file system. */
   readonly fileSystem?: FileSystem
-  /** Likewise: where the snapshot of its tables is, and how it reaches others. */
+  /** Opens the databases for tables and timers. Defaults to LevelDB. */
   readonly openDatabase?: OpenDatabase
-  /** Tells one run of the machine from the next; null: it cannot. */
+  /** Returns an id that changes when the machine reboots, or null if unavailable. */
   readonly bootId?: () => string | null
   readonly sockets?: Sockets
-  /** The same to the nodes of its group, where that differs. */
+  /** Sockets for peer connections. Defaults to `sockets`. */
   readonly peerSockets?: Sockets
-  /** The same where figures are asked for. */
+  /** Sockets for the metrics endpoint. Defaults to `sockets`. */
   readonly metricsSockets?: Sockets
-  /** Writes settings that were changed while it runs into the file that its next start reads; throws what the disk says. */
+  /** Persists run-time changes to the configuration file. Throws on I/O errors. */
   readonly saveSettings?: (changes: ReadonlyMap<string, string>) => void
-  /** Called at every change, from a turn of its own. */
+  /** Called asynchronously whenever the status changes. */
   readonly onStatus?: (status: BrokerStatus) => void
 }
 
 export interface BrokerStatus {
   readonly role: 'leader' | 'follower' | 'candidate'
   readonly term: number
-  /** Id of the leader this node knows of, itself included. */
+  /** The id of the known leader, which may be this node. */
   readonly leader: string | null
   /**
-   * A leader: an entry of its own term is applied and the name servers that answer have its route. Any other node: it
-   * listens and knows its leader.
+   * On a leader: an entry of its term is applied and the name servers have confirmed its route. On other nodes: the
+   * node is listening and knows the leader.
    */
   readonly isReady: boolean
-  /** When the group acknowledges a send, by this node's log; null before the log says it (docs/concepts/durability.md). */
+  /**
+   * The group's durability mode according to this node's log, or null if not yet recorded
+   * (docs/concepts/durability.md).
+   */
   readonly mode: Mode | null
-  /** It takes no writes, and does not lead, until there is room. */
+  /** While true, the node rejects writes and avoids leadership. */
   readonly isDiskFull: boolean
 }
 
 export interface RunningBroker {
-  /** Where it listens for clients (the port is the one bound, also where 0 was asked for). */
+  /** The client address. The port is the bound one, even if port 0 was configured. */
   readonly listens: Address
   readonly status: BrokerStatus
   /** Serves every operation, whether or not this node is the leader. The caller vouches for the principal. */
   readonly api: BrokerApi
-  /** Resolves when the node has ended: without a value after `close`, with the reason when its disk or an invariant failed. */
+  /** Resolves when the node has stopped: with undefined after `close`, otherwise with the error that stopped it. */
   readonly ended: Promise<Error | undefined>
-  /** A clean stop: leadership handed over, what is in flight finished, everything flushed. Repeated calls join the first. */
+  /** Shuts down gracefully: transfers leadership, completes in-flight requests and flushes. Idempotent. */
   close(): Promise<void>
-  /** Stops as `kill -9` would, as far as a process can do that to a part of itself: sockets gone, nothing flushed. */
+  /** Simulates `kill -9` in-process: closes the sockets and does not flush. */
   kill(): void
 }

@@ -1,6 +1,6 @@
 /**
- * A reset drops the whole log: what this node may have acknowledged and does not know to be committed is kept first. What
- * of it has rotted nobody can keep: that is said and counted, and does not hold up the reset, whose state is committed.
+ * Installing a snapshot discards the log, so messages that may have been acknowledged but are not known to be committed
+ * are saved first. Corrupt entries cannot be saved. They are logged and counted, but do not block the installation.
  */
 import { errorCode } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
@@ -23,10 +23,10 @@ interface SetAsideCommittedDeps extends Omit<SetAsideDeps, 'lost'> {
 }
 
 const READ_BYTES = 1024 * 1024
-/** Of one file of what is set aside, about. */
+/** The approximate size of each file of saved messages. */
 const FILE_BYTES = 16 * READ_BYTES
 
-/** Keeps the messages above entry `appliedIndex`, durably, that are of the term of early acknowledgements. */
+/** Durably saves the messages after `appliedIndex` that belong to the term with early acknowledgements. */
 export async function setAsideUncommitted(deps: SetAsideDeps, appliedIndex: number): Promise<void> {
   const { log, early, lost } = deps
   const run = log.state().runs.find(({ term }) => term === early.value.term)
@@ -38,8 +38,8 @@ export async function setAsideUncommitted(deps: SetAsideDeps, appliedIndex: numb
 }
 
 /**
- * Keeps all messages behind entry `index`, durably: they were committed, and the group has gone on without them. It is told
- * of them as of what this node had acknowledged in the term that its log ends with.
+ * Durably saves all messages after `index`, which were committed here but are missing from the group's log. They are
+ * reported as early acknowledgements of the log's last term.
  */
 export async function setAsideCommitted(deps: SetAsideCommittedDeps, index: number): Promise<void> {
   const { log, early, lost } = deps
@@ -60,7 +60,7 @@ export async function setAsideCommitted(deps: SetAsideCommittedDeps, index: numb
   await early.save({ ...early.value, term, all: true })
 }
 
-/** The sound frames of entries `first` to `last`, read by read, as far as the log holds them. */
+/** Yields batches of valid frames for entries `first` to `last`, up to the end of the log. */
 async function* framesBetween(deps: Omit<SetAsideDeps, 'lost'>, first: number, last: number): AsyncIterable<Buffer[]> {
   for (let next = first; next <= last; ) {
     const found = await readFrom(deps, next, last)
@@ -75,7 +75,7 @@ interface Found {
   readonly bytes: readonly Uint8Array[]
 }
 
-/** Entries from `first` on; without bytes where they have rotted. Undefined when the log does not hold them. */
+/** Reads entries starting at `first`. Corrupt entries yield no bytes. Undefined if the log does not contain them. */
 async function readFrom(
   { log, early, logger }: Omit<SetAsideDeps, 'lost'>,
   first: number,
@@ -86,12 +86,12 @@ async function readFrom(
   } catch (error) {
     if (errorCode(error) !== 'STORE_CORRUPT') throw error
     const range = log.badRanges().find((bad) => first >= bad.first && first <= bad.last)
-    // A peer's bytes took the place of the damaged ones meanwhile.
+    // The range has just been repaired from a peer.
     if (range === undefined) return { last: first - 1, bytes: [] }
     const rottenLast = Math.min(range.last, last)
     logger.warn(
       { term: early.value.term, first, last: rottenLast, offset: range.offset, end: range.end },
-      `entries ${first} to ${rottenLast}, which this node may have acknowledged, have rotted: they cannot be set aside before the log is replaced`,
+      `entries ${first} to ${rottenLast} may have been acknowledged but are corrupt and cannot be saved before the log is replaced`,
     )
     await early.rotted(range.offset, range.end)
     return { last: rottenLast, bytes: [] }

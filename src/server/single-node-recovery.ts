@@ -1,13 +1,13 @@
 /**
- * The copy of its log that a group has left when all others are gone: the data folder of a node that does not run, and the one
- * entry by which that node goes on alone (`raftmq recover --force-single-node`).
+ * Offline recovery from a group's last surviving replica (`raftmq recover --force-single-node`). Appends one membership
+ * entry that makes the stopped node the only voter.
  *
- *   1. The hard state says that the log is in doubt, and may lack anything. Beside others its node would count for nothing now.
- *   2. The membership is one frame of the log, which is there or is not: a crash leaves the old group or the new one.
- *   3. The next start leads, declares the loss as whoever is elected by logs in doubt, and only then is in doubt no more.
+ * 1. The hard state marks the log as untrusted, so its vote would not count in the old group.
+ * 2. The membership entry is a single frame, so a crash leaves either the old group or the new one.
+ * 3. On its next start the node becomes leader and reports the possible loss. Only then is its log trusted again.
  *
- * Entries that have rotted and that its node has yet to apply are given up before (`unrecoverable-entries.ts`): it would stand still at the first.
- * So are those of a node that is the only voter already; nothing else is changed of it.
+ * Corrupt entries that are not yet applied are first marked unrecoverable (`unrecoverable-entries.ts`), because they
+ * would block the state machine. For a node that is already the only voter, this is the only change.
  */
 import { present } from '../lib/assert.ts'
 import { errorCode } from '../lib/errors.ts'
@@ -28,8 +28,8 @@ import type { BrokerParts } from './running-broker.ts'
 import { openFolder, openNodeState, type NodeState, type NodeStateDeps } from './node-state.ts'
 
 /**
- * More than the others can have come to while this node was away: name servers listen to the leader of the highest term that
- * they heard of, also when that is gone.
+ * Exceeds any term the other nodes can have reached. Name servers only accept the leader with the highest term they
+ * have seen, even after that leader is gone.
  */
 const TERMS_AHEAD = 1_000_000
 const READ_BYTES = 4 * 1024 * 1024
@@ -41,24 +41,24 @@ interface Found {
   readonly hasRotten: boolean
 }
 
-/** What speaks against a copy where another one is left. Without another one it is better than nothing. */
+/** Reasons to prefer another replica, if one survives. */
 const flaws: readonly (readonly [has: (found: Found) => boolean, text: string])[] = [
-  [({ hard }) => !hard.filled, 'it was being filled: it has only a part of what its group had'],
+  [({ hard }) => !hard.filled, "its initial sync is incomplete: it has only part of the group's data"],
   [
     ({ hard }) => !hard.trusted && hard.survivor !== true,
-    'it is in doubt: it may lack what this node acknowledged itself',
+    'its log is untrusted: entries that this node acknowledged may be missing',
   ],
-  [({ id, membership }) => isRemoved(membership, id), 'its node was removed from the group before that ended'],
-  [({ hasRotten }) => hasRotten, 'entries of it have rotted, and nobody else has them'],
+  [({ id, membership }) => isRemoved(membership, id), 'the node had already been removed from the group'],
+  [({ hasRotten }) => hasRotten, 'its log has corrupt entries and no peer is left to repair them'],
 ]
 
 export class SingleNodeRecovery {
   readonly #id: string
   readonly #state: NodeState
   readonly membership: Membership
-  /** Why another copy is to be preferred, if there is one. */
+  /** Reasons to prefer another replica, if one survives. */
   readonly flaws: readonly string[]
-  /** What has rotted and is not applied yet: its node goes on without it. */
+  /** Corrupt ranges that are not yet applied and will be skipped. */
   readonly lacks: readonly BadRange[]
 
   private constructor(id: string, state: NodeState, { membership, lacks }: Contents) {
@@ -71,13 +71,14 @@ export class SingleNodeRecovery {
   }
 
   /**
-   * Takes the folder and opens what is in it, as a start of its node does. Rejects as that (`STORE_*`), and with `BROKER_REJECTED`
-   * where the node could not go on alone, or does already.
+   * Locks the data directory and opens it as a node start would. Rejects with `STORE_*`, or with `BROKER_REJECTED` if
+   * the node cannot be recovered or needs no recovery.
    */
   static async open(options: BrokerOptions, parts: BrokerParts): Promise<SingleNodeRecovery> {
     const { storePathRootDir: path, nodeId: id } = options
     const owner = await DataFolder.ownerOf(parts.fileSystem ?? nodeFileSystem, path)
-    if (owner === undefined) throw storeErrors.create('STORE_NOT_DATA_DIRECTORY', `no node has its data in ${path}`)
+    if (owner === undefined)
+      throw storeErrors.create('STORE_NOT_DATA_DIRECTORY', `${path} is not a data directory of any node`)
     if (options.role === 'slave') throw refusal('BROKER_REJECTED', whyNoSlave(owner.nodeId, options))
     const folder = await openFolder(options, parts)
     let state: NodeState | undefined
@@ -92,27 +93,27 @@ export class SingleNodeRecovery {
     }
   }
 
-  /** The place behind its last entry. */
+  /** The position after the last entry. */
   get end(): LogPosition {
     return this.#state.log.end
   }
 
-  /** Of the log. */
+  /** The total size of the corrupt ranges. */
   get lackedBytes(): number {
     return this.lacks.reduce((sum, { offset, end }) => sum + end - offset, 0)
   }
 
-  /** Whether nobody else votes, without more ado. */
+  /** Whether the node is already the only voter. */
   get isAlone(): boolean {
     return isOnlyVoter(this.membership, this.#id)
   }
 
-  /** Who is out for good once its node goes on alone. */
+  /** The members that the recovery removes permanently. */
   get others(): readonly string[] {
     return this.isAlone ? [] : membersOf(this.membership).filter((id) => id !== this.#id)
   }
 
-  /** Durable when it resolves: from its next start on the node leads a group of one. */
+  /** Makes the node the only voter from its next start. The change is durable when the promise resolves. */
   async goOnAlone(): Promise<void> {
     const { log, stableStore } = this.#state
     if (this.lacks.length > 0) await this.#giveUp()
@@ -125,7 +126,7 @@ export class SingleNodeRecovery {
     await log.flush()
   }
 
-  /** First the loss is noted, which the next leader tells: how many bytes they are. */
+  /** Records the number of lost bytes first, so that the next leader reports the loss. */
   async #giveUp(): Promise<void> {
     const { early, givenUp, log } = this.#state
     const { offset: logEnd, term } = log.end
@@ -141,7 +142,7 @@ export class SingleNodeRecovery {
   }
 }
 
-/** Nothing is applied here: on the disk the tables stay as they are. */
+/** Placeholder tables. Recovery applies no entries and leaves the stored tables unchanged. */
 function untouchedTables(): NodeStateDeps['tables'] {
   let standsAt = 0
   return {
@@ -155,48 +156,51 @@ function untouchedTables(): NodeStateDeps['tables'] {
   }
 }
 
-/** What the disk says beside the answers to what it was asked. */
+/** Logs storage events. */
 function noted(log: Log): Pick<NodeStateDeps, 'onDiskFull' | 'onRot' | 'fatal'> {
   return {
     onDiskFull(full) {
-      if (full) log.warn({}, 'the disk is full: this waits until there is room')
+      if (full) log.warn({}, 'disk full: waiting for free space')
     },
-    onRot: ({ first, last }) => log.warn({ first, last }, 'entries have rotted'),
+    onRot: ({ first, last }) => log.warn({ first, last }, 'corrupt log entries detected'),
     fatal: (error) => log.error({}, error.message),
   }
 }
 
 type Contents = Pick<SingleNodeRecovery, 'membership' | 'lacks'>
 
-/** What its log ends with, and lacks. Throws `BROKER_REJECTED` where there is nothing to go on with, or nothing to be done for it. */
+/**
+ * Reads the latest membership and the corrupt ranges. Throws `BROKER_REJECTED` if recovery is impossible or
+ * unnecessary.
+ */
 async function contentsOf(
   { log, store, givenUp }: NodeState,
   { id, appliedIndex }: { readonly id: string; readonly appliedIndex: number },
 ): Promise<Contents> {
   const bytes = log.state().memberships.at(-1)?.bytes
   if (bytes === undefined)
-    throw refusal('BROKER_REJECTED', `${id} never had the log of its group: there is nothing to go on with`)
+    throw refusal('BROKER_REJECTED', `${id} never received the group's log: there is nothing to recover`)
   const membership = decodeMembership(bytes)
   const rotten = await rottenBehind(log, Math.min(appliedIndex, store.appliedIndex))
   const lacks = rotten.filter(
     ({ first, last }) => !givenUp.ranges.some((one) => one.first <= first && one.last >= last),
   )
   if (isOnlyVoter(membership, id) && lacks.length === 0)
-    throw refusal('BROKER_REJECTED', `${id} is the only voter of its group already: start it`)
+    throw refusal('BROKER_REJECTED', `${id} is already the only voter of its group: start it normally`)
   return { membership, lacks }
 }
 
-/** What cannot be read of the entries behind `appliedIndex`: where a node without others comes to stand still. */
+/** Finds the corrupt ranges after `appliedIndex`, which would block a node without peers. */
 async function rottenBehind(log: NodeState['log'], appliedIndex: number): Promise<readonly BadRange[]> {
   const rotten: BadRange[] = []
   for (let next = Math.max(log.start.index, appliedIndex) + 1; next <= log.end.index; ) {
     try {
-      next = present(await log.read(next, log.end.index, READ_BYTES), 'entries that are kept').last + 1
+      next = present(await log.read(next, log.end.index, READ_BYTES), 'retained entries are readable').last + 1
     } catch (error) {
       if (errorCode(error) !== 'STORE_CORRUPT') throw error
       const range = present(
         log.badRanges().find(({ first, last }) => next >= first && next <= last),
-        'what has rotted is known',
+        'the corrupt range is recorded',
       )
       rotten.push(range)
       next = range.last + 1
@@ -208,7 +212,7 @@ async function rottenBehind(log: NodeState['log'], appliedIndex: number): Promis
 function whyNoSlave(id: string, { peers }: BrokerOptions): string {
   const places = peers.map((place) => `${id}-${formatAddress(place)}`).join(';')
   return (
-    `its file makes ${id} a slave, and none ever leads: say there enableDLegerCommitLog=true, dLegerSelfId=${id} and ` +
+    `${id} is configured as a slave, which cannot become leader: set enableDLegerCommitLog=true, dLegerSelfId=${id} and ` +
     `dLegerPeers=${places}`
   )
 }

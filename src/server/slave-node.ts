@@ -1,10 +1,10 @@
 /**
- * A slave: a node that holds what its master has, never votes and never leads. Around the node itself (`broker-node.ts`)
- * it looks for the master, for as long as it takes:
+ * A slave replicates its master's log and never votes or leads. This class wraps a `BrokerNode` and retries master
+ * discovery indefinitely.
  *
- *   an empty folder    asks the master for an id, and only then is a node
- *   a folder with one  is a node at once, and serves what it has
- *   no master          asks the name servers where it is, dials it there, and tells it where this slave is reached now
+ * - With an empty data directory, it obtains an id from the master before starting the node.
+ * - With existing data, it starts the node immediately and serves that data.
+ * - While the master is unreachable, it looks the master up on the name servers, connects and reports its own address.
  */
 import type { Timer } from '../lib/clock.ts'
 import { deferred } from '../lib/deferred.ts'
@@ -36,7 +36,7 @@ const unjoined: BrokerStatus = {
 }
 
 export class SlaveNode implements RunningBroker {
-  /** Outlives the nodes: what was changed while one ran counts for the next. */
+  /** Shared across restarts, so that run-time changes are preserved. */
   readonly #configuration: LiveConfiguration
   readonly #parts: BrokerParts
   readonly #client: RemotingClient
@@ -45,7 +45,7 @@ export class SlaveNode implements RunningBroker {
   readonly #ended = deferred<Error | undefined>()
   #node: BrokerNode | undefined
   #timer: Timer | undefined
-  /** The try that is under way. */
+  /** The discovery attempt in progress. */
   #looking: Promise<void> | undefined
   #isClosed = false
   #told = ''
@@ -91,7 +91,7 @@ export class SlaveNode implements RunningBroker {
     return this.#ended.promise
   }
 
-  /** Resolves once it is a node, or looks for its master in order to become one. Rejects as `BrokerNode.start`. */
+  /** Resolves once the node has started or, without an id, discovery has begun. Rejects like `BrokerNode.start`. */
   async start(): Promise<void> {
     const { fileSystem = nodeFileSystem, clock } = this.#parts
     try {
@@ -121,7 +121,7 @@ export class SlaveNode implements RunningBroker {
     })
   }
 
-  /** Where there is no master to be heard and answered: one try at a time to reach it. */
+  /** Starts a discovery attempt if the master is unreachable and no attempt is in progress. */
   #look(): void {
     if (this.#looking !== undefined || this.#isClosed || this.#node?.hasMaster === true) return
     this.#looking = this.#reach()
@@ -138,11 +138,11 @@ export class SlaveNode implements RunningBroker {
     node?.dialMaster(this.#options.haMasterAddress ?? master.haAddress)
     const id = await this.#finder.join(master, { id: node?.id, clusterId: node?.clusterId ?? undefined })
     if (node !== undefined || this.#isClosed) return
-    this.#parts.log.info({ id, master: master.address }, 'the master took this slave')
+    this.#parts.log.info({ id, master: master.address }, 'joined the master')
     try {
       await this.#run(id)
     } catch (error) {
-      // A folder or a port that cannot be had ends a node that starts.
+      // Failing to open the data directory or a port is fatal.
       this.#stopLooking()
       this.#ended.resolve(toError(error))
       return
@@ -161,7 +161,7 @@ export class SlaveNode implements RunningBroker {
       throw error
     }
     void node.ended.then((reason) => {
-      // Its master went on without what it had: as one whose disk was replaced, it joins under another id.
+      // The log diverged from the master's. Rejoin under a new id, as after a disk replacement.
       if (errorCode(reason) === 'BROKER_LOG_DIVERGED' && !this.#isClosed) {
         this.#node = undefined
         return
@@ -178,11 +178,11 @@ export class SlaveNode implements RunningBroker {
     this.#namesrvClient.close()
   }
 
-  /** Once for each reason. */
+  /** Logs a failure unless it repeats the previous one. */
   #tell(reason: string): void {
     if (reason === this.#told || this.#isClosed) return
     this.#told = reason
-    this.#parts.log.warn({ reason }, 'this slave looks for its master')
+    this.#parts.log.warn({ reason }, 'cannot reach the master, retrying')
   }
 
   get #options(): BrokerOptions {

@@ -1,6 +1,6 @@
 /**
- * The part of a reset that leaves the log as it is: what the leader sent is staged, and what this node may have
- * acknowledged is set aside. What fails here and passes is an answer to the leader, which begins again.
+ * The first phase of snapshot installation, which leaves the log unchanged: stages the snapshot and saves messages that
+ * may have been acknowledged. Transient failures are returned to the leader, which restarts the transfer.
  */
 import { errorCode, errorMessage } from '../lib/errors.ts'
 import { raftErrors } from '../raft/protocol/errors.ts'
@@ -11,11 +11,11 @@ import { stageResetState, type ResetStart } from '../store/snapshot/snapshot-for
 export interface StagedResetDeps {
   readonly fileSystem: FileSystem
   readonly path: string
-  /** Done once what is staged is sound. */
+  /** Called after the staged snapshot is validated. */
   readonly setAside: (start: ResetStart) => Promise<void>
 }
 
-/** Rejects with `RAFT_BAD_ENTRIES` for bytes that are no state, with `RAFT_LOG_FULL` where the disk has no room. */
+/** Rejects with `RAFT_BAD_ENTRIES` if the snapshot is corrupt and `RAFT_LOG_FULL` if the disk is full. */
 export async function stageReset(deps: StagedResetDeps, chunks: AsyncIterable<Uint8Array>): Promise<ResetStart> {
   try {
     const start = await stageResetState(deps.fileSystem, deps.path, chunks)

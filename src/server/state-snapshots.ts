@@ -1,7 +1,4 @@
-/**
- * The whole state of a node on its way to another one: this node's to a follower that is behind the start of its log, and its
- * leader's in the place of all that it has.
- */
+/** Creates snapshots for followers that are behind the start of the log, and installs snapshots from the leader. */
 import { present } from '../lib/assert.ts'
 import type { Log } from '../lib/log.ts'
 import { raftErrors } from '../raft/protocol/errors.ts'
@@ -19,15 +16,15 @@ import { stageReset } from './staged-snapshot.ts'
 
 export interface StateSnapshotsDeps {
   readonly fileSystem: FileSystem
-  /** The file that holds what a leader sent until it has taken the place of everything. */
+  /** The file that holds a received snapshot until it is installed. */
   readonly staged: string
   readonly log: CommitLog
   readonly store: MessageStore
   readonly files: Pick<StateFiles, 'tableStore' | 'early' | 'lost'>
-  /** The entry that the tables in memory stand at. */
+  /** The applied index of the in-memory tables. */
   readonly tables: { readonly standsAt: number }
   readonly loadTables: () => Promise<void>
-  /** Puts what is staged in the place of tables, queues and indexes. */
+  /** Replaces the tables, queues and indexes with the staged snapshot. */
   readonly install: () => Promise<void>
   readonly logger: Log
 }
@@ -39,7 +36,7 @@ export class StateSnapshots {
     this.#deps = deps
   }
 
-  /** This node's state as it is now, for a follower. */
+  /** Opens a snapshot of the current state. */
   async open(): Promise<ResetSource> {
     const { log, store, files } = this.#deps
     let membership: MembershipEntry | undefined
@@ -48,8 +45,8 @@ export class StateSnapshots {
       return log.start
     }
     const file = await store.openReset(now, (use) => files.tableStore.read(use))
-    // The tables show entries that do not go with them. Were those lost with the power, others would come under their indexes,
-    // and whoever has the tables would pass over what these command.
+    // The tables reflect entries that are not part of the snapshot. If a power loss dropped them, their indexes would
+    // be reused and the recipient would skip the new commands.
     await log.flush()
     const { index, term } = file.start.position
     return {
@@ -59,18 +56,21 @@ export class StateSnapshots {
         byteLength: file.byteLength,
       },
       read: (position, length) => file.read(position, length),
-      // A file that cannot be removed is removed by the next start.
+      // If removal fails, the next start removes the file.
       close: () => void file.close().catch(() => undefined),
     }
   }
 
-  /** Replaces everything by what a leader sent; nothing may be applied meanwhile. Rejects as `stageReset` does. */
+  /**
+   * Replaces all state with the leader's snapshot. No entries may be applied concurrently. Rejects like
+   * `stageSnapshot`.
+   */
   async replace(meta: ResetMeta, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const { fileSystem, staged, log, store, loadTables, install } = this.#deps
     const setAside = async ({ position }: ResetStart): Promise<void> => {
       if (position.index === meta.start.index && position.term === meta.start.term) return this.#setAside(meta)
       await fileSystem.unlink(staged)
-      throw raftErrors.create('RAFT_BAD_ENTRIES', 'the snapshot does not start where its sender announced')
+      throw raftErrors.create('RAFT_BAD_ENTRIES', 'the start position of the snapshot does not match its metadata')
     }
     const start = await stageReset({ fileSystem, path: staged, setAside }, chunks)
     const { index, membership } = meta.membership
@@ -89,13 +89,13 @@ export class StateSnapshots {
 
   async #setAside({ start }: ResetMeta): Promise<void> {
     const { log, files, tables, logger } = this.#deps
-    // What follows the start stays then (`log-reset.ts`).
+    // If the log matches the snapshot, the entries that follow it are retained.
     if (log.termAt(start.index) === start.term) return
     await setAsideUncommitted({ log, early: files.early, lost: files.lost, logger }, tables.standsAt)
   }
 }
 
-/** What the entries behind the log's start stand on. */
+/** The membership in effect at the start of the log. */
 function membershipOfStart(log: CommitLog): MembershipEntry | undefined {
   const { start, memberships } = log.state()
   const entry = memberships.findLast(({ index }) => index <= start.index)

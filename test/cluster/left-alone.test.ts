@@ -127,7 +127,7 @@ test('one surviving node recovers all acknowledged messages, and the group grows
   expect(await rolesIn(of)).toEqual({ n0: 'voter', n3: 'voter' })
   await of.restart(back)
   await until('n1 is rejected', () => back.status === undefined)
-  expect(errors).toContain('n1 was removed from broker-a, for good; this node stops')
+  expect(errors).toContain('n1 was permanently removed from broker-a and is shutting down')
   expect(await rolesIn(of)).toEqual({ n0: 'voter', n3: 'voter' })
 })
 

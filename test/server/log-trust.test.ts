@@ -11,7 +11,7 @@ function remembered(trust: { readonly isSameBoot: boolean; readonly isInDoubt: b
   const hardState = {
     value: { term: 3, vote: 'n1', trusted: true },
     async save(value: HardStateFields) {
-      // It is saved once that resolves, not when it is asked for.
+      // The save completes only when the promise resolves.
       await Promise.resolve()
       steps.push(`saves ${JSON.stringify(value)}`)
     },
@@ -20,7 +20,7 @@ function remembered(trust: { readonly isSameBoot: boolean; readonly isInDoubt: b
     isSameBoot: trust.isSameBoot,
     isInDoubt: () => trust.isInDoubt,
     endUnsynced() {
-      steps.push('forgets')
+      steps.push('clears the trust file')
       return Promise.resolve()
     },
   }
@@ -34,18 +34,15 @@ test.each([
   ['unwritten', false, []],
   ['corrupt', true, [DOUBT]],
   ['corrupt', false, [DOUBT]],
-] as const)(
-  'an end of the log that is %s, in the same boot of the machine %s, puts it in doubt: %j',
-  async (...row) => {
-    const [damage, isSameBoot, saved] = row
-    const { logTrust, steps } = remembered({ isSameBoot, isInDoubt: false })
-    await logTrust.tailIsDamaged(damage)
-    expect(steps).toEqual(saved)
-  },
-)
+] as const)('a log tail that is %s (same boot: %s) results in the steps %j', async (...row) => {
+  const [damage, isSameBoot, saved] = row
+  const { logTrust, steps } = remembered({ isSameBoot, isInDoubt: false })
+  await logTrust.tailIsDamaged(damage)
+  expect(steps).toEqual(saved)
+})
 
-test('the trust file forgets only what the hard state remembers', async () => {
+test('the trust file is cleared only after the hard state is saved', async () => {
   const { logTrust, steps } = remembered({ isSameBoot: false, isInDoubt: true })
   await logTrust.opened('unclean')
-  expect(steps).toEqual([DOUBT, 'forgets'])
+  expect(steps).toEqual([DOUBT, 'clears the trust file'])
 })

@@ -1,4 +1,4 @@
-/** A machine with one node, whose disk outlives the processes that open it. */
+/** A simulated machine with one node, whose disk persists across process restarts. */
 import { openFolder, openNodeState, type NodeState } from '../../src/server/node-state.ts'
 import type { BrokerParts } from '../../src/server/running-broker.ts'
 import { QueueLocks } from '../../src/broker/metadata/queue-locks.ts'
@@ -14,7 +14,7 @@ import { ManualClock } from '../support/manual-clock.ts'
 import { NodeTables } from '../../src/server/node-tables.ts'
 
 const host = '10.0.0.1'
-/** Of its node. */
+/** The node's options. */
 export const { options } = nodeConfiguration(
   { id: 'n0', host, group: [{ id: 'n0', host }] },
   { flush: 'async', replication: 'sync', reservedHours: RESERVED_HOURS, memory: memoryBoundsOf(false) },
@@ -29,23 +29,23 @@ export class Machine {
   readonly disk = new FaultyFileSystem()
   readonly #databases = new Map<string, SimulatedDatabase>()
   #boots = 1
-  /** Before the rows of a database are read. */
+  /** Awaited before database rows are read. */
   reading: () => Promise<void> = () => Promise.resolve()
 
-  /** What was not synced is gone, in files and databases; of files a part is not, with `keep` as its chance. */
+  /** Discards unsynced data in files and databases. Unsynced file data survives with probability `keep`. */
   losePower(keep = 0): void {
     this.#boots++
     this.disk.crash(seededRandom(1), keep)
     for (const database of this.#databases.values()) database.crash({ next: () => 0, integer: (low) => low })
   }
 
-  /** Something else takes all that is left. */
+  /** Uses up all free disk space. */
   async fillUp(): Promise<void> {
     const { totalBytes, freeBytes } = await this.disk.space()
     this.disk.capacityBytes = totalBytes - freeBytes
   }
 
-  /** Of a new process. */
+  /** The dependencies of a new process. */
   process(): BrokerParts {
     return {
       log: silentLog,
@@ -62,7 +62,7 @@ export class Machine {
     const { clock } = this
     const parts = this.process()
     this.disk.locks.clear()
-    const proposals = { commandWithRecords: () => Promise.reject(new Error('nobody leads')) }
+    const proposals = { commandWithRecords: () => Promise.reject(new Error('no leader')) }
     const tables = new NodeTables({
       locks: new QueueLocks({ proposals, clock, leaseMs: 60_000 }),
       timers: new TimerRemovals(() => undefined),

@@ -16,14 +16,14 @@ interface World {
   readonly asked: { readonly address: string; readonly request: Request }[]
 }
 
-/** Who is not in `answers` cannot be reached. */
+/** Addresses missing from `responses` are unreachable. */
 function world(answers: Readonly<Record<string, Answer>>): World {
   const asked: World['asked'] = []
   const client: MasterFinderDeps['client'] = {
     invoke(address, request) {
       asked.push({ address, request })
       const answer = answers[address]
-      if (answer === undefined) return Promise.reject(new Error('nobody there'))
+      if (answer === undefined) return Promise.reject(new Error('unreachable'))
       const { code, remark, fields = {} } = answer
       const fixed = { form: 0, language: 0, version: 0, opaque: 1, flag: 1 } as const
       return Promise.resolve(
@@ -58,7 +58,7 @@ function world(answers: Readonly<Record<string, Answer>>): World {
 const master = { address: '10.0.0.1:10911', haAddress: { host: '10.0.0.1', port: 10_912 } }
 const told = { masterAddr: '10.0.0.1:10911', haServerAddr: '10.0.0.1:10912' }
 
-test('a slave finds its master by what any name server answers to its registration', async () => {
+test('a slave finds its master in the registration response of any name server', async () => {
   const { finder, asked } = world({ 'ns2:9876': { code: 0, fields: told } })
   expect(await finder.find()).toEqual(master)
   expect(asked.map(({ address }) => address)).toEqual(['ns1:9876', 'ns2:9876'])
@@ -69,14 +69,16 @@ test('a slave finds its master by what any name server answers to its registrati
 })
 
 test.each([
-  ['knows none', { code: 0 }],
-  ['refuses the slave', { code: 1, fields: told }],
-  ['names no place for slaves', { code: 0, fields: { ...told, haServerAddr: '' } }],
-])('a name server that %s is none that knows a master', async (_what, answer) => {
-  await expect(world({ 'ns1:9876': answer }).finder.find()).rejects.toThrow('no name server knows a master of broker-a')
+  ['lists no master', { code: 0 }],
+  ['rejects the slave', { code: 1, fields: told }],
+  ['returns no haServerAddr', { code: 0, fields: { ...told, haServerAddr: '' } }],
+])('discovery fails if the name server %s', async (_what, answer) => {
+  await expect(world({ 'ns1:9876': answer }).finder.find()).rejects.toThrow(
+    'no name server lists a master for broker-a',
+  )
 })
 
-test('the master is told where the slave is reached and what it knows of itself, and gives it its id', async () => {
+test('a joining slave sends its address and identity and receives its id', async () => {
   const { finder, asked } = world({ '10.0.0.1:10911': { code: 0, fields: { id: 'n3' } } })
   expect(await finder.join(master, { id: undefined, clusterId: undefined })).toBe('n3')
   await finder.join(master, { id: 'n3', clusterId: 'c' })
@@ -86,10 +88,10 @@ test('the master is told where the slave is reached and what it knows of itself,
   ])
 })
 
-test('a master that does not take it says why', async () => {
+test('a rejected join reports the reason from the master', async () => {
   const { finder } = world({ '10.0.0.1:10911': { code: 1, remark: 'another cluster' } })
   await expect(finder.join(master, { id: 'n1', clusterId: 'c' })).rejects.toMatchObject({
     code: 'BROKER_REJECTED',
-    message: 'the master at 10.0.0.1:10911 did not take it: another cluster',
+    message: 'the master at 10.0.0.1:10911 rejected the join request: another cluster',
   })
 })

@@ -6,7 +6,7 @@ import { parseProperties } from '../../src/lib/properties.ts'
 import { createHarness } from '../gateway/remoting/bindings/harness.ts'
 import { machine } from '../support/machine.ts'
 
-test('a group that is older than its file has the topics as that says now, from the next leader on', async () => {
+test('a new leader updates the system topics to match a changed configuration', async () => {
   const { topics, access, log, clock, leadership, turn } = createHarness()
   expect(topics.get('TBW102')).toMatchObject({ readQueueNums: 8, writeQueueNums: 8, perm: 7 })
   const said = 'brokerName=broker-a\ndefaultTopicQueueNums=3\nclusterTopicEnable=false\n'

@@ -66,9 +66,9 @@ async function turns(clock: ManualClock): Promise<void> {
 }
 
 test.each([
-  { who: 'a slave', isSlave: true, said: false },
-  { who: 'a follower of a group', isSlave: false, said: undefined },
-])('$who registers so that its topics are taken while nobody leads: $isSlave', async ({ isSlave, said }) => {
+  { who: 'a slave', isSlave: true, actingMaster: false },
+  { who: 'a Raft follower', isSlave: false, actingMaster: undefined },
+])('$who registers as a prime slave: $isSlave', async ({ isSlave, actingMaster }) => {
   const clock = new ManualClock()
   const headers: unknown[] = []
   const registration = registrationOf(clock, (request) => headers.push(request.header), { isSlave, isReady: false })
@@ -76,10 +76,10 @@ test.each([
   await turns(clock)
   expect(headers).toHaveLength(1)
   expect(headers[0]).toHaveProperty('brokerId', 1)
-  expect(Reflect.get(Object(headers[0]), 'enableActingMaster')).toBe(said)
+  expect(Reflect.get(Object(headers[0]), 'enableActingMaster')).toBe(actingMaster)
 })
 
-test('a topic has a route whatever it is called', async () => {
+test('registers topics named after Object.prototype properties', async () => {
   const clock = new ManualClock()
   const bodies: string[] = []
   const topics = ['__proto__', 'constructor'].map((name) => topicConfig(name))
@@ -89,7 +89,7 @@ test('a topic has a route whatever it is called', async () => {
   for (const { topicName } of topics) expect(bodies[0]).toContain(`"${topicName}":{"topicName":"${topicName}"`)
 })
 
-test('a broker whose connection to a name server ends registers again at once: it may be forgotten there', async () => {
+test('registers again immediately when a name server connection closes', async () => {
   const clock = new ManualClock()
   const asked: number[] = []
   const registration = registrationOf(clock, ({ code }) => asked.push(code), { isSlave: false, isReady: true })
@@ -110,7 +110,7 @@ test('a broker whose connection to a name server ends registers again at once: i
   expect(registration.isConfirmed).toBe(true)
 })
 
-test('a leader hears once in a term that a name server sends clients to it', async () => {
+test('reports the leader registration once per term', async () => {
   const clock = new ManualClock()
   const leadership = { isReady: false, term: 1 }
   const terms: number[] = []
@@ -131,7 +131,7 @@ test('a leader hears once in a term that a name server sends clients to it', asy
   expect(terms).toEqual([1, 3])
 })
 
-test('a topic that is made while a name server is told everything reaches that one, too', async () => {
+test('a topic created during a full registration also reaches that name server', async () => {
   const clock = new ManualClock()
   const heard: string[] = []
   const version = { timestampMs: 0, counter: 0 }
@@ -171,7 +171,7 @@ test('a topic that is made while a name server is told everything reaches that o
   expect(heard).toEqual(['quick', 'slow'])
 })
 
-test('a name server that does not answer is dialled anew, and keeps no node from stopping for longer than 3 s', async () => {
+test('reconnects to an unresponsive name server, which delays shutdown by at most 3 s', async () => {
   const clock = new ManualClock()
   const timeoutsMs: number[] = []
   const cut: string[] = []
@@ -179,7 +179,7 @@ test('a name server that does not answer is dialled anew, and keeps no node from
     client: {
       invoke(_address, _request, timeoutMs) {
         timeoutsMs.push(timeoutMs)
-        return Promise.reject(remotingErrors.create('REMOTING_TIMEOUT', 'no answer in time'))
+        return Promise.reject(remotingErrors.create('REMOTING_TIMEOUT', 'timed out'))
       },
       disconnect: (address) => cut.push(address),
     },
@@ -203,11 +203,11 @@ test('a name server that does not answer is dialled anew, and keeps no node from
   expect(timeoutsMs).toEqual([24_000, 3_000])
 })
 
-test('what its group allows is in the routes at once, when it changes while the broker runs', async () => {
+test('a run-time change of brokerPermission is registered immediately', async () => {
   const clock = new ManualClock()
   const told: { readonly perm: readonly number[]; readonly version: string }[] = []
   const own = { ...self }
-  // 1: topics are made after its pattern.
+  // 7 includes the inherit bit.
   const topics = [topicConfig('T', { perm: 7 }), topicConfig('Read', { perm: 4 })]
   const registration = new NamesrvRegistration({
     client: {
@@ -244,13 +244,13 @@ test('what its group allows is in the routes at once, when it changes while the 
     [2, 0],
     [7, 4],
   ])
-  // A name server looks at topics only where their version is another one.
+  // Name servers process topics only if their version changed.
   expect(new Set(told.map(({ version }) => version)).size).toBe(3)
 })
 
 test.each([
-  { how: 'refuses it', code: ResponseCode.NO_PERMISSION, reason: 'no identity' },
-  { how: 'silently ignores it, as a stock one does', code: ResponseCode.SUCCESS, reason: 'does not keep it' },
+  { how: 'rejects it', code: ResponseCode.NO_PERMISSION, reason: 'no identity' },
+  { how: 'silently ignores it, as a stock one does', code: ResponseCode.SUCCESS, reason: 'accepted but not listed' },
 ])('a leader reports a name server that $how', async ({ code, reason }) => {
   const clock = new ManualClock()
   const errors: unknown[] = []
@@ -259,7 +259,7 @@ test.each([
   const registration = new NamesrvRegistration({
     client: { invoke: () => Promise.resolve(answer), disconnect: () => {} },
     clock,
-    log: { ...silentLog, error: (said) => void errors.push(said) },
+    log: { ...silentLog, error: (context) => void errors.push(context) },
     self,
     namesrvs: () => [NAMESRV],
     leadership: { isReady: true, term: 1 },

@@ -9,7 +9,7 @@ async function turns(): Promise<void> {
   for (let i = 0; i < 1000; i++) await Promise.resolve()
 }
 
-test('tables that take long to load stand where they stood, though a checkpoint is due meanwhile', async () => {
+test('a checkpoint that is due while the tables load does not reset their applied index', async () => {
   const machine = new Machine()
   const before = await machine.open()
   before.tables.begin({ index: 7, term: 1 })
@@ -26,7 +26,7 @@ test('tables that take long to load stand where they stood, though a checkpoint 
 
 const membership = { voters: ['n0', 'n1'], outgoing: [], learners: [] }
 
-/** Of a leader that has let go of its first segment. */
+/** A leader that has deleted its first segment. */
 async function withoutFront(): ReturnType<Machine['open']> {
   const opened = await new Machine().open()
   const { log } = opened.state
@@ -42,7 +42,7 @@ async function* piecesOf(source: ResetSource): AsyncGenerator<Uint8Array> {
   for (let position = 0; position < source.meta.byteLength; position += 100) yield await source.read(position, 100)
 }
 
-test('what a node acknowledged early is set aside before a leader’s state takes the place of all that it has', async () => {
+test('saves messages acknowledged early before installing a snapshot', async () => {
   const leader = await withoutFront()
   await leader.state.store.checkpoint()
   const { state } = await new Machine().open()
@@ -58,7 +58,7 @@ test('what a node acknowledged early is set aside before a leader’s state take
   await leader.state.abandon()
 })
 
-test('what the tables show that a follower is sent is on the medium here, in async flush too', async () => {
+test('flushes the entries reflected in a snapshot before sending it, even in async flush mode', async () => {
   const { state, tables } = await withoutFront()
   const { log } = state
   state.setDurable(false)
@@ -74,7 +74,7 @@ test('what the tables show that a follower is sent is on the medium here, in asy
   await state.abandon()
 })
 
-test('what a leader acknowledged early and lost with its power is told by its bound, for nobody can count it', async () => {
+test('reports an upper bound for early-acknowledged bytes lost in a power failure', async () => {
   const machine = new Machine()
   const { state } = await machine.open()
   await state.early.save({ term: 3, all: true })
@@ -89,7 +89,7 @@ test('what a leader acknowledged early and lost with its power is told by its bo
   await after.state.abandon()
 })
 
-test('a node starts on a disk that is full to the last byte, in the room that it kept back, and takes no sends there', async () => {
+test('starts on a completely full disk by releasing the space reserve', async () => {
   const machine = new Machine()
   const { state } = await machine.open()
   await state.reserve.grow()
@@ -100,7 +100,7 @@ test('a node starts on a disk that is full to the last byte, in the room that it
   await after.state.abandon()
 })
 
-test('whoever finds another node at work in the folder leaves it the room that it keeps back', async () => {
+test('keeps the space reserve if another process has locked the data directory', async () => {
   const machine = new Machine()
   const { state } = await machine.open()
   await state.reserve.grow()

@@ -8,7 +8,7 @@ import { closeNode, draftOf, openNode, type OpenedNode, readAll, recordOf } from
 
 const ENTRIES = 40
 const EARLY = { term: 3, all: true }
-/** Of term 3, whose leader acknowledged before the commit; those before are of term 1. */
+/** The first entry of term 3, which has early acknowledgements. Earlier entries belong to term 1. */
 const FIRST_EARLY = 11
 
 let disk: FaultyFileSystem
@@ -64,14 +64,14 @@ const done = (): Promise<void> => Promise.resolve()
 
 const range = (first: number, last: number): number[] => Array.from({ length: last - first + 1 }, (_, n) => first + n)
 
-test('what a node may have acknowledged and has not applied is set aside before a reset', async () => {
+test('saves possibly acknowledged, unapplied messages before a snapshot is installed', async () => {
   const node = await openNode(disk)
   expect(await setAside(node, 4)).toEqual(range(FIRST_EARLY, ENTRIES))
   expect(await setAside(node, 30)).toEqual([...range(FIRST_EARLY, ENTRIES), ...range(31, ENTRIES)])
   expect([warnings, unkept]).toEqual([[], []])
 })
 
-test('what has rotted of it is said and counted, the rest is set aside, and the reset goes on', async () => {
+test('logs and counts corrupt entries, saves the rest and does not block the snapshot', async () => {
   for (const index of [12, 20, 21, 40]) rot(index)
   const node = await openNode(disk)
   const rotten = new Set([12, 20, 21, 40])
@@ -87,14 +87,14 @@ test('what has rotted of it is said and counted, the rest is set aside, and the 
     [placeOf(20), placeOf(22)],
     [placeOf(40), placeOf(40) + (frames[39]?.length ?? 0)],
   ])
-  expect(warnings[1]?.text).toMatch(/^entries 20 to 21, which this node may have acknowledged, have rotted/)
+  expect(warnings[1]?.text).toMatch(/^entries 20 to 21 may have been acknowledged but are corrupt/)
 
   const start = { index: 60, term: 4, offset: 100_000, timestampMs: 1, crc: 0 }
   await node.log.reset({ start, membership: undefined, install: done })
   expect([node.log.start.index, node.log.end.index, node.failures]).toEqual([60, 60, []])
 })
 
-test('a node of which all has rotted that it may have acknowledged sets nothing aside', async () => {
+test('saves nothing if all possibly acknowledged entries are corrupt', async () => {
   for (const index of range(FIRST_EARLY, ENTRIES)) rot(index)
   const node = await openNode(disk)
   expect(await setAside(node, 0)).toEqual([])

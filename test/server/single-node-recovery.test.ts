@@ -1,4 +1,4 @@
-/** A group goes on with the last copy of its log: what is refused, and what a crash at any step leaves. */
+/** Recovery from the last surviving replica: preconditions and crash safety. */
 import { describe, expect, test } from 'vitest'
 import { Loan } from '../../src/lib/buffer-pool.ts'
 import { decodeMembership, encodeMembership } from '../../src/broker/replication/raft-log.ts'
@@ -32,11 +32,11 @@ const alone: Membership = {
 interface Left {
   readonly hard?: Partial<HardState>
   readonly membership?: Membership
-  /** Whether its node had applied all of its log. */
+  /** Whether the node had applied its entire log. */
   readonly isApplied?: boolean
 }
 
-/** The machine of a node that was stopped in order. */
+/** A machine whose node was shut down gracefully. */
 async function stopped({ hard, membership = three, isApplied = true }: Left = {}): Promise<Machine> {
   const machine = new Machine()
   const { state, tables } = await machine.open()
@@ -66,7 +66,7 @@ interface Group {
   readonly hard: HardState
 }
 
-/** What the next start finds. */
+/** Reads the state that the next start would find. */
 async function groupOn(machine: Machine): Promise<Group> {
   const { state } = await machine.open()
   const { runs, memberships } = state.log.state()
@@ -80,7 +80,7 @@ async function groupOn(machine: Machine): Promise<Group> {
   return found
 }
 
-test('its node votes alone from the next start on, in a term that nobody had, and all others are out for good', async () => {
+test('makes the node the only voter in a much higher term and removes all other members', async () => {
   const machine = await stopped()
   const copy = await copyOn(machine)
   expect([copy.flaws, copy.others]).toEqual([[], ['n1', 'n2', 'n4']])
@@ -91,10 +91,10 @@ test('its node votes alone from the next start on, in a term that nobody had, an
   const { membership, entries, hard } = await groupOn(machine)
   expect([membership, entries]).toEqual([alone, ENTRIES + 1])
   expect(hard).toMatchObject({ filled: true, trusted: false, survivor: true })
-  await expect(copyOn(machine)).rejects.toThrow('n0 is the only voter of its group already: start it')
+  await expect(copyOn(machine)).rejects.toThrow('n0 is already the only voter of its group: start it normally')
 })
 
-test('whoever only looks changes nothing', async () => {
+test('opening the replica without recovering changes nothing', async () => {
   const machine = await stopped()
   const before = await groupOn(machine)
   await pumped(machine.clock, (await copyOn(machine)).close())
@@ -102,7 +102,7 @@ test('whoever only looks changes nothing', async () => {
 })
 
 test.each([0, 0.5, 1])(
-  'a loss of power at any step leaves the old group or the new one (%d of what was not synced stays)',
+  'a power loss at any step leaves either the old or the new group (unsynced data survives with probability %d)',
   async (keep) => {
     const left = new Set<string>()
     for (let step = 0; !left.has('done'); step++) {
@@ -114,7 +114,7 @@ test.each([0, 0.5, 1])(
       const { membership, entries, hard } = await groupOn(machine)
       const isNew = membership.voters.length === 1
       expect([membership, entries]).toEqual(isNew ? [alone, ENTRIES + 1] : [three, ENTRIES])
-      // Whoever leads with it says that something may be lost.
+      // The next leader must report a possible loss.
       if (isNew) expect(hard).toMatchObject({ trusted: false, survivor: true })
       if (end === 'done') expect(isNew).toBe(true)
       left.add(end).add(isNew ? 'new' : 'old')
@@ -123,12 +123,12 @@ test.each([0, 0.5, 1])(
   },
 )
 
-describe('better than nothing, and said to be no more, is a copy', () => {
+describe('recovery proceeds with a warning', () => {
   test.each<[string, Left]>([
-    ['it was being filled', { hard: { filled: false } }],
-    ['it is in doubt', { hard: { trusted: false } }],
-    ['its node was removed', { membership: { ...three, voters: ['n1', 'n2'], removed: ['n0'] } }],
-  ])('of which is known: %s', async (flaw, how) => {
+    ['its initial sync is incomplete', { hard: { filled: false } }],
+    ['its log is untrusted', { hard: { trusted: false } }],
+    ['the node had already been removed', { membership: { ...three, voters: ['n1', 'n2'], removed: ['n0'] } }],
+  ])('if %s', async (flaw, how) => {
     const machine = await stopped(how)
     const copy = await copyOn(machine)
     expect(copy.flaws).toEqual([expect.stringContaining(flaw)])
@@ -140,12 +140,12 @@ describe('better than nothing, and said to be no more, is a copy', () => {
     expect(hard.filled).toBe(true)
   })
 
-  test('with entries that have rotted and were applied', async () => {
+  test('if applied entries are corrupt', async () => {
     const machine = await stopped()
     machine.disk.flip(SEGMENT, 400, 1)
     machine.disk.remove(`${SEGMENT}.index`)
     const copy = await copyOn(machine)
-    expect(copy.flaws).toEqual([expect.stringContaining('have rotted')])
+    expect(copy.flaws).toEqual([expect.stringContaining('corrupt entries')])
     await pumped(machine.clock, copy.close())
   })
 })
@@ -156,7 +156,7 @@ async function damaged(membership: Membership): Promise<Machine> {
   return machine
 }
 
-/** Starts the node that is alone now, and lets it apply all it has. */
+/** Starts the recovered node and applies its entire log. */
 async function started(machine: Machine): Promise<NodeState> {
   const { state, tables } = await machine.open()
   const { log, givenUp, store } = state
@@ -171,11 +171,11 @@ async function started(machine: Machine): Promise<NodeState> {
   return state
 }
 
-describe('entries that have rotted before its node applied them', () => {
-  test('are given up: all others are applied, and the queues lead to what is lost', async () => {
+describe('corrupt entries that are not yet applied', () => {
+  test('are marked unrecoverable, and the remaining entries are applied with their queue offsets intact', async () => {
     const machine = await damaged(three)
     const copy = await copyOn(machine)
-    expect(copy.flaws).toEqual([expect.stringContaining('have rotted')])
+    expect(copy.flaws).toEqual([expect.stringContaining('corrupt entries')])
     expect(copy.lacks).toMatchObject([{ first: 3, last: 3 }])
     await copy.goOnAlone()
     await pumped(machine.clock, copy.close())
@@ -186,12 +186,12 @@ describe('entries that have rotted before its node applied them', () => {
     expect(await pullFrom(0)).toMatchObject({ count: 1, nextQueueOffset: 1 })
     await expect(pullFrom(1)).rejects.toMatchObject({ code: 'STORE_CORRUPT' })
     expect(await pullFrom(2)).toMatchObject({ count: 3, nextQueueOffset: ENTRIES - 1 })
-    // What its next leader tells.
+    // The loss that the next leader reports.
     const [offset = 0, end = 0] = early.value.rotten ?? []
     expect(end - offset).toBe(copy.lackedBytes)
   })
 
-  test('keep a node that is by itself already from starting no more, and nothing else of it changes', async () => {
+  test('are skipped on a node that is already the only voter, without other changes', async () => {
     const machine = await damaged({ voters: ['n0'], outgoing: [], learners: ['n1'], clusterId: 'c' })
     const before = await groupOn(machine)
     const copy = await copyOn(machine)
@@ -199,25 +199,25 @@ describe('entries that have rotted before its node applied them', () => {
     await copy.goOnAlone()
     await pumped(machine.clock, copy.close())
     expect(await groupOn(machine)).toEqual(before)
-    await expect(copyOn(machine)).rejects.toThrow('n0 is the only voter of its group already: start it')
+    await expect(copyOn(machine)).rejects.toThrow('n0 is already the only voter of its group: start it normally')
     expect((await started(machine)).store.appliedIndex).toBe(ENTRIES)
   })
 })
 
-describe('a folder is refused', () => {
-  test('that no node has its data in', async () => {
+describe('recovery rejects', () => {
+  test('a directory without node data', async () => {
     await expect(copyOn(new Machine())).rejects.toMatchObject({ code: 'STORE_NOT_DATA_DIRECTORY' })
   })
 
-  test('whose node never had the log of its group', async () => {
+  test('a node that never received the log', async () => {
     const machine = new Machine()
     const { state } = await machine.open()
     await pumped(machine.clock, state.close())
     await state.folder.close()
-    await expect(copyOn(machine)).rejects.toThrow('n0 never had the log of its group')
+    await expect(copyOn(machine)).rejects.toThrow('n0 never received the group')
   })
 
-  test('of a slave, whose file has to say that it may lead', async () => {
+  test('a slave, and explains the required configuration', async () => {
     const machine = await stopped()
     const slave = {
       ...options,

@@ -26,7 +26,7 @@ function staged(bytes = state, setAside = nothingToKeep): Promise<unknown> {
   return stageReset({ fileSystem: disk, path: 'd/state', setAside }, chunksOf(bytes))
 }
 
-test('what a leader sent is staged, and what this node may have acknowledged is set aside behind it', async () => {
+test('stages the snapshot before saving uncommitted messages', async () => {
   const paths: (readonly string[])[] = []
   expect(await staged(state, () => Promise.resolve(void paths.push(disk.paths())))).toEqual({
     ...start,
@@ -35,7 +35,7 @@ test('what a leader sent is staged, and what this node may have acknowledged is 
   expect(paths).toEqual([['d/state']])
 })
 
-test('a full disk puts a reset off and keeps nothing of it: the leader begins again', async () => {
+test('rejects a snapshot on a full disk, leaves no file and allows a retry', async () => {
   disk.capacityBytes = 10
   await expect(staged()).rejects.toMatchObject({ code: 'RAFT_LOG_FULL' })
   expect(disk.paths()).toEqual([])
@@ -43,13 +43,13 @@ test('a full disk puts a reset off and keeps nothing of it: the leader begins ag
   expect(await staged()).toEqual({ ...start, tablesIndex: 7 })
 })
 
-test('so does a disk without room for what has to be set aside', async () => {
+test('rejects a snapshot if there is no space to save uncommitted messages', async () => {
   const full = Object.assign(new Error('no space left on device'), { code: 'ENOSPC' })
   await expect(staged(state, () => Promise.reject(full))).rejects.toMatchObject({ code: 'RAFT_LOG_FULL' })
 })
 
-test('bytes that are no state are refused, and any other error of the disk is its owner’s', async () => {
-  await expect(staged(Buffer.from('what is this?'))).rejects.toMatchObject({ code: 'RAFT_BAD_ENTRIES' })
+test('rejects a corrupt snapshot and propagates other disk errors', async () => {
+  await expect(staged(Buffer.from('not a snapshot'))).rejects.toMatchObject({ code: 'RAFT_BAD_ENTRIES' })
   const broken = Object.assign(new Error('broken'), { code: 'EIO' })
   await expect(staged(state, () => Promise.reject(broken))).rejects.toBe(broken)
 })

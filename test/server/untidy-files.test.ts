@@ -18,7 +18,7 @@ const check = (text: string): Promise<BrokerConfiguration> =>
     sleep: async () => {},
   })
 
-describe('an untidy broker file', () => {
+describe('a broker configuration with mistakes', () => {
   test.each([
     ['diskMaxUsedSpaceRatio=99', 'diskMaxUsedSpaceRatio', '95'],
     ['diskMaxUsedSpaceRatio=0', 'diskMaxUsedSpaceRatio', '10'],
@@ -64,7 +64,7 @@ describe('an untidy broker file', () => {
     ['brokerIP1=10.0.0.1:10911', 'without a port'],
     ['brokerIP1=10.0.0.300', 'a single reachable host'],
     [group('n0-localhost:1;n1-127.0.0.1:1'), 'unique ids and addresses'],
-  ])('%j is refused', (text, message) => {
+  ])('%j is rejected', (text, message) => {
     expect(() => read(text)).toThrow(message)
   })
 
@@ -89,7 +89,7 @@ describe('address checks', () => {
     ['brokerIP1=192.0.2.1\nbindAddress=127.0.0.1', 'listens only on 127.0.0.1'],
     [`${pair}bindAddress=127.0.0.1`, 'peers dial 192.0.2.1:40911'],
     [group('n0-127.0.0.1:1;n1-192.0.2.2:1'), 'cannot reach'],
-  ])('%j is refused', async (text, message) => {
+  ])('%j is rejected', async (text, message) => {
     await expect(check(text)).rejects.toThrow(message)
   })
 

@@ -1,4 +1,7 @@
-/** The contract of `FileSystem`, run on the machine's disk and on the faulty one: that lies only where it says so. */
+/**
+ * The `FileSystem` contract. Runs against both the real and the fault-injecting implementation, so that they differ
+ * only in injected faults.
+ */
 import { beforeEach, describe, expect, test } from 'vitest'
 import { type FileSystem, readExactly, readFile } from '../../src/store/fs/file-system.ts'
 import { codeOf } from '../support/error-code.ts'
@@ -20,7 +23,7 @@ export function fileSystemSuite(name: string, make: () => Promise<{ fileSystem: 
       await file.close()
     }
 
-    test('what is written at a place is read from it', async () => {
+    test('reads back data written at a position', async () => {
       const file = await fileSystem.open(`${folder}/a`, 'create')
       await file.writev([Buffer.from('one'), Buffer.from('two'), Buffer.alloc(0), Buffer.from('three')], 0)
       await file.writev([Buffer.from('TWO')], 3)
@@ -30,7 +33,7 @@ export function fileSystemSuite(name: string, make: () => Promise<{ fileSystem: 
       await file.close()
     })
 
-    test('a durable write writes what a plain one does', async () => {
+    test('a durable write stores the same bytes as a plain write', async () => {
       const file = await fileSystem.open(`${folder}/a`, 'create')
       await file.writev([Buffer.from('one')], 0)
       await file.writevDurable([Buffer.from('two'), Buffer.from('three')], 3)
@@ -39,7 +42,7 @@ export function fileSystemSuite(name: string, make: () => Promise<{ fileSystem: 
       await file.close()
     })
 
-    test('more buffers than one call takes are all written', async () => {
+    test('writes more buffers than one system call accepts', async () => {
       const file = await fileSystem.open(`${folder}/a`, 'create')
       const buffers = Array.from({ length: 3000 }, (_, i) => Buffer.from([i % 251, i % 7]))
       await file.writev(buffers, 5)
@@ -47,7 +50,7 @@ export function fileSystemSuite(name: string, make: () => Promise<{ fileSystem: 
       await file.close()
     })
 
-    test('reading at the end of a file gives what there is', async () => {
+    test('returns a short read at the end of a file', async () => {
       await write(`${folder}/a`, 'abc')
       const file = await fileSystem.open(`${folder}/a`, 'read')
       expect(await file.pread(Buffer.alloc(10), 1)).toBe(2)
@@ -56,14 +59,14 @@ export function fileSystemSuite(name: string, make: () => Promise<{ fileSystem: 
       await file.close()
     })
 
-    test('a gap in front of a write reads as zeros', async () => {
+    test('a gap before a write reads as zeros', async () => {
       const file = await fileSystem.open(`${folder}/a`, 'create')
       await file.writev([Buffer.from('x')], 3)
       expect(await readExactly(file, 0, 4)).toEqual(Buffer.from([0, 0, 0, 120]))
       await file.close()
     })
 
-    test('a file is cut and extended with zeros', async () => {
+    test('truncate shrinks a file or extends it with zeros', async () => {
       const file = await fileSystem.open(`${folder}/a`, 'create')
       await file.writev([Buffer.from('abcdef')], 0)
       await file.truncate(3)
@@ -73,7 +76,7 @@ export function fileSystemSuite(name: string, make: () => Promise<{ fileSystem: 
       await file.close()
     })
 
-    test('the modes of opening make, find or refuse a file', async () => {
+    test('open modes create, open or reject a file', async () => {
       expect(await codeOf(fileSystem.open(`${folder}/a`, 'read'))).toBe('ENOENT')
       expect(await codeOf(fileSystem.open(`${folder}/a`, 'write'))).toBe('ENOENT')
       await (await fileSystem.open(`${folder}/a`, 'createNew')).close()
@@ -82,13 +85,13 @@ export function fileSystemSuite(name: string, make: () => Promise<{ fileSystem: 
       expect(await codeOf(fileSystem.open(`${folder}/missing/a`, 'create'))).toBe('ENOENT')
     })
 
-    test('closing twice is closing once', async () => {
+    test('close is idempotent', async () => {
       const file = await fileSystem.open(`${folder}/a`, 'create')
       await file.close()
       await file.close()
     })
 
-    test('a rename replaces what has the name', async () => {
+    test('rename replaces the target', async () => {
       await write(`${folder}/a`, 'new')
       await write(`${folder}/b`, 'old')
       await fileSystem.rename(`${folder}/a`, `${folder}/b`)
@@ -98,7 +101,7 @@ export function fileSystemSuite(name: string, make: () => Promise<{ fileSystem: 
       expect(await codeOf(fileSystem.rename(`${folder}/a`, `${folder}/b`))).toBe('ENOENT')
     })
 
-    test('an open file outlives its name', async () => {
+    test('an open file stays readable after unlink', async () => {
       await write(`${folder}/a`, 'abc')
       const file = await fileSystem.open(`${folder}/a`, 'read')
       await fileSystem.unlink(`${folder}/a`)
@@ -107,12 +110,12 @@ export function fileSystemSuite(name: string, make: () => Promise<{ fileSystem: 
       expect(await fileSystem.stat(`${folder}/a`)).toBeUndefined()
     })
 
-    test('removing what is gone is done already', async () => {
+    test('removing a missing path succeeds', async () => {
       await fileSystem.unlink(`${folder}/a`)
       await fileSystem.removeFolder(`${folder}/b`)
     })
 
-    test('folders are made with those above, listed in order, and removed with what is in them', async () => {
+    test('creates and removes directories recursively and lists them in order', async () => {
       await fileSystem.mkdir(`${folder}/x/y`)
       await fileSystem.mkdir(`${folder}/x/y`)
       await write(`${folder}/x/y/2`, 'two')
@@ -125,19 +128,19 @@ export function fileSystemSuite(name: string, make: () => Promise<{ fileSystem: 
       expect(await fileSystem.readdir(folder)).toEqual([])
     })
 
-    test('many make the folders above theirs at the same time', async () => {
+    test('creates shared parent directories concurrently', async () => {
       await Promise.all(['a', 'b', 'c', 'd'].map((name) => fileSystem.mkdir(`${folder}/x/y/${name}`)))
       expect(await fileSystem.readdir(`${folder}/x/y`)).toEqual(['a', 'b', 'c', 'd'])
     })
 
-    test('reading at once gives what waiting gives', async () => {
+    test('readSync returns the same data as an asynchronous read', async () => {
       await write(`${folder}/a`, 'abcdef')
       const target = Buffer.alloc(4)
       expect(fileSystem.readSync(`${folder}/a`, target, 3)).toBe(3)
       expect(target.toString('utf8', 0, 3)).toBe('def')
     })
 
-    test('the disk says how much room there is', async () => {
+    test('reports total and free space', async () => {
       const { totalBytes, freeBytes } = await fileSystem.space(folder)
       expect(totalBytes).toBeGreaterThan(0)
       expect(freeBytes).toBeGreaterThan(0)

@@ -1,6 +1,9 @@
 import { type Clock, systemClock } from '../../src/lib/clock.ts'
 
-/** The system's clock, in a hurry, which counts what keeps the process alive, now and at each beginning of a wait. */
+/**
+ * The system clock with delays capped at 10 ms. Counts keep-alive handles, both currently and at the start of each
+ * wait.
+ */
 export class AwakeClock {
   holds = 0
   readonly holdsAtWaits: number[] = []

@@ -4,14 +4,14 @@ import { runInNewContext } from 'node:vm'
 setFlagsFromString('--expose-gc')
 const collect: (options?: { type: 'minor' }) => void = runInNewContext('gc')
 
-/** What the garbage collector would take is taken; not what this turn has named. */
+/** Forces a full garbage collection after the current event loop turn. */
 export async function collectGarbage(): Promise<void> {
-  // References die at the end of a turn at the earliest.
+  // WeakRef targets stay alive until the end of the turn.
   await new Promise(setImmediate)
   collect()
 }
 
-/** The same for what was made lately: the rest of the heap is not looked at. */
+/** Forces a collection of the young generation only. */
 export function collectYoungGarbage(): void {
   collect({ type: 'minor' })
 }

@@ -1,9 +1,9 @@
 import { errorCode } from '../../src/lib/errors.ts'
 
-/** Of an error that is not of our tables. */
-const FOREIGN = 'none of ours'
+/** Returned for errors without a code. */
+const FOREIGN = 'no error code'
 
-/** The code of what `run` throws; undefined where nothing goes wrong. */
+/** The code of the error that `run` throws, or undefined if it does not throw. */
 export function thrown(run: () => unknown): string | undefined {
   try {
     run()
@@ -13,7 +13,7 @@ export function thrown(run: () => unknown): string | undefined {
   }
 }
 
-/** The same of what ends later. */
+/** The asynchronous counterpart of `thrown`. */
 export async function codeOf(work: Promise<unknown> | undefined | (() => unknown)): Promise<string | undefined> {
   try {
     await (typeof work === 'function' ? work() : work)

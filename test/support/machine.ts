@@ -1,4 +1,4 @@
-/** The machine that options are read on, where a test has no wishes. */
+/** The default host environment for reading options in tests. */
 import type { Machine } from '../../src/broker/config/options.ts'
 
 export const machine: Machine = {

@@ -1,4 +1,4 @@
-/** A clock that stands until a test moves it. */
+/** A fake clock that advances only when a test moves it. */
 import type { Clock, Timer } from '../../src/lib/clock.ts'
 
 interface Alarm {
@@ -35,7 +35,7 @@ export class ManualClock implements Clock {
     return this.#arm(periodMs, periodMs, run)
   }
 
-  /** How many timers would wake the process, now or later. */
+  /** The number of pending timers. */
   get armed(): number {
     return this.#alarms.size
   }
@@ -48,7 +48,7 @@ export class ManualClock implements Clock {
     return { cancel() {} }
   }
 
-  /** Ends the turn: runs what was asked for its end, and what that asks in turn. */
+  /** Runs the end-of-turn callbacks, including those that they schedule. */
   turn(): void {
     while (this.#turn.length > 0) {
       const runs = this.#turn
@@ -57,7 +57,7 @@ export class ManualClock implements Clock {
     }
   }
 
-  /** Moves both clocks on by `byMs`, firing timers in order of their time, each in a turn of its own. */
+  /** Advances the wall and monotonic clocks by `byMs`, firing timers in order, each in a separate turn. */
   advance(byMs: number): void {
     const untilMs = this.#monotonicMs + byMs
     for (;;) {
@@ -73,7 +73,7 @@ export class ManualClock implements Clock {
     this.turn()
   }
 
-  /** The process stands still: afterwards each timer that was due fires once, before anything else is read. */
+  /** Simulates a process pause. Each overdue timer then fires once, before any I/O. */
   stall(byMs: number): void {
     this.#move(this.#monotonicMs + byMs)
     const due = [...this.#alarms].filter(({ dueMs }) => dueMs <= this.#monotonicMs).sort((a, b) => a.dueMs - b.dueMs)
@@ -84,7 +84,7 @@ export class ManualClock implements Clock {
     }
   }
 
-  /** A jump of the wall clock alone. */
+  /** Changes only the wall clock. */
   jumpWall(byMs: number): void {
     this.#wallMs += byMs
   }

@@ -4,7 +4,7 @@ interface Closable {
   close(): unknown
 }
 
-/** `one`, which is closed when the test is over: what was opened last, first. */
+/** Returns `resource` and closes it when the test finishes. Resources are closed in reverse order. */
 export function opened<One extends Closable>(one: One): One {
   onTestFinished(async () => {
     await one.close()

@@ -1,4 +1,4 @@
-/** The commands of the built package, as people run them. */
+/** Runs the commands of the built package as child processes. */
 import { spawn, spawnSync, type ChildProcess, type ChildProcessByStdio } from 'node:child_process'
 import { join } from 'node:path'
 import type { Readable } from 'node:stream'
@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url'
 const root = fileURLToPath(new URL('../../', import.meta.url))
 export const main = join(root, 'dist/cli/main.js')
 
-/** Builds the package where its sources changed. */
+/** Rebuilds the package if its sources changed. */
 export function buildPackage(): void {
   const built = spawnSync(process.execPath, [join(root, 'scripts/build.mjs')], { cwd: root, encoding: 'utf8' })
   if (built.status !== 0) throw new Error(built.stdout + built.stderr)
@@ -18,26 +18,26 @@ export interface Run {
   readonly output: () => string
   readonly errors: () => string
   readonly exit: Promise<number | NodeJS.Signals | null>
-  /** Resolves when standard output or error holds `text`; rejects if the process ends before. */
+  /** Resolves when stdout or stderr contains `text`. Rejects if the process exits first. */
   said(text: string | RegExp): Promise<void>
 }
 
 export class PackageProcesses {
   readonly #running: ChildProcess[] = []
 
-  /** `raftmq ARGS` in the folder `dir`. */
+  /** Runs `raftmq ARGS` in the directory `dir`. */
   raftmq(dir: string, args: readonly string[]): Run {
     return this.program(main, dir, args)
   }
 
-  /** Another program of the package. */
+  /** Runs another script of the package. */
   program(path: string, dir: string, args: readonly string[]): Run {
     const child = spawn(process.execPath, [path, ...args], { stdio: ['ignore', 'pipe', 'pipe'], cwd: dir })
     this.#running.push(child)
     return watched(child)
   }
 
-  /** Kills what still runs. */
+  /** Kills the remaining processes. */
   async end(): Promise<void> {
     for (const child of this.#running.splice(0)) {
       if (child.exitCode !== null || child.signalCode !== null) continue
@@ -74,7 +74,7 @@ function watched(child: ChildProcessByStdio<null, Readable, Readable>): Run {
       }
       waiting.add(look)
       look()
-      void exit.then((how) => reject(new Error(`ended with ${how} before it said ${text}: ${output}${errors}`)))
+      void exit.then((how) => reject(new Error(`exited with ${how} before printing ${text}: ${output}${errors}`)))
     })
   return { child, output: () => output, errors: () => errors, exit, said }
 }

@@ -1,6 +1,6 @@
 import type { Log } from '../../src/lib/log.ts'
 
-/** Keeps what was warned of. */
+/** A logger that records warnings. */
 export class RecordedLog implements Log {
   readonly warnings: { readonly message: string; readonly fields: object }[] = []
   debug = (): void => undefined

@@ -1,6 +1,6 @@
 import type { ReplicaStatus } from '../../src/raft/core/status.ts'
 
-/** A leader of term 1 that has applied all of its nine entries. */
+/** The status of a leader in term 1 that has applied all nine of its entries. */
 export function leaderStatus(of: Pick<ReplicaStatus, 'id' | 'members'> & Partial<ReplicaStatus>): ReplicaStatus {
   return {
     role: 'leader',

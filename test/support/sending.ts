@@ -1,18 +1,18 @@
-/** A fake cluster with a topic, and a producer of it: what most tests of clients begin with. */
+/** Common fixtures for client tests: a fake cluster with a topic, and a producer. */
 import type { ProducerOptions } from '../../src/client/producer/producer-options.ts'
 import { Producer } from '../../src/client/producer/producer.ts'
 import { RequestCode } from '../../src/remoting/codes.ts'
 import { FakeCluster } from './fake-broker.ts'
 import { opened } from './open.ts'
 
-/** It has topic `T`. */
+/** Starts a fake cluster with topic `T`. */
 export async function clusterWithTopic(options: { nodes?: number } = {}): Promise<FakeCluster> {
   const fake = opened(await FakeCluster.start(options))
   fake.createTopic('T')
   return fake
 }
 
-/** Started; what it has not sent by the end of the test is given up. */
+/** Starts a producer. Pending sends are aborted when the test finishes. */
 export async function producerOf(fake: FakeCluster, options: Partial<ProducerOptions> = {}): Promise<Producer> {
   const producer = new Producer({ namesrv: fake.namesrv, group: 'P', ...options })
   await producer.start()

@@ -1,4 +1,4 @@
-/** A name server for several fake clusters: the route of a topic has the groups of all that have the topic. */
+/** A name server that merges the routes of several fake clusters. */
 import { field, listOf, parseBody, rowsOf } from '../../src/client/core/java-json.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { silentLog } from '../../src/lib/log.ts'
@@ -14,11 +14,11 @@ import { opened } from './open.ts'
 
 export interface SharedNamesrv {
   readonly namesrv: string
-  /** Those that are there; a group that is taken out is known no more. */
+  /** The registered groups. Removing one from this array removes its routes. */
   readonly groups: FakeCluster[]
 }
 
-/** Groups of one node each: `broker-a`, `broker-b`, …. */
+/** Starts `count` single-node groups named `broker-a`, `broker-b`, and so on. */
 export async function sharedNamesrv(count: number): Promise<SharedNamesrv> {
   const groups: FakeCluster[] = []
   for (const letter of 'abcdefgh'.slice(0, count)) {
@@ -29,7 +29,7 @@ export async function sharedNamesrv(count: number): Promise<SharedNamesrv> {
     const request = { code, header: fields.toRecord() }
     const answers = await Promise.all(groups.map(({ namesrv }) => client.invoke(namesrv, request, 1_000)))
     const found = answers.filter((one) => one.code === ResponseCode.SUCCESS)
-    if (found.length === 0) return { code: ResponseCode.TOPIC_NOT_EXIST, remark: 'nobody has it' }
+    if (found.length === 0) return { code: ResponseCode.TOPIC_NOT_EXIST, remark: 'no group has this topic' }
     return code === RequestCode.GET_BROKER_CLUSTER_INFO ? clusterInfo(found) : routeOf(found)
   }
   const router = new Router({

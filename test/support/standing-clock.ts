@@ -1,6 +1,6 @@
 import { type Clock, systemClock, type Timer } from '../../src/lib/clock.ts'
 
-/** The system's, but time stands until the test moves it. */
+/** The system clock, except that monotonic time and timers advance only when the test moves them. */
 export class StandingClock implements Clock {
   #nowMs = 0
   readonly #timers = new Set<{ readonly dueMs: number; readonly run: () => void }>()
@@ -9,7 +9,7 @@ export class StandingClock implements Clock {
   keepAlive = (): Timer => systemClock.keepAlive()
   monotonicMs = (): number => this.#nowMs
   every = (): Timer => {
-    throw new Error('nothing here runs again and again')
+    throw new Error('periodic timers are not supported')
   }
   after = (delayMs: number, run: () => void): Timer => {
     const timer = { dueMs: this.#nowMs + delayMs, run }

@@ -1,4 +1,4 @@
-/** A terminal that tests type into and read, and the program that runs there. */
+/** A fake terminal for running CLI commands in-process. */
 import { PassThrough } from 'node:stream'
 import { Command, CommanderError } from 'commander'
 import type { ClientIo } from '../../src/cli/commands/client-io.ts'
@@ -7,7 +7,7 @@ import { systemClock } from '../../src/lib/clock.ts'
 export interface Outcome {
   readonly out: string
   readonly notes: string
-  /** What the program would end with. */
+  /** The error message that the program would exit with. */
   readonly error: string | undefined
 }
 
@@ -39,7 +39,7 @@ export function terminal(input: string | Buffer = ''): Terminal {
   return { io, interrupt, text: () => ({ out: out.join(''), notes: notes.join('') }) }
 }
 
-/** Runs one of the commands that are registered. */
+/** Returns a function that runs the given commands. */
 export function runWith(commands: readonly ((program: Command, io: ClientIo) => void)[]) {
   return (words: string[], at: Terminal = terminal()): Promise<Outcome> => run(commands, words, at)
 }

@@ -1,6 +1,6 @@
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 
-/** Looks every few milliseconds until `look` finds something; fails with `what` when it never does. */
+/** Polls `probe` until it returns a value other than undefined or false. Throws with `description` on timeout. */
 export async function until<T>(
   what: string,
   look: () => T | undefined | false | Promise<T | undefined | false>,
@@ -10,8 +10,8 @@ export async function until<T>(
   for (;;) {
     const found = await look()
     if (found !== undefined && found !== false) return found
-    if (systemClock.monotonicMs() > endMs) throw new Error(`it never came: ${what}`)
-    // What is waited for happens in sockets and on disks: there is no clock to move.
+    if (systemClock.monotonicMs() > endMs) throw new Error(`timed out waiting for: ${what}`)
+    // The condition depends on real I/O, so a fake clock cannot be used.
     await sleep(
       { ...systemClock, after: (ms, run) => ({ cancel: clearTimeout.bind(undefined, setTimeout(run, ms)) }) },
       20,

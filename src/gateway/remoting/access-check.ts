@@ -65,7 +65,10 @@ export class AccessCheck {
     return this.#reject(call, this.#authenticationFailure(call), true)
   }
 
-  /** Also asks the broker whether it would authorize the request. Only a final rejection is counted and logged. */
+  /**
+   * Authenticates the request and checks whether the broker would authorize it. Only a final rejection is counted and
+   * logged.
+   */
   precheck(call: CheckedCall, isFinal = true): Reply | undefined {
     return this.#reject(call, this.#authenticationFailure(call) ?? this.#authorizationFailure(call), isFinal)
   }
@@ -159,7 +162,8 @@ export function adminVerification(check: () => Pick<AccessCheck, 'precheck'> | u
     request: EmptyHeader,
     handle(_, call) {
       const access = check()
-      if (access === undefined) return { code: ResponseCode.SERVICE_NOT_AVAILABLE, remark: 'no access control here' }
+      if (access === undefined)
+        return { code: ResponseCode.SERVICE_NOT_AVAILABLE, remark: 'access control is not enabled on this node' }
       const { code, signedCode, version, fields, body, remoteHost } = VerifyAdminBody.decode(call.body)
       const frame = { fields: Fields.ofRecord(Object.fromEntries(fields)), body: Buffer.from(body, 'base64') }
       return access.precheck({ code, signedCode, version, ...frame, connection: { remoteHost } }) ?? SUCCESS

@@ -1,13 +1,15 @@
 /**
- * Requests whose refusal stock clients take for an answer, and what they are told instead while nobody can give one, or
- * none to them: they ask again soon.
+ * Workarounds for stock clients that misinterpret an error response as a valid result. While the error is transient,
+ * they receive a fallback that makes them retry.
  *
- * | code | by whom | a refusal is taken for | instead |
- * | --- | --- | --- | --- |
- * | 14 | Java before 5.0, C++, Go | the group has not begun yet: it begins at the queue's end, and passes over what was not consumed | -2 |
- * | 36 | Go | the message was handed back: it never comes again | nothing in time |
- * | 38 | Go | nobody is in the group: its consumer gives up all its queues | nothing in time |
- * | 400 | Java 5.0 to 5.3.1 | brokers share out no queues: the consumer pulls as long as it runs, also where its group pops | no list |
+ * - QUERY_CONSUMER_OFFSET (Java before 5.0, C++, Go): read as "no committed offset", so the group skips to the end of
+ *   the queue. Fallback: offset -2.
+ * - CONSUMER_SEND_MSG_BACK (Go): read as success, so the message is never redelivered. Fallback: let the client time
+ *   out.
+ * - GET_CONSUMER_LIST_BY_GROUP (Go): read as an empty group, so the consumer releases all its queues. Fallback: let the
+ *   client time out.
+ * - QUERY_ASSIGNMENT (Java 5.0 to 5.3.1): read as "no server-side assignment", so the consumer uses pull mode until it
+ *   restarts, even if its group uses POP. Fallback: a response without a list.
  */
 import { LanguageCode } from '../../lib/client-versions.ts'
 import type { Clock } from '../../lib/clock.ts'
@@ -23,7 +25,7 @@ const refusals: ReadonlySet<number> = new Set([
   ResponseCode.SYSTEM_ERROR,
   ResponseCode.SYSTEM_BUSY,
   ResponseCode.SERVICE_NOT_AVAILABLE,
-  // It may be permitted again, or for the first time, while the client runs.
+  // The permission may be granted while the client is running.
   ResponseCode.NO_PERMISSION,
 ])
 
@@ -32,12 +34,12 @@ const misreadInGo: ReadonlySet<number> = new Set([
   RequestCode.GET_CONSUMER_LIST_BY_GROUP,
 ])
 
-/** Go's clients wait for three seconds, and keep what they have when they heard nothing. */
+/** Go clients time out after 3 s and then keep their current state. */
 const GIVEN_UP_MS = 3_200
-/** Real requests of these kinds are small. Holding large ones would let anyone fill the memory. */
+/** Legitimate requests of these types are small. Delaying large ones would let any client exhaust memory. */
 const DELAYED_BYTES_MAX = 16_384
 
-/** A client's request, answered so that its client does not misread it. */
+/** Wraps a call so that error responses its client would misinterpret are replaced or delayed. */
 export function withoutMisreading(call: Call, clock: Pick<Clock, 'after'>): Call {
   const instead = unsaid.get(call.code)
   const isLate =
@@ -61,7 +63,10 @@ export function withoutMisreading(call: Call, clock: Pick<Clock, 'after'>): Call
   }
 }
 
-/** Code 1 says of these what is wrong with the request, and will be: a message that is not stored any more would be tried for ever. */
+/**
+ * For these requests SYSTEM_ERROR is permanent. Masking it would, for example, cause endless retries for an expired
+ * message.
+ */
 const refusedForGood: ReadonlySet<number> = new Set([RequestCode.CONSUMER_SEND_MSG_BACK, RequestCode.QUERY_ASSIGNMENT])
 
 function isForGood(code: number, { code: answer, remark }: Reply): boolean {

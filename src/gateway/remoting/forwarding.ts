@@ -1,6 +1,6 @@
 /**
- * Forwards remoting requests to the leader's remoting gateway without decoding them. Compared with `ForwardingBroker`, this
- * copies no bodies, and a node that is still recovering its user table can leave the signature check to the leader.
+ * Forwards remoting requests to the leader's remoting gateway without decoding them. Unlike `ForwardingBroker`, this
+ * does not copy bodies, and a node that is still recovering its user table can leave the signature check to the leader.
  */
 import type { Forwardable } from '../../broker/forwarding/forwarder.ts'
 import { fromPeer } from '../../broker/peers/peer-wire.ts'
@@ -46,7 +46,7 @@ const ResponseHead = shape({
   header: maybe(recordOf(maybe(either(isString, either(isNumber, isBoolean))))),
 })
 
-/** `call` as the `Forwarder` handles it. */
+/** Adapts `call` to the `Forwarder`. */
 export function forwardableCall(call: Call, isChecked: boolean, executeHere: (call: Call) => void): Forwardable<Reply> {
   const policy = present(policyOf(call.code), 'only requests with a binding are forwarded')
   return {
@@ -81,7 +81,7 @@ export function forwardableCall(call: Call, isChecked: boolean, executeHere: (ca
       return code === ResponseCode.SERVICE_NOT_AVAILABLE ? 'notLeader' : { code, remark, header, body: payload }
     },
     executeHere: () => executeHere(call),
-    // `forwarded` tells our producer that its route is outdated. Stock clients ignore it.
+    // `forwarded` signals to the RaftMQ producer that its route is stale. Stock clients ignore it.
     succeed: (reply) =>
       call.respond(
         policy.isUnsafeToRetry === true ? { ...reply, header: { forwarded: true, ...reply.header } } : reply,

@@ -1,4 +1,4 @@
-/** Asks name servers for the queues of a topic, on behalf of `TopicQueues`. */
+/** Looks up a topic's queues on the name servers for `TopicQueues`. */
 import type { Request } from '../../remoting/connection.ts'
 import type { TopicQueuesDeps } from '../../broker/consume/topic-queues.ts'
 import { TopicRouteData } from '../../remoting/bodies/route.ts'

@@ -1,9 +1,10 @@
 /**
- * Requests that waited while this node stood still: it was stopped, its machine was suspended, or one turn took that long.
- * Many of their clients have given up since, and have done at another node what they asked here: a send would be stored
- * twice, and a topic that was deleted and made anew would be deleted once more.
- * So those requests are held until all is read that waits in the sockets, and with it which clients have gone and whether
- * another node leads. Then those are handled for which somebody still waits.
+ * Drops requests that went stale during a process pause (SIGSTOP, machine suspend or a blocked event loop). Their
+ * clients may have timed out and retried on another node, so executing them could duplicate a send or delete a
+ * re-created topic.
+ *
+ * After a pause, requests are held until the sockets are drained, which reveals closed connections and leadership
+ * changes. Only requests that a client is still waiting for are then executed.
  */
 import type { Clock, Timer } from '../../lib/clock.ts'
 import { sendPartsBornMs } from '../../message/send-parts.ts'
@@ -17,15 +18,17 @@ export interface StaleRequestFilterDeps {
 }
 
 const BEAT_MS = 200
-/** No client gives up sooner, and hardly a group elects another leader. */
+/** Shorter pauses are ignored: no client times out sooner, and an election is unlikely. */
 const STILL_MS = 700
 const READ_WITHIN_MS = 200
-/** For so long stock producers wait for a send, and nobody waits less for a change of a table. */
+/** The default send timeout of stock producers. Timeouts for metadata changes are at least as long. */
 const PATIENCE_MS = 3_000
 
 const { UPDATE_CONSUMER_OFFSET } = RequestCode
 
-/** Code → the field in which a client says when it asked, by its own clock. What it may ask again says nothing of it. */
+/**
+ * By request code, the header field with the client's send time. Requests that are safe to repeat have no such field.
+ */
 const bornFields: ReadonlyMap<number, string> = new Map([
   [RequestCode.SEND_MESSAGE, 'bornTimestamp'],
   [RequestCode.SEND_MESSAGE_V2, 'g'],
@@ -35,7 +38,10 @@ const bornFields: ReadonlyMap<number, string> = new Map([
   [RequestCode.POP_MESSAGE, 'bornTime'],
 ])
 
-/** True however late it comes, and whoever is gone since; what waits for it is looked at as soon as this node goes on. */
+/**
+ * Requests that remain valid however late they arrive, even after the client disconnects. They are executed
+ * immediately, before related timeouts fire.
+ */
 const timeless: ReadonlySet<number> = new Set([
   RequestCode.HEART_BEAT,
   RequestCode.END_TRANSACTION,
@@ -44,7 +50,7 @@ const timeless: ReadonlySet<number> = new Set([
   RequestCode.UNREGISTER_CLIENT,
 ])
 
-/** These say nothing of when they were asked, and done late they undo what was done since. */
+/** Requests without a timestamp that would overwrite newer changes if executed late. */
 const overriding: ReadonlySet<number> = new Set([
   RequestCode.UPDATE_AND_CREATE_TOPIC,
   RequestCode.UPDATE_AND_CREATE_TOPIC_LIST,
@@ -67,17 +73,17 @@ const overriding: ReadonlySet<number> = new Set([
 
 const tooLate: Reply = {
   code: ResponseCode.SERVICE_NOT_AVAILABLE,
-  remark: 'service not available now, not done: this node stood still while the request waited',
+  remark: 'service not available now, not executed: the request expired during a process pause',
 }
 
 export class StaleRequestFilter {
   readonly #deps: StaleRequestFilterDeps
   readonly #timer: Timer
-  /** When this process was last seen to go on. */
+  /** The last time the process was observed running. */
   #beatMs: number
-  /** For how long it stood still last. */
+  /** The duration of the most recent pause. */
   #stoodMs = 0
-  /** Undefined: it has not stood still, or all was read since. */
+  /** Requests held after a pause. Undefined if there was no pause or the sockets have been drained since. */
   #waiting: Call[] | undefined
 
   constructor(deps: StaleRequestFilterDeps) {
@@ -90,13 +96,13 @@ export class StaleRequestFilter {
     })
   }
 
-  /** True: the call enters later, or is refused. */
+  /** Returns true if the call is held, to be dispatched or rejected later. */
   takes(call: Call): boolean {
-    // Sockets may be read before a timer rings.
+    // After a pause, sockets may be read before the timer fires.
     if (this.#waiting === undefined && call.connection.heardMs - this.#beatMs <= STILL_MS) return false
-    // Nobody makes one-way requests again, but for those that say how far a consumer is.
+    // Clients never repeat one-way requests, except for consumer offset updates.
     if (timeless.has(call.code) || (call.oneway && call.code !== UPDATE_CONSUMER_OFFSET)) return false
-    // It is in memory until then, also where its client waits for no answer.
+    // A held request uses memory, so it counts towards flow control even if it is one-way.
     call.hold()
     this.#begin().push(call)
     return true
@@ -111,7 +117,7 @@ export class StaleRequestFilter {
     const { clock } = this.#deps
     const stoodMs = clock.monotonicMs() - this.#beatMs
     if (this.#waiting !== undefined) {
-      // Again, before all was read.
+      // Another pause occurred before the sockets were drained.
       this.#stoodMs = Math.max(this.#stoodMs, stoodMs)
       return this.#waiting
     }
@@ -135,10 +141,10 @@ export class StaleRequestFilter {
   }
 
   #isInVain(call: Call, nowMs: number): boolean {
-    // The consumer may have told the next leader more since: it would be moved back.
+    // The consumer may have committed a later offset to a new leader, which this update would rewind.
     if (call.code === UPDATE_CONSUMER_OFFSET) return !this.#deps.leadership.isReady
     if (call.connection.closed) return true
-    // Its client may have given up and be there still.
+    // The client may have timed out without closing its connection.
     if (overriding.has(call.code)) return this.#stoodMs > PATIENCE_MS
     const bornMs = bornMsOf(call)
     return bornMs > 0 && nowMs - bornMs - Number(call.fields.get('pollTime') ?? 0) > PATIENCE_MS

@@ -1,6 +1,6 @@
 /**
- * Requests that a broker here does not answer, on purpose, and why: the reason is in the remark, and in the table of
- * `docs/compatibility.md`.
+ * Requests that are deliberately unsupported. The reason is returned in the response remark and listed in the
+ * compatibility documentation.
  */
 import { RequestCode } from '../../remoting/codes.ts'
 
@@ -8,7 +8,7 @@ type Name = keyof typeof RequestCode
 
 const reasons: readonly (readonly [why: string, names: readonly Name[]])[] = [
   [
-    'no stock client or tool sends it, and no stock broker answers it',
+    'no stock client or tool sends it, and no stock broker implements it',
     [
       'QUERY_BROKER_OFFSET',
       'GET_TOPIC_CONFIG_LIST',
@@ -24,7 +24,7 @@ const reasons: readonly (readonly [why: string, names: readonly Name[]])[] = [
     ],
   ],
   [
-    'ACL 1.0 is changed by editing its file, which is reloaded; or use ACL 2.0 (createUser, createAcl)',
+    'edit the ACL 1.0 file, which is reloaded automatically, or use ACL 2.0 (createUser, createAcl)',
     [
       'UPDATE_AND_CREATE_ACL_CONFIG',
       'DELETE_ACL_CONFIG',
@@ -34,7 +34,7 @@ const reasons: readonly (readonly [why: string, names: readonly Name[]])[] = [
     ],
   ],
   [
-    'RocketMQ’s own replication between brokers; a group here replicates by Raft',
+    'RocketMQ HA replication is replaced by Raft',
     [
       'GET_TIMER_CHECK_POINT',
       'GET_TIMER_METRICS',
@@ -46,7 +46,7 @@ const reasons: readonly (readonly [why: string, names: readonly Name[]])[] = [
     ],
   ],
   [
-    'no controller: Raft elects',
+    'the controller is replaced by Raft leader election',
     [
       'CONTROLLER_ALTER_SYNC_STATE_SET',
       'CONTROLLER_ELECT_MASTER',
@@ -63,11 +63,11 @@ const reasons: readonly (readonly [why: string, names: readonly Name[]])[] = [
     ],
   ],
   ['class filters were removed from RocketMQ', ['REGISTER_FILTER_SERVER', 'REGISTER_MESSAGE_FILTER_CLASS']],
-  ['no RocksDB', ['CHECK_ROCKSDB_CQ_WRITE_PROGRESS', 'EXPORT_ROCKSDB_CONFIG_TO_JSON']],
-  ['no static topics', ['UPDATE_AND_CREATE_STATIC_TOPIC']],
-  ['no broker containers', ['ADD_BROKER', 'REMOVE_BROKER']],
+  ['RocksDB storage is not supported', ['CHECK_ROCKSDB_CQ_WRITE_PROGRESS', 'EXPORT_ROCKSDB_CONFIG_TO_JSON']],
+  ['static topics are not supported', ['UPDATE_AND_CREATE_STATIC_TOPIC']],
+  ['broker containers are not supported', ['ADD_BROKER', 'REMOVE_BROKER']],
   [
-    'no cold data',
+    'cold data flow control is not supported',
     [
       'UPDATE_COLD_DATA_FLOW_CTR_CONFIG',
       'REMOVE_COLD_DATA_FLOW_CTR_CONFIG',
@@ -75,9 +75,9 @@ const reasons: readonly (readonly [why: string, names: readonly Name[]])[] = [
       'SET_COMMITLOG_READ_MODE',
     ],
   ],
-  ['one timer engine', ['SWITCH_TIMER_ENGINE']],
+  ['there is only one timer engine', ['SWITCH_TIMER_ENGINE']],
   [
-    'no lite topics',
+    'lite topics are not supported',
     [
       'POP_LITE_MESSAGE',
       'LITE_SUBSCRIPTION_CTL',
@@ -97,7 +97,7 @@ const byCode: ReadonlyMap<number, string> = new Map(
   reasons.flatMap(([why, names]) => names.map((name) => [RequestCode[name], why] as const)),
 )
 
-/** Why a code is refused; undefined for a code that is answered, or unknown. */
+/** The reason a request code is unsupported. Undefined for supported and unknown codes. */
 export function refusedBecause(code: number): string | undefined {
   return byCode.get(code)
 }

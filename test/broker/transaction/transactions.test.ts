@@ -117,7 +117,7 @@ describe('END_TRANSACTION', () => {
     const half = await sendHalf(world)
     expect((await world.ask(RequestCode.END_TRANSACTION, endHeader(half, ROLLBACK))).code).toBe(0)
     expect((await world.ask(RequestCode.END_TRANSACTION, endHeader(half, COMMIT))).remark).toBe(
-      'the transaction had ended before',
+      'the transaction has already ended',
     )
     expect(texts(world, 'T', 1)).toEqual([])
     expect(texts(world, OP)).toEqual(['0,'])

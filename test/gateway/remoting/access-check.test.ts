@@ -81,8 +81,8 @@ const bodyOf = (...topics: readonly string[]): Buffer => {
 
 const SEND = RequestCode.SEND_MESSAGE_V2
 
-describe('who asks', () => {
-  test('is known by the signature of a user that is let in', () => {
+describe('authentication', () => {
+  test('requires a valid signature from an enabled user', () => {
     const world = worldOf({ authorizationEnabled: false })
     expect(world.ask(SEND, { b: 'T' })).toBeUndefined()
     const refused = (how: Parameters<typeof world.ask>[2]) => world.ask(SEND, { b: 'T' }, how)
@@ -98,7 +98,7 @@ describe('who asks', () => {
     expect(refused({})).toEqual({ code: 16, remark: 'check signature failed.' })
   })
 
-  test('is not verified after too many wrong signatures, and every refusal is counted', () => {
+  test('is throttled after too many wrong signatures, and counts every rejection', () => {
     const world = worldOf()
     world.ask(SEND, { b: 'T' })
     for (let i = 0; i < 3_000; i++) world.ask(SEND, { b: 'T' }, { by: 'root', secretKey: `guess ${i}` })
@@ -107,13 +107,13 @@ describe('who asks', () => {
     expect(world.ask(SEND, { b: 'T' }, { by: 'root', from: '10.0.0.2' })).toBeUndefined()
   })
 
-  test('is not asked for codes of the white list', () => {
+  test('is skipped for whitelisted request codes', () => {
     const world = worldOf({ authorizationEnabled: false, authenticationWhitelist: ['34', String(SEND)] })
     expect(world.ask(SEND, { b: 'T' }, { by: '' })).toBeUndefined()
     expect(world.ask(RequestCode.PULL_MESSAGE, {}, { by: '' })).toMatchObject({ code: 16 })
   })
 
-  test('is known of clients up to 4.9.3 that marked a query behind its signature', () => {
+  test('accepts the unsigned query flag from clients up to 4.9.3', () => {
     const world = worldOf({ authorizationEnabled: false })
     const more = { _UNIQUE_KEY_QUERY: 'true' }
     expect(world.ask(RequestCode.QUERY_MESSAGE, { topic: 'T' }, { version: 399, more })).toBeUndefined()
@@ -121,8 +121,8 @@ describe('who asks', () => {
   })
 })
 
-describe('what a user may do', () => {
-  test('is nothing until it is said, and everything for a super user', () => {
+describe('authorization', () => {
+  test('denies by default and allows everything for a super user', () => {
     const world = worldOf()
     expect(world.ask(SEND, { b: 'T' })).toEqual({
       code: 16,
@@ -133,37 +133,37 @@ describe('what a user may do', () => {
   })
 
   test.each<[string, readonly Entry[], boolean]>([
-    ['the topic itself', [{ resource: 'Topic:orders' }], true],
+    ['an exact topic', [{ resource: 'Topic:orders' }], true],
     ['another topic', [{ resource: 'Topic:order' }], false],
     ['a prefix', [{ resource: 'Topic:ord*' }], true],
     ['all topics', [{ resource: 'Topic:*' }], true],
     ['everything', [{ resource: '*' }], true],
     ['groups', [{ resource: 'Group:orders' }], false],
-    ['one of its actions', [{ resource: 'Topic:orders', actions: ['Get', 'Pub'] }], true],
+    ['a matching action', [{ resource: 'Topic:orders', actions: ['Get', 'Pub'] }], true],
     ['other actions', [{ resource: 'Topic:orders', actions: ['Sub', 'Get'] }], false],
-    ['its addresses', [{ resource: 'Topic:orders', sourceIps: ['127.0.0.1', '10.0.0.0/24'] }], true],
+    ['a matching address', [{ resource: 'Topic:orders', sourceIps: ['127.0.0.1', '10.0.0.0/24'] }], true],
     ['other addresses', [{ resource: 'Topic:orders', sourceIps: ['10.0.1.0/24', '::1'] }], false],
-    ['a name before a prefix', [{ resource: 'Topic:ord*', decision: 'Deny' }, { resource: 'Topic:orders' }], true],
+    ['an exact name over a prefix', [{ resource: 'Topic:ord*', decision: 'Deny' }, { resource: 'Topic:orders' }], true],
     [
-      'a longer prefix before a shorter',
+      'a longer prefix over a shorter one',
       [{ resource: 'Topic:ord*' }, { resource: 'Topic:orde*', decision: 'Deny' }],
       false,
     ],
-    ['all topics before everything', [{ resource: '*' }, { resource: 'Topic:*', decision: 'Deny' }], false],
+    ['all topics over all resources', [{ resource: '*' }, { resource: 'Topic:*', decision: 'Deny' }], false],
     [
-      'a no of other actions',
+      'a denial of other actions',
       [{ resource: '*' }, { resource: 'Topic:orders', decision: 'Deny', actions: ['Sub'] }],
       true,
     ],
-  ])('is said by %s', (_what, entries, isAllowed) => {
+  ])('evaluates a policy with %s', (_what, entries, isAllowed) => {
     const world = worldOf()
     world.allow(...entries)
     expect(world.ask(SEND, { b: 'orders' }) === undefined).toBe(isAllowed)
-    // Once more: from memory.
+    // The second check is served from the cache.
     expect(world.ask(SEND, { b: 'orders' }) === undefined).toBe(isAllowed)
   })
 
-  test('is said by a default policy where no custom one speaks of it', () => {
+  test('uses the default policy if no custom policy matches', () => {
     const world = worldOf()
     world.byDefault({ resource: '*', decision: 'Deny' })
     expect(world.ask(SEND, { b: 'T' })?.remark).toContain('the decision is deny.')
@@ -172,7 +172,7 @@ describe('what a user may do', () => {
     expect(world.ask(SEND, { b: 'U' })?.remark).toContain('the decision is deny.')
   })
 
-  test('is asked of every topic and group that a request names', () => {
+  test('checks every topic and group in a request', () => {
     const world = worldOf()
     world.allow({ resource: 'Topic:T', actions: ['Sub'] }, { resource: 'Group:G', actions: ['Sub'] })
     const pull = (topic: string, consumerGroup: string) =>
@@ -192,7 +192,7 @@ describe('what a user may do', () => {
     expect(world.ask(RequestCode.ACK_MESSAGE, ack)).toBeUndefined()
   })
 
-  test('is to give messages back for whoever may consume, by a send of its own, too', () => {
+  test('lets a consumer send to its retry topic', () => {
     const world = worldOf()
     world.allow({ resource: 'Group:G', actions: ['Sub'] })
     expect(world.ask(SEND, { a: 'CLIENT_INNER_PRODUCER', b: '%RETRY%G' })).toBeUndefined()
@@ -201,7 +201,7 @@ describe('what a user may do', () => {
     expect(world.ask(SEND, { a: 'G', b: '%RETRY%H' })?.remark).toContain('Group:H')
   })
 
-  test('is to answer a check of a transaction, which names the topic that its halves wait in', () => {
+  test('lets a producer respond to a transaction check that names the half message topic', () => {
     const world = worldOf()
     world.allow({ resource: 'Topic:T', actions: ['Pub'] })
     const end = (topic: string) => world.ask(RequestCode.END_TRANSACTION, { topic })
@@ -210,7 +210,7 @@ describe('what a user may do', () => {
     expect(end('U')?.remark).toContain('Topic:U')
   })
 
-  test('is to reply to whoever asked, and not to send to other topics as a reply', () => {
+  test('allows replies to the reply topic only', () => {
     const world = worldOf()
     const { SEND_REPLY_MESSAGE, SEND_REPLY_MESSAGE_V2 } = RequestCode
     expect(world.ask(SEND_REPLY_MESSAGE, { topic: 'C_REPLY_TOPIC' })).toBeUndefined()
@@ -220,21 +220,21 @@ describe('what a user may do', () => {
     expect(world.ask(SEND_REPLY_MESSAGE_V2, { b: 'T' })?.remark).toContain('Topic:T')
   })
 
-  test('is to leave for a producer, whose client names an empty consumer group', () => {
+  test('lets a producer unregister with an empty consumer group', () => {
     const world = worldOf()
     const leaving = { clientID: 'c', producerGroup: 'P' }
     expect(world.ask(RequestCode.UNREGISTER_CLIENT, { ...leaving, consumerGroup: '' })).toBeUndefined()
     expect(world.ask(RequestCode.UNREGISTER_CLIENT, { ...leaving, consumerGroup: 'G' })?.remark).toContain('Group:G')
   })
 
-  test('refuses sends to many topics as unknown where one may not be: its producer sends each by itself', () => {
+  test('reports SEND_TO_MANY_QUEUES as unsupported if a topic is denied, so that the producer falls back to single sends', () => {
     const world = worldOf()
     world.allow({ resource: 'Topic:T' })
     expect(world.ask(RaftmqCode.SEND_TO_MANY_QUEUES, {}, { body: bodyOf('T', 'T') })).toBeUndefined()
     expect(world.ask(RaftmqCode.SEND_TO_MANY_QUEUES, {}, { body: bodyOf('T', 'U') })).toMatchObject({ code: 3 })
   })
 
-  test('is not asked for codes of the white list, and by the name alone without signatures', () => {
+  test('is skipped for whitelisted request codes, and uses the unverified user name if authentication is disabled', () => {
     const world = worldOf({ authenticationEnabled: false, authorizationWhitelist: ['17'] })
     expect(world.ask(17, { topic: 'T' })).toBeUndefined()
     expect(world.ask(SEND, { b: 'T' }, { by: '' })?.remark).toContain('Authorization failed')
@@ -242,7 +242,7 @@ describe('what a user may do', () => {
     expect(world.ask(SEND, { b: 'T' }, { by: 'root', secretKey: 'wrong' })).toBeUndefined()
   })
 
-  test('is denied for a malformed request that a name server asks about', () => {
+  test('denies a malformed request that is verified for a name server', () => {
     const world = worldOf({ authenticationEnabled: false })
     world.allow({ resource: '*' })
     const { DELETE_TOPIC_IN_BROKER: code, DELETE_TOPIC_IN_NAMESRV: signedCode } = RequestCode

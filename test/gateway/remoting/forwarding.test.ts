@@ -41,7 +41,7 @@ function callOf({
   return { code, version, language, fields, body, oneway, connection, hold() {}, respond }
 }
 
-/** Of a node that starts, and knows no leader. */
+/** The dispatcher of a starting node that knows no leader. */
 function newDoor({
   clock,
   leadership = { isReady: false, isAlone: false, isReadOnly: false },
@@ -62,7 +62,7 @@ function newDoor({
   return new RequestDispatcher({ leadership, forwarder, peers: { handle() {} }, clock, log: silentLog })
 }
 
-/** What a client is answered when nobody leads for as long as a request may look for a leader. */
+/** The response that a client receives if no leader is found within the forwarding timeout. */
 function answerWithoutLeader({
   code = RequestCode.SEND_MESSAGE,
   language = LanguageCode.JAVA,
@@ -83,30 +83,30 @@ function answerWithoutLeader({
   return replies[0]
 }
 
-describe('a request while nobody leads', () => {
-  test('is refused once its time is over, as certainly not done', () => {
+describe('a request without a leader', () => {
+  test('is rejected as not stored after the timeout', () => {
     const reply = answerWithoutLeader()
     expect(reply).toMatchObject({ code: 14, remark: 'service not available now, not stored: no leader is known' })
   })
 
-  test('is told when the disk is full', () => {
+  test('reports a full disk', () => {
     expect(answerWithoutLeader({ isDiskFull: true })?.remark).toContain('no leader is known; disk full on n0')
   })
 
-  test('for a group’s place is no refusal: old clients would begin at the end of the queue', () => {
+  test('for a consumer offset returns -2, because old clients would skip to the end of the queue on an error', () => {
     const reply = answerWithoutLeader({ code: RequestCode.QUERY_CONSUMER_OFFSET })
     expect(reply).toMatchObject({ code: 0, header: { offset: -2 } })
   })
 
   test.each([
-    ['who is in a group', RequestCode.GET_CONSUMER_LIST_BY_GROUP],
-    ['another try of a message', RequestCode.CONSUMER_SEND_MSG_BACK],
-  ])('for %s is refused, but not in time for clients in Go, which do not read that', (_what, code) => {
+    ['the consumer list', RequestCode.GET_CONSUMER_LIST_BY_GROUP],
+    ['a message retry', RequestCode.CONSUMER_SEND_MSG_BACK],
+  ])('for %s is rejected, with a delay for Go clients, which misinterpret the error', (_what, code) => {
     expect(answerWithoutLeader({ code, language: LanguageCode.JAVA })?.code).toBe(14)
     expect(answerWithoutLeader({ code, language: LanguageCode.GO })).toBeUndefined()
   })
 
-  test('for a consumer’s queues is no refusal: some would share them out by themselves from then on', () => {
+  test('for an assignment returns no list, because some clients would switch to client-side assignment on an error', () => {
     const reply = answerWithoutLeader({ code: RequestCode.QUERY_ASSIGNMENT })
     expect([reply?.code, String(reply?.body)]).toEqual([0, '{}'])
   })
@@ -115,16 +115,16 @@ describe('a request while nobody leads', () => {
 const { CONSUMER_SEND_MSG_BACK, QUERY_ASSIGNMENT } = RequestCode
 
 test.each([
-  ['another try of a message that is gone', 'at once', CONSUMER_SEND_MSG_BACK, 'look message by offset failed, 1', 1],
+  ['a retry of an expired message', 'immediately', CONSUMER_SEND_MSG_BACK, 'look message by offset failed, 1', 1],
   [
-    'another try that may or may not be given',
-    'late',
+    'a retry with an unknown outcome',
+    'after a delay',
     CONSUMER_SEND_MSG_BACK,
     'UNKNOWN, may or may not be stored: x',
     0,
   ],
-  ['assignment request with malformed JSON', 'at once', QUERY_ASSIGNMENT, 'the body is no JSON', 1],
-])('%s is refused to a client in Go %s', (_what, _when, code, remark, answersAtOnce) => {
+  ['an assignment request with malformed JSON', 'immediately', QUERY_ASSIGNMENT, 'the body is no JSON', 1],
+])('%s from a Go client is rejected %s', (_what, _when, code, remark, answersAtOnce) => {
   const clock = new ManualClock()
   const replies: Reply[] = []
   const call = callOf({ code, language: LanguageCode.GO, respond: (reply) => replies.push(reply) })
@@ -134,7 +134,10 @@ test.each([
   expect(replies).toEqual([{ code: 1, remark }])
 })
 
-/** Of a follower whose leader is n1; `requests` has the bodies that were sent, `asked` to whom. Without `answer` none comes. */
+/**
+ * A follower of n1. `requests` records the forwarded body sizes and `targets` the peers. Without `responseFrom`, peers never
+ * respond.
+ */
 function follower(answer?: (peer: string) => Reply) {
   const clock = new ManualClock()
   const locator = new LeaderLocator({ ownId: 'n0', clock, maxWaiting: 2 })
@@ -161,8 +164,12 @@ function follower(answer?: (peer: string) => Reply) {
 }
 
 test.each([
-  ['a send whose client went away is not sent on: it was sent to another node since', RequestCode.SEND_MESSAGE_V2, 1],
-  ['the end of a transaction is sent on though its client went away', RequestCode.END_TRANSACTION, 2],
+  [
+    'a send from a disconnected client is not forwarded, because it was retried elsewhere',
+    RequestCode.SEND_MESSAGE_V2,
+    1,
+  ],
+  ['END_TRANSACTION is forwarded even if its client disconnected', RequestCode.END_TRANSACTION, 2],
 ])('%s', (_what, code, sentOn) => {
   const { clock, forwarding, requests } = follower()
   const [here, gone] = [new FakeOrigin(), new FakeOrigin()]
@@ -175,7 +182,7 @@ test.each([
 test.each([
   [RequestCode.SEND_MESSAGE_V2, { forwarded: true, queueId: 3 }],
   [RequestCode.GET_MAX_OFFSET, { queueId: 3 }],
-])('the answer to request %i says that it was forwarded where that stores: %o', (code, header) => {
+])('the response to request %i is marked as forwarded only for sends: %o', (code, header) => {
   const { clock, forwarding } = follower(() => ({ code: 0, header: { queueId: 3 } }))
   const headers: unknown[] = []
   forwarding.forward(callOf({ code, respond: (reply) => headers.push(reply.header) }))
@@ -183,7 +190,7 @@ test.each([
   expect(headers).toEqual([header])
 })
 
-test('a request that its leader refuses goes to the next one as soon as that is known, or to the same a little later', () => {
+test('a request rejected by a stale leader is retried after a backoff, or immediately at a new leader', () => {
   const { clock, forwarding, locator, asked } = follower((peer) => ({ code: peer === 'n2' ? 0 : 14 }))
   const replies: Reply[] = []
   forwarding.forward(callOf({ code: RequestCode.GET_MAX_OFFSET, respond: (reply) => replies.push(reply) }))
@@ -197,7 +204,7 @@ test('a request that its leader refuses goes to the next one as soon as that is 
   expect(asked).toHaveLength(3)
 })
 
-test('a request that is larger than all that may be sent on at once goes alone', () => {
+test('a request larger than the in-flight byte limit is forwarded alone', () => {
   const { clock, forwarding, requests } = follower()
   const replies: Reply[] = []
   const respond = (reply: Reply): unknown => replies.push(reply)
@@ -209,7 +216,7 @@ test('a request that is larger than all that may be sent on at once goes alone',
   expect(replies).toMatchObject([{ code: 2 }])
 })
 
-test('what waits for a node that starts counts for its client, also where that waits for no answer', () => {
+test('a one-way request that waits for recovery counts towards flow control', () => {
   const door = newDoor({ clock: new ManualClock() })
   const replies: Reply[] = []
   const call = callOf({ code: RequestCode.HEART_BEAT, respond: (reply) => replies.push(reply) })
@@ -220,7 +227,7 @@ test('what waits for a node that starts counts for its client, also where that w
   expect(replies).toHaveLength(1)
 })
 
-test('a node that has no room for a request for a group’s place does not refuse it either', async () => {
+test('an overloaded node returns the fallback offset instead of rejecting QUERY_CONSUMER_OFFSET', async () => {
   const world = { clock: systemClock, log: silentLog }
   const door = newDoor(world)
   const server = new RemotingServer({
@@ -235,7 +242,7 @@ test('a node that has no room for a request for a group’s place does not refus
   const client = new RemotingClient(world)
   onTestFinished(() => client.close())
   const ask = (code: number) => client.invoke(`127.0.0.1:${server.port}`, { code }, 5_000)
-  // It is answered once the node has started, and takes all the room until then.
+  // Waits for recovery and uses up the in-flight budget until then.
   const waiting = ask(RequestCode.HEART_BEAT)
   expect((await ask(RequestCode.GET_MAX_OFFSET)).code).toBe(2)
   const place = await ask(RequestCode.QUERY_CONSUMER_OFFSET)
@@ -244,11 +251,14 @@ test('a node that has no room for a request for a group’s place does not refus
   expect((await waiting).code).toBe(14)
 })
 
-describe('a node that goes on after it stood still', () => {
+describe('a node that resumes after a process pause', () => {
   const { SEND_MESSAGE_V2, POP_MESSAGE, DELETE_TOPIC_IN_BROKER, UPDATE_CONSUMER_OFFSET, END_TRANSACTION } = RequestCode
   const { SEND_TO_MANY_QUEUES } = RaftmqCode
 
-  /** A leader; `read` gives what becomes of a request that it reads then, and `handled` all codes that were done. */
+  /**
+   * A leader after a pause. `read` dispatches a request and returns its response codes. `handled` lists the executed
+   * request codes.
+   */
   function resumed({ stoodMs = 10_000 } = {}) {
     const clock = new ManualClock()
     const leadership = { isReady: true, isAlone: false, isReadOnly: false }
@@ -272,7 +282,7 @@ describe('a node that goes on after it stood still', () => {
     return { clock, leadership, handled, read, bornAgo }
   }
 
-  test('refuses a change of a topic that waited while it stood still a second time', () => {
+  test('rejects a topic change that was held across a second pause', () => {
     const { clock, read, handled } = resumed({ stoodMs: 1_000 })
     const replies = read(DELETE_TOPIC_IN_BROKER)
     clock.stall(60_000)
@@ -280,7 +290,7 @@ describe('a node that goes on after it stood still', () => {
     expect([replies, handled]).toEqual([[14], []])
   })
 
-  test('refuses sends that waited for longer than clients do: they were made again since, and would be stored twice', () => {
+  test('rejects sends older than the client timeout, which would be duplicates of their retries', () => {
     const { clock, read, bornAgo, handled } = resumed()
     const replies = [
       read(SEND_MESSAGE_V2, { said: { g: bornAgo(9_000) } }),
@@ -291,7 +301,7 @@ describe('a node that goes on after it stood still', () => {
     expect([replies, handled]).toEqual([[[14], [14], [14]], []])
   })
 
-  test('takes those whose clients wait still, and those that nobody makes again', () => {
+  test('executes requests that have not timed out, and one-way requests', () => {
     const { clock, read, bornAgo } = resumed()
     const replies = [
       read(SEND_MESSAGE_V2, { said: { g: bornAgo(2_000) } }),
@@ -303,7 +313,7 @@ describe('a node that goes on after it stood still', () => {
     expect(replies).toEqual([[0], [0], [0], [0]])
   })
 
-  test('does nothing for who is gone, which it reads behind all that was asked, but for what is true at any time', () => {
+  test('drops requests from disconnected clients, except those that never go stale', () => {
     const { clock, read, handled } = resumed()
     const connection = new FakeOrigin()
     for (const code of [DELETE_TOPIC_IN_BROKER, SEND_MESSAGE_V2, END_TRANSACTION]) read(code, { connection })
@@ -313,14 +323,14 @@ describe('a node that goes on after it stood still', () => {
     expect(handled).toEqual([END_TRANSACTION])
   })
 
-  test('changes no topic for who may have given up, and have changed it again at another node', () => {
+  test('rejects a topic change after a pause longer than the client timeout', () => {
     const [long, short] = [resumed(), resumed({ stoodMs: 2_000 })]
     const replies = [long, short].map(({ read }) => read(DELETE_TOPIC_IN_BROKER))
     for (const { clock } of [long, short]) clock.advance(250)
     expect(replies).toEqual([[14], [0]])
   })
 
-  test('takes no group back to where it was before another node led', () => {
+  test('drops an offset commit if leadership was lost during the pause', () => {
     const { clock, leadership, read, handled } = resumed()
     read(UPDATE_CONSUMER_OFFSET, { oneway: true })
     leadership.isReady = false
@@ -330,7 +340,7 @@ describe('a node that goes on after it stood still', () => {
     expect(handled).toEqual([UPDATE_CONSUMER_OFFSET])
   })
 
-  test('answers at once again when all is read, and always did where it was a moment', () => {
+  test('responds immediately once the sockets are drained, or after a short pause', () => {
     const { clock, read, bornAgo } = resumed()
     clock.advance(300)
     expect(read(SEND_MESSAGE_V2, { said: { g: bornAgo(9_000) } })).toEqual([0])
@@ -338,7 +348,7 @@ describe('a node that goes on after it stood still', () => {
   })
 })
 
-/** The body of a send to many queues, of one message. */
+/** A SEND_TO_MANY_QUEUES body with one message. */
 function partOf(bornMs: number): Buffer {
   const part = {
     queue: { queueId: 0 },

@@ -17,7 +17,7 @@ const refusal = { code: 16, remark: 'check signature failed.' }
 const done = { code: 0 }
 const { GET_TOPIC_CONFIG: OF_LEADER, GET_BROKER_CONFIG: OF_ANYBODY } = RequestCode
 
-/** A node with a door that lets nobody in until `known`, in a group where n1 leads unless this node does. */
+/** A node that rejects all credentials until `state.isKnown` is set. The leader is this node or n1. */
 function doorOf({ leads }: { readonly leads: boolean }) {
   const clock = new ManualClock()
   const locator = new LeaderLocator({ ownId: 'n0', clock, maxWaiting: 2 })
@@ -68,7 +68,7 @@ function doorOf({ leads }: { readonly leads: boolean }) {
   return { clock, state, forwarded, open, ask, fromPeer }
 }
 
-test('a leader refuses at once', () => {
+test('a leader rejects immediately', () => {
   const { open, ask, state } = doorOf({ leads: true })
   open()
   expect(ask(OF_LEADER)).toEqual([refusal])
@@ -76,7 +76,7 @@ test('a leader refuses at once', () => {
   expect(ask(OF_LEADER)).toEqual([done])
 })
 
-test('another node looks again before it refuses: what the leader decided may be on its way', () => {
+test('a follower checks again before rejecting, because a new user may still be replicating', () => {
   const { open, ask, state, clock } = doorOf({ leads: false })
   open()
   const [stranger, newcomer] = [ask(OF_ANYBODY), ask(OF_ANYBODY)]
@@ -89,7 +89,7 @@ test('another node looks again before it refuses: what the leader decided may be
   expect(late).toEqual([done])
 })
 
-test('what a node passes on says whether it was looked at: not while the node recovers', () => {
+test('a forwarded request is marked as checked, except during recovery', () => {
   const { open, ask, state, forwarded } = doorOf({ leads: false })
   ask(OF_LEADER)
   state.isKnown = true
@@ -99,7 +99,7 @@ test('what a node passes on says whether it was looked at: not while the node re
   expect(forwarded[0]).not.toHaveProperty('isChecked')
 })
 
-test('what waited for the end of recovery is looked at then', () => {
+test('a request that waited for recovery is checked afterwards', () => {
   const { open, ask, clock } = doorOf({ leads: false })
   const waited = ask(OF_ANYBODY)
   open()
@@ -107,7 +107,7 @@ test('what waited for the end of recovery is looked at then', () => {
   expect(waited).toEqual([refusal])
 })
 
-test('a leader looks at what a peer passes on, unless that one has', async () => {
+test('a leader checks a forwarded request unless the peer already did', async () => {
   const { open, fromPeer, state } = doorOf({ leads: true })
   open()
   expect(await fromPeer()).toMatchObject(refusal)

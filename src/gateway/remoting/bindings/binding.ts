@@ -57,7 +57,7 @@ export interface RouteDeps {
 export interface Binding {
   readonly code: number
   readonly operation: OperationName
-  /** Asks the authorizer without executing the request. Throws if the request must be decoded and is malformed. */
+  /** Checks authorization without executing the request. Throws if the request must be decoded and is malformed. */
   denial(authorizer: Authorizer, requester: Requester, frame: RequestFrame): string | undefined
   route(deps: RouteDeps): Route<unknown>
 }

@@ -113,7 +113,7 @@ function decodeHeartbeat({
 const spaceSeparated = (names: readonly string[] = []): string | undefined =>
   names.length === 0 ? undefined : names.join(' ')
 
-/** All members of a group ask for the same list, so it is encoded once. */
+/** All members of a group request the same list, so it is encoded once. */
 const encodedIdLists = new WeakMap<readonly string[], Buffer>()
 
 function encodeConsumerIds(consumerIdList: readonly string[]): Reply {

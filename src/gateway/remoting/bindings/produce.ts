@@ -136,7 +136,7 @@ export const produceBindings: readonly Binding[] = [
     },
     encode: ({ wasAlreadyEnded }) => ({
       ...SUCCESS,
-      remark: wasAlreadyEnded ? 'the transaction had ended before' : undefined,
+      remark: wasAlreadyEnded ? 'the transaction has already ended' : undefined,
     }),
   }),
   bind('resumeTransactionCheck', {

@@ -1,6 +1,7 @@
 /**
- * Our errors as RocketMQ response codes and remarks: one table. Clients of RocketMQ decide by the code whether to try
- * elsewhere, so a code is a promise: 2 and 14 say "certainly not stored", 1 with `UNKNOWN` says "may be stored".
+ * Maps broker errors to RocketMQ response codes and remarks. Clients use the code to decide whether to retry elsewhere,
+ * so each code is a guarantee: SYSTEM_BUSY and SERVICE_NOT_AVAILABLE mean "not stored", and SYSTEM_ERROR with an
+ * `UNKNOWN` remark means "possibly stored".
  */
 import type { BrokerErrorCode } from '../../../broker/common/errors.ts'
 import { errorCode, errorMessage } from '../../../lib/errors.ts'
@@ -41,10 +42,10 @@ const brokerReplies: Readonly<Record<BrokerErrorCode, ErrorReply>> = {
   BROKER_REJECTED: { code: ResponseCode.SYSTEM_ERROR },
 }
 
-/** Error code → reply: for the router, and for handlers that answer by `call.respond`. */
+/** Responses by error code, used by the router and by handlers that call `call.respond`. */
 export const errorReplies: ErrorReplies = {
   ...brokerReplies,
-  // Errors of the other rooms that a request can meet.
+  // Errors from other modules that a request can raise.
   FILTER_SYNTAX: { code: ResponseCode.SUBSCRIPTION_PARSE_FAILED },
   MESSAGE_BAD_PROPERTIES: { code: ResponseCode.MESSAGE_ILLEGAL },
   MESSAGE_BAD_BATCH: { code: ResponseCode.MESSAGE_ILLEGAL },

@@ -19,7 +19,7 @@ function access() {
 }
 
 describe('users', () => {
-  test('are made, shown, changed and deleted', async () => {
+  test('can be created, read, updated and deleted', async () => {
     const { ask } = access()
     const user = { username: 'app', password: 'p' }
     expect(answer(await ask(RequestCode.AUTH_CREATE_USER, { username: 'app' }, user))).toBe('0')
@@ -38,7 +38,7 @@ describe('users', () => {
     expect(answer(await ask(RequestCode.AUTH_UPDATE_USER, { username: 'app' }, {}))).toBe('16 The user is not exist')
   })
 
-  test('without a name or a password are refused', async () => {
+  test('require a name and a password', async () => {
     const { ask } = access()
     expect(answer(await ask(RequestCode.AUTH_CREATE_USER, {}, { password: 'p' }))).toBe('29 The username is blank')
     expect(answer(await ask(RequestCode.AUTH_GET_USER, { username: ' ' }))).toBe('29 The username is blank')
@@ -52,7 +52,7 @@ describe('users', () => {
     expect((await createHarness().ask(RequestCode.AUTH_CREATE_USER, { username: 'a' }, 'no JSON')).code).not.toBe(0)
   })
 
-  test('that are super users are made and changed by such ones alone', async () => {
+  test('of type Super can only be managed by super users', async () => {
     const { ask } = access()
     await ask(RequestCode.AUTH_CREATE_USER, { username: 'root' }, { password: 'p', userType: 'super' })
     await ask(RequestCode.AUTH_CREATE_USER, { username: 'app' }, { password: 'p' })
@@ -68,8 +68,8 @@ describe('users', () => {
   })
 })
 
-describe('what users may do', () => {
-  test('is said resource by resource, shown and taken away', async () => {
+describe('ACLs', () => {
+  test('can be created, read and deleted per resource', async () => {
     const { ask } = access()
     await ask(RequestCode.AUTH_CREATE_USER, { username: 'app' }, { password: 'p' })
     const subject = 'User:app'
@@ -88,7 +88,7 @@ describe('what users may do', () => {
     expect(json(await ask(RequestCode.AUTH_GET_ACL, { subject }))).toBeUndefined()
   })
 
-  test('goes with the user', async () => {
+  test('are deleted with their user', async () => {
     const { ask } = access()
     const subject = 'User:app'
     await ask(RequestCode.AUTH_CREATE_USER, { username: 'app' }, { password: 'p' })
@@ -108,13 +108,13 @@ describe('what users may do', () => {
     [{ sourceIps: ['10.0.0.0/33'] }, 'The source ip is invalid.'],
     [{ sourceIps: ['localhost'] }, 'The source ip is invalid.'],
     [{ decision: 'maybe' }, 'The decision is null or illegal.'],
-  ])('is refused where it says %j', async (entry, why) => {
+  ])('reject the entry %j', async (entry, why) => {
     const { ask } = access()
     await ask(RequestCode.AUTH_CREATE_USER, { username: 'app' }, { password: 'p' })
     expect(answer(await ask(RequestCode.AUTH_CREATE_ACL, { subject: 'User:app' }, policy(entry)))).toBe(`16 ${why}`)
   })
 
-  test('is refused of nobody, and of what is no user', async () => {
+  test('reject an unknown or invalid subject', async () => {
     const { ask } = access()
     const create = (subject: string, body: unknown) => ask(RequestCode.AUTH_CREATE_ACL, { subject }, body)
     expect(answer(await create('User:x', policy({})))).toBe('16 The subject of User:x is not exist.')

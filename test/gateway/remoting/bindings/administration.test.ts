@@ -21,7 +21,7 @@ const create = (topic: string, given: Record<string, string | number | boolean> 
   ...given,
 })
 
-// oxlint-disable-next-line typescript/no-explicit-any -- bodies are looked at member by member
+// oxlint-disable-next-line typescript/no-explicit-any -- tests assert on individual fields
 const json = (reply: TestReply): any => parseJson(reply.bytes.toString())
 
 async function withConsumer(harness: Harness, clientID: string, origin = new FakeOrigin()): Promise<FakeOrigin> {
@@ -42,26 +42,26 @@ const placementOf = (code: number) => policyOf(code)?.placement
 
 const mayRepeat = (code: number): boolean => policyOf(code)?.isUnsafeToRetry !== true
 
-describe('every request code', () => {
-  test('that reads committed messages is answered locally, everything that writes by the leader', () => {
+describe('request routing', () => {
+  test('serves reads of committed messages locally and writes on the leader', () => {
     expect([11, 361, 12, 33, 28].map(placementOf)).toEqual(['replica', 'replica', 'node', 'node', 'node'])
     expect([10, 310, 320, 14, 15, 36, 41, 42, 17, 200].every((code) => placementOf(code) === 'leader')).toBe(true)
     expect([34, 35].map(placementOf)).toEqual(['session', 'session'])
     expect(placementOf(999)).toBeUndefined()
   })
 
-  test('that would store a message twice is not repeated', () => {
+  test('does not retry requests that could store a duplicate message', () => {
     expect([10, 310, 320, 36].some(mayRepeat)).toBe(false)
     expect([14, 15, 17, 41].every(mayRepeat)).toBe(true)
   })
 
-  test('without a route is answered 3 with its number', async () => {
+  test('returns REQUEST_CODE_NOT_SUPPORTED for an unknown request code', async () => {
     expect(await createHarness().ask(999)).toMatchObject({ code: 3, remark: ' request type 999 not supported' })
   })
 })
 
 describe('a topic', () => {
-  test('is created, changed, shown and deleted', async () => {
+  test('can be created, updated, read and deleted', async () => {
     const harness = createHarness()
     expect((await harness.ask(17, create('T', { attributes: '+message.type=FIFO' }))).code).toBe(0)
     expect(json(await harness.ask(351, { topic: 'T' }))).toMatchObject({
@@ -83,27 +83,27 @@ describe('a topic', () => {
 
   test.each([
     ['with an illegal name', create('a b'), 29],
-    ['that is the system’s', create('TBW102'), 29],
-    ['that is the broker’s', create('broker-a'), 29],
+    ['with a system topic name', create('TBW102'), 29],
+    ['with the broker name', create('broker-a'), 29],
     ['with too many queues', create('T', { readQueueNums: 100_000 }), 29],
     ['with a negative number of queues', create('T', { writeQueueNums: -1 }), 29],
     ['with an unknown attribute', create('T', { attributes: '+colour=red' }), 1],
-    ['with an attribute value that is not known', create('T', { attributes: '+message.type=ODD' }), 1],
-    ['by taking an attribute from nothing', create('T', { attributes: '-message.type' }), 1],
-    ['of mixed messages', create('T', { attributes: '+message.type=MIXED' }), 29],
+    ['with an unknown attribute value', create('T', { attributes: '+message.type=ODD' }), 1],
+    ['that removes a nonexistent attribute', create('T', { attributes: '-message.type' }), 1],
+    ['with the MIXED message type', create('T', { attributes: '+message.type=MIXED' }), 29],
   ])('%s is not created', async (_what, header, code) => {
     const harness = createHarness()
     expect((await harness.ask(17, header)).code).toBe(code)
     expect(harness.log.commands).toEqual([])
   })
 
-  test('cannot change what cannot be changed', async () => {
+  test('rejects a change of an immutable attribute', async () => {
     const harness = createHarness()
     await harness.ask(17, create('T', { attributes: '+queue.type=SimpleCQ' }))
     expect((await harness.ask(17, create('T', { attributes: '+queue.type=SimpleCQ' }))).code).toBe(1)
   })
 
-  test('of a list is created with the others or not at all', async () => {
+  test('in a list request is created atomically with the others', async () => {
     const harness = createHarness()
     expect((await harness.ask(18, {}, topicList('A', 'b c'))).code).toBe(29)
     expect(harness.topics.has('A')).toBe(false)
@@ -111,7 +111,7 @@ describe('a topic', () => {
     expect(harness.topics.get('B')?.readQueueNums).toBe(16)
   })
 
-  test('is in the list of all, whole or by the page, with a version that names the term', async () => {
+  test('is listed in full or by page, with the term in the data version', async () => {
     const harness = createHarness()
     await harness.ask(17, create('T'))
     harness.leadership.term = 7
@@ -123,7 +123,7 @@ describe('a topic', () => {
     expect(Object.keys(json(page).topicConfigTable)).toHaveLength(2)
   })
 
-  test('shows its offsets by queue, in fastjson’s dialect', async () => {
+  test('reports its offsets per queue in fastjson format', async () => {
     const harness = createHarness()
     await harness.ask(17, create('T'))
     await harness.ask(10, sendHeader('T', { queueId: 2 }), 'x')
@@ -139,7 +139,7 @@ describe('a topic', () => {
     expect((await harness.ask(202, { topic: 'No' })).code).toBe(17)
   })
 
-  test('that is deleted does not get an offset that still waited', async () => {
+  test('discards pending consumer offsets when it is deleted', async () => {
     const harness = createHarness()
     await harness.ask(17, create('T'))
     await withConsumer(harness, 'c1')
@@ -150,7 +150,7 @@ describe('a topic', () => {
     expect(harness.offsets.get('T', 'CG', 0)).toBeUndefined()
   })
 
-  test('knows who consumes it, now or before', async () => {
+  test('lists its current and past consumer groups', async () => {
     const harness = createHarness()
     await harness.ask(17, create('T'))
     await withConsumer(harness, 'c1')
@@ -162,7 +162,7 @@ describe('a topic', () => {
     expect(json(await harness.ask(345, { group: 'CG', topic: 'T' })).subscriptionData.subString).toBe('A || B')
   })
 
-  test('of the system is listed as such', async () => {
+  test('is listed as a system topic only if it is one', async () => {
     const harness = createHarness()
     await harness.ask(17, create('T'))
     const { topicList } = json(await harness.ask(305))
@@ -174,7 +174,7 @@ describe('a topic', () => {
 test.each([
   ['topics', 21, { from: 'topicSeq', most: 'maxTopicNum', total: 'totalTopicNum', table: 'topicConfigTable' }],
   ['groups', 201, { from: 'groupSeq', most: 'maxGroupNum', total: 'totalGroupNum', table: 'subscriptionGroupTable' }],
-])('a page of %s takes the last one along: tools never ask for a page of one', async (_what, code, name) => {
+])('a page of %s includes a single remaining item, because tools never request it', async (_what, code, name) => {
   const harness = createHarness()
   const count = Number((await harness.ask(code)).fields[name.total])
   const page = async (from: number, most: number): Promise<number> => {
@@ -186,7 +186,7 @@ test.each([
 })
 
 describe('a group', () => {
-  test('is created, changed, shown and deleted', async () => {
+  test('can be created, updated, read and deleted', async () => {
     const harness = createHarness()
     const policy = { type: 'EXPONENTIAL', exponentialRetryPolicy: { max: 7 } }
     await harness.ask(200, {}, JSON.stringify({ groupName: 'G', retryMaxTimes: 3, groupRetryPolicy: policy }))
@@ -203,13 +203,13 @@ describe('a group', () => {
     expect(harness.groups.has('G')).toBe(false)
   })
 
-  test('is made when it is asked for: RocketMQ’s proxy does before its first consumer comes', async () => {
+  test('is created on lookup, which the RocketMQ proxy does before the first consumer connects', async () => {
     const harness = createHarness()
     expect(json(await harness.ask(352, { group: 'G' }))).toMatchObject({ groupName: 'G', retryMaxTimes: 16 })
     expect(harness.groups.has('G')).toBe(true)
   })
 
-  test('that is deleted with its offsets leaves none that a member said while that was decided', async () => {
+  test('deleted with its offsets discards offsets committed while the deletion was in flight', async () => {
     const harness = createHarness()
     await harness.ask(17, create('T'))
     await withConsumer(harness, 'c1')
@@ -223,7 +223,7 @@ describe('a group', () => {
     expect([deleted[0]?.code, harness.offsets.get('T', 'CG', 0)]).toEqual([0, undefined])
   })
 
-  test('of a list is created with the others or not at all', async () => {
+  test('in a list request is created atomically with the others', async () => {
     const harness = createHarness()
     expect((await harness.ask(225, {}, groupList('A', 'b c'))).code).toBe(29)
     expect(harness.groups.has('A')).toBe(false)
@@ -231,7 +231,7 @@ describe('a group', () => {
     expect(harness.groups.has('B')).toBe(true)
   })
 
-  test('among hundreds that are asked about at once leaves other requests their turn', async () => {
+  test('progress query over hundreds of groups yields to other requests', async () => {
     const harness = createHarness()
     await harness.ask(17, create('T'))
     await harness.ask(225, {}, groupList(...Array.from({ length: 300 }, (_, at) => `G${at}`)))
@@ -243,7 +243,7 @@ describe('a group', () => {
     expect([replies[0]?.code, replies[0]?.bytes.toString().match(/G\d+/g)?.length]).toEqual([0, 300])
   })
 
-  test('shows how far it is behind in every queue', async () => {
+  test('reports its lag for every queue', async () => {
     const harness = createHarness()
     await harness.ask(17, create('T', { readQueueNums: 2 }))
     await withConsumer(harness, 'c1')
@@ -273,7 +273,7 @@ describe('a group', () => {
     expect(json(await harness.ask(317, { isOrder: false }))).toMatchObject({ totalInflightDiff: 1 })
   })
 
-  test('shows no topic that its members do not subscribe to any more', async () => {
+  test('omits topics that its members no longer subscribe to', async () => {
     const harness = createHarness()
     await harness.ask(17, create('Other'))
     await withConsumer(harness, 'c1')
@@ -284,7 +284,7 @@ describe('a group', () => {
 })
 
 describe('connections', () => {
-  test('of a consumer group are shown with what it subscribes to', async () => {
+  test('of a consumer group are listed with its subscriptions', async () => {
     const harness = createHarness()
     await withConsumer(harness, 'c1')
     expect(json(await harness.ask(203, { consumerGroup: 'CG' }))).toMatchObject({
@@ -296,7 +296,7 @@ describe('connections', () => {
     expect((await harness.ask(203, { consumerGroup: 'No' })).code).toBe(206)
   })
 
-  test('of producers are shown by group', async () => {
+  test('of producers are listed by group', async () => {
     const harness = createHarness()
     await withConsumer(harness, 'c1')
     expect(json(await harness.ask(204, { producerGroup: 'PG' })).connectionSet).toHaveLength(1)
@@ -306,7 +306,7 @@ describe('connections', () => {
 })
 
 describe('a message', () => {
-  test('is found by its place and by its keys', async () => {
+  test('can be found by offset and by key', async () => {
     const harness = createHarness()
     await harness.ask(10, sendHeader('T', { properties: 'KEYS\u0001k1 k2\u0002UNIQ_KEY\u0001U\u0002' }), 'x')
     const [record] = harness.log.all()
@@ -320,7 +320,7 @@ describe('a message', () => {
     expect((await harness.ask(12, { ...query, key: 'k3' })).code).toBe(22)
   })
 
-  test('that a former leader stored is found as one of the leader: tools see by that whether it was consumed', async () => {
+  test('stored by a former leader is returned with the current leader as store host, which tools need to track consumption', async () => {
     const harness = createHarness()
     await harness.ask(10, sendHeader('T', { properties: 'KEYS\u0001k\u0002' }), 'x')
     const [own = Buffer.alloc(0)] = harness.log.all()
@@ -335,7 +335,7 @@ describe('a message', () => {
     expect(await hosts()).toEqual([10_911, 10_911])
   })
 
-  test('is found by its tag where tags are asked for', async () => {
+  test('can be found by tag with the tag index type', async () => {
     const harness = createHarness()
     await harness.ask(
       10,
@@ -350,8 +350,8 @@ describe('a message', () => {
   })
 })
 
-describe('a request to a consumer', () => {
-  test('for its running info goes to it with the fields that came, and its answer comes back as it is', async () => {
+describe('a request relayed to a consumer', () => {
+  test('for running info passes the fields and the response through unchanged', async () => {
     const harness = createHarness()
     const origin = await withConsumer(harness, 'c1')
     origin.answer = answer('{"info":1}')
@@ -365,7 +365,7 @@ describe('a request to a consumer', () => {
     expect((await harness.ask(307, { consumerGroup: 'CG', clientId: 'c9' })).code).toBe(1)
   })
 
-  test('does not hand it the signature of who asks', async () => {
+  test('omits the signature of the requester', async () => {
     const harness = createHarness()
     const origin = await withConsumer(harness, 'c1')
     origin.answer = answer('{}')
@@ -374,7 +374,7 @@ describe('a request to a consumer', () => {
     expect(origin.received.at(-1)?.header).toEqual({ consumerGroup: 'CG', clientId: 'c1' })
   })
 
-  test('to consume a message brings the message along', async () => {
+  test('to consume a message directly includes the message', async () => {
     const harness = createHarness()
     const origin = await withConsumer(harness, 'c1')
     origin.answer = answer('{}')
@@ -387,7 +387,7 @@ describe('a request to a consumer', () => {
     })
   })
 
-  test('for its places asks all members and names each', async () => {
+  test('for offsets queries all members and reports them by client id', async () => {
     const harness = createHarness()
     const origin = await withConsumer(harness, 'c1')
     const table = '{{"brokerName":"broker-a","queueId":0,"topic":"T"}:4}'
@@ -397,8 +397,8 @@ describe('a request to a consumer', () => {
   })
 })
 
-describe('what a node tells of itself', () => {
-  test('has every key that tools parse as a number', async () => {
+describe('node information', () => {
+  test('includes every key that tools parse as a number', async () => {
     const harness = createHarness()
     await harness.ask(10, sendHeader('T'), 'x')
     await harness.ask(11, pullHeader('T'))
@@ -442,17 +442,17 @@ describe('what a node tells of itself', () => {
     expect(Number(table['putTps']?.split(' ')[0])).toBeCloseTo(0.1, 1)
   })
 
-  test('has its version as a number, too: RocketMQ’s exporter for Prometheus gives up where that is missing', async () => {
+  test('includes the numeric version that the RocketMQ Prometheus exporter requires', async () => {
     expect(json(await createHarness().ask(28)).table.brokerVersion).toBe('479')
   })
 
-  test('is its configuration as a properties file', async () => {
+  test('includes the configuration in properties format', async () => {
     const reply = await createHarness().ask(26)
     expect(reply.bytes.toString()).toBe('a=b\n')
     expect(JSON.parse(String(reply.fields['version']))).toEqual({ counter: 1, stateVersion: 0, timestamp: 2 })
   })
 
-  test('are figures of a topic over a minute, an hour and a day', async () => {
+  test('includes topic statistics per minute, hour and day', async () => {
     const harness = createHarness()
     for (let at = 0; at < 20; at++) await harness.ask(10, sendHeader('T'), 'x')
     harness.clock.advance(20_000)
@@ -475,7 +475,7 @@ function groupList(...names: string[]): string {
   return JSON.stringify({ groupConfigList: names.map((groupName) => ({ groupName })) })
 }
 
-/** What a client answers. */
+/** Builds a successful client response. */
 function answer(body: string): RemotingCommand {
   const head = { form: 0, code: 0, language: 0, version: 1, opaque: 1, flag: 1 } as const
   return new RemotingCommand({ ...head, remark: undefined, fields: noFields, body: Buffer.from(body) })

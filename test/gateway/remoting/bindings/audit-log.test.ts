@@ -49,7 +49,7 @@ test('every operation that needs Update on the cluster is audited, except no-ops
   expect(unaudited.sort()).toEqual(['cleanUp', 'joinMaster'])
 })
 
-/** Operations that reject an empty request name topics or groups instead. */
+/** Operations that throw on an empty request require topic or group permissions instead. */
 function updatesCluster(name: OperationName): boolean {
   try {
     const required: readonly Permission[] = Reflect.apply(operations[name].permissions, undefined, [{}, 'c'])

@@ -1,4 +1,4 @@
-/** What a client may send that no client should: RocketMQ's code, nothing stored, nothing crashed. */
+/** Malformed requests get RocketMQ's response code, store nothing and do not crash the broker. */
 import { describe, expect, test } from 'vitest'
 import { encodeBatch } from '../../../../src/message/batch.ts'
 import { decodeProperties } from '../../../../src/message/properties.ts'
@@ -16,7 +16,7 @@ async function withTopic(): Promise<Harness> {
 
 const short = { a: 'PG', b: 'T', c: 'TBW102', d: 4, e: 0, f: 0, g: 5, h: 0, m: true }
 
-/** Two messages; the first says that its properties are so many bytes longer than they are. */
+/** A batch of two messages, where the first overstates its property length by `extraBytes`. */
 function lyingBatch(by: number): Buffer {
   const properties = 'TAGS\u0001A\u0002'
   const batch = encodeBatch([
@@ -30,39 +30,42 @@ function lyingBatch(by: number): Buffer {
 
 describe('a batch', () => {
   test.each([
-    ['whose property block says that it is longer', lyingBatch(7)],
-    ['whose property block says that it is shorter', lyingBatch(-3)],
-    ['whose property block has a negative length', lyingBatch(-1_000)],
-    ['that ends in the middle', lyingBatch(0).subarray(0, -5)],
-    ['of nothing', Buffer.alloc(0)],
-    ['of noise', Buffer.from('no batch at all, just some text that is long enough')],
-    ['whose first size is enormous', Buffer.concat([Buffer.of(0x7f, 0xff, 0xff, 0xff), lyingBatch(0).subarray(4)])],
-  ])('%s is MESSAGE_ILLEGAL as a whole', async (_what, batch) => {
+    ['with an overstated property length', lyingBatch(7)],
+    ['with an understated property length', lyingBatch(-3)],
+    ['with a negative property length', lyingBatch(-1_000)],
+    ['that is truncated', lyingBatch(0).subarray(0, -5)],
+    ['that is empty', Buffer.alloc(0)],
+    ['with arbitrary bytes', Buffer.from('no batch at all, just some text that is long enough')],
+    [
+      'with an oversized first message length',
+      Buffer.concat([Buffer.of(0x7f, 0xff, 0xff, 0xff), lyingBatch(0).subarray(4)]),
+    ],
+  ])('%s is rejected entirely with MESSAGE_ILLEGAL', async (_what, batch) => {
     const harness = await withTopic()
     expect((await harness.ask(320, short, batch)).code).toBe(13)
     expect(harness.log.messages('T', 0)).toHaveLength(1)
   })
 })
 
-describe('a batch as a whole', () => {
+describe('batch-level properties', () => {
   test.each([
-    ['a step of a transaction', { f: 4 }],
-    ['delayed by a level', { i: 'DELAY\u00013\u0002' }],
-    ['for a time of its own', { i: 'WAIT\u0001true\u0002TIMER_DELAY_MS\u00015000\u0002' }],
-  ])('cannot be %s: it is MESSAGE_ILLEGAL, and nothing is stored', async (_what, given) => {
+    ['a transaction flag', { f: 4 }],
+    ['a delay level', { i: 'DELAY\u00013\u0002' }],
+    ['a timer', { i: 'WAIT\u0001true\u0002TIMER_DELAY_MS\u00015000\u0002' }],
+  ])('rejects %s with MESSAGE_ILLEGAL and stores nothing', async (_what, given) => {
     const harness = await withTopic()
     expect((await harness.ask(320, { ...short, ...given }, lyingBatch(0))).code).toBe(13)
     expect(harness.log.all()).toHaveLength(1)
   })
 })
 
-describe('the properties of a send', () => {
+describe('message properties', () => {
   test.each([
     ['without separators', 'nonsense'],
     ['with a name and no value', 'KEYS\u0001\u0002TAGS\u0001A\u0002'],
     ['with a value and no name', '\u0001value\u0002TAGS\u0001A\u0002'],
-    ['of separators alone', '\u0001\u0002\u0002\u0001\u0001\u0002'],
-  ])('%s are stored as RocketMQ stores them, and read without harm', async (_what, properties) => {
+    ['with only separators', '\u0001\u0002\u0002\u0001\u0001\u0002'],
+  ])('%s are stored as in RocketMQ and can be read safely', async (_what, properties) => {
     const harness = await withTopic()
     expect((await harness.ask(10, sendHeader('T', { properties }), 'x')).code).toBe(0)
     const [, message] = harness.log.messages('T', 0)
@@ -71,7 +74,7 @@ describe('the properties of a send', () => {
     expect((await harness.ask(11, pullHeader('T', sql))).code).toBe(0)
   })
 
-  test('that are longer than a record can hold are MESSAGE_ILLEGAL', async () => {
+  test('that exceed the record limit are rejected with MESSAGE_ILLEGAL', async () => {
     const harness = await withTopic()
     const properties = `a\u0001${'x'.repeat(33_000)}\u0002`
     expect((await harness.ask(10, sendHeader('T', { properties }), 'x')).code).toBe(13)
@@ -81,15 +84,15 @@ describe('the properties of a send', () => {
 
 const INT_MAX = 2_147_483_647
 
-describe('a forged number of redeliveries', () => {
-  test.each([-1, -2_147_483_648])('of %d is refused', async (reconsumeTimes) => {
+describe('a forged reconsumeTimes', () => {
+  test.each([-1, -2_147_483_648])('of %d is rejected', async (reconsumeTimes) => {
     const harness = await withTopic()
     expect((await harness.ask(10, sendHeader('T', { reconsumeTimes }), 'x')).code).toBe(29)
     expect((await harness.ask(310, { ...short, i: '', j: reconsumeTimes, m: false }, 'x')).code).toBe(29)
     expect(harness.log.messages('T', 0)).toHaveLength(1)
   })
 
-  test('that is enormous ends in the dead letters, and stays what it is', async () => {
+  test('at the maximum goes to the dead-letter topic without overflowing', async () => {
     const harness = await withTopic()
     expect((await harness.ask(10, sendHeader('T', { reconsumeTimes: INT_MAX }), 'x')).code).toBe(0)
     const { offset = -1 } = harness.log.messages('T', 0)[1] ?? {}
@@ -99,7 +102,7 @@ describe('a forged number of redeliveries', () => {
     expect(harness.log.broken).toBeUndefined()
   })
 
-  test('to the retry topic of a group goes to its dead letters', async () => {
+  test('sent to a retry topic goes to the dead-letter topic', async () => {
     const harness = await withTopic()
     const forged = sendHeader('%RETRY%CG', { reconsumeTimes: INT_MAX })
     expect((await harness.ask(10, forged, 'x')).code).toBe(0)
@@ -110,9 +113,9 @@ describe('a forged number of redeliveries', () => {
 
 const delayed = (level: string) => sendHeader('T', { properties: `DELAY\u0001${level}\u0002` })
 
-describe('a delay level that is none', () => {
+describe('an invalid delay level', () => {
   test.each(['NaN', '1.5', '1e3', ' 1', '2147483648', '-2147483649', '99999999999999999999'])(
-    '%j is refused, and nothing is stored',
+    '%j is rejected and nothing is stored',
     async (level) => {
       const harness = await withTopic()
       expect((await harness.ask(10, delayed(level), 'x')).code).toBe(1)
@@ -120,19 +123,19 @@ describe('a delay level that is none', () => {
     },
   )
 
-  test.each(['19', '2147483647'])('%s is the highest there is', async (level) => {
+  test.each(['19', '2147483647'])('%s is clamped to the highest level', async (level) => {
     const harness = await withTopic()
     expect((await harness.ask(10, delayed(level), 'x')).code).toBe(0)
     expect(harness.log.messages('SCHEDULE_TOPIC_XXXX', 17)).toHaveLength(1)
   })
 
-  test.each(['0', '-1', '-2147483648'])('%s is no delay', async (level) => {
+  test.each(['0', '-1', '-2147483648'])('%s means no delay', async (level) => {
     const harness = await withTopic()
     expect((await harness.ask(10, delayed(level), 'x')).code).toBe(0)
     expect(harness.log.messages('T', 0)).toHaveLength(2)
   })
 
-  test('is the highest there is, or the dead letters, for a message that is sent back', async () => {
+  test('in CONSUMER_SEND_MSG_BACK is clamped, or selects the dead-letter topic if negative', async () => {
     const harness = await withTopic()
     const { offset = -1 } = harness.log.messages('T', 0)[0] ?? {}
     expect((await harness.ask(36, { group: 'CG', offset, delayLevel: INT_MAX })).code).toBe(0)
@@ -147,7 +150,7 @@ const locking = (group: string, mqSet: readonly object[]) =>
   JSON.stringify({ clientId: 'c', consumerGroup: group, mqSet })
 
 describe('a lock', () => {
-  test('of queues that are none is not granted, and leaves no row', async () => {
+  test('on nonexistent queues is neither granted nor stored', async () => {
     const harness = await withTopic()
     const brokerName = 'broker-a'
     const queues = [
@@ -161,7 +164,7 @@ describe('a lock', () => {
     expect([...harness.locks.rows()]).toHaveLength(1)
   })
 
-  test('of a group with an illegal name is refused', async () => {
+  test('for an illegal group name is rejected', async () => {
     const harness = await withTopic()
     const queue = { topic: 'T', brokerName: 'broker-a', queueId: 0 }
     expect((await harness.ask(41, {}, locking('a@T', [queue]))).code).toBe(29)
@@ -174,7 +177,7 @@ function nestedGroup(levels: number): string {
   return `{"groupName":"Deep","groupRetryPolicy":{"customizedRetryPolicy":${customizedRetryPolicy}}}`
 }
 
-test('a group whose retry policy nests without end is refused: no node could read it from the log', async () => {
+test('rejects a deeply nested retry policy, which no node could decode from the log', async () => {
   const harness = await withTopic()
   expect(await harness.ask(200, {}, nestedGroup(5_000))).toMatchObject({
     code: 1,
@@ -184,24 +187,27 @@ test('a group whose retry policy nests without end is refused: no node could rea
   expect((await harness.ask(200, {}, nestedGroup(3))).code).toBe(0)
 })
 
-test.each(['toString', 'constructor', '__proto__'])('queues are shared out by no strategy %s', async (strategyName) => {
-  const harness = await withTopic()
-  const consumer = { groupName: 'CG', consumeType: 'CONSUME_PASSIVELY', messageModel: 'CLUSTERING' }
-  await harness.ask(34, {}, JSON.stringify({ clientID: 'c', consumerDataSet: [consumer] }))
-  const asked = { topic: 'T', consumerGroup: 'CG', clientId: 'c', messageModel: 'CLUSTERING', strategyName }
-  expect(await harness.ask(400, {}, JSON.stringify(asked))).toMatchObject({ code: 0, bytes: Buffer.from('{}') })
-})
+test.each(['toString', 'constructor', '__proto__'])(
+  'does not accept %s as an assignment strategy',
+  async (strategyName) => {
+    const harness = await withTopic()
+    const consumer = { groupName: 'CG', consumeType: 'CONSUME_PASSIVELY', messageModel: 'CLUSTERING' }
+    await harness.ask(34, {}, JSON.stringify({ clientID: 'c', consumerDataSet: [consumer] }))
+    const asked = { topic: 'T', consumerGroup: 'CG', clientId: 'c', messageModel: 'CLUSTERING', strategyName }
+    expect(await harness.ask(400, {}, JSON.stringify(asked))).toMatchObject({ code: 0, bytes: Buffer.from('{}') })
+  },
+)
 
-describe('a group that is not there', () => {
+describe('a nonexistent group', () => {
   test.each([
-    ['committing an offset', 15, { queueId: 0, commitOffset: 1 }, 26],
-    ['being deleted', 207, { groupName: 'Nobody' }, 0],
-    ['being shown by an illegal name', 352, { group: 'No body' }, 26],
-    ['being reset', 222, { group: 'Nobody', timestamp: -1, isForce: true }, 26],
-    ['being cloned', 314, { srcGroup: 'Nobody', destGroup: 'CG' }, 0],
-    ['being forbidden a topic', 353, { group: 'Nobody', readable: false }, 26],
-    ['being listed', 203, {}, 206],
-  ])('%s is answered with code', async (_what, code, given, expected) => {
+    ['an offset commit', 15, { queueId: 0, commitOffset: 1 }, 26],
+    ['a deletion', 207, { groupName: 'Nobody' }, 0],
+    ['a lookup by an illegal name', 352, { group: 'No body' }, 26],
+    ['an offset reset', 222, { group: 'Nobody', timestamp: -1, isForce: true }, 26],
+    ['an offset clone', 314, { srcGroup: 'Nobody', destGroup: 'CG' }, 0],
+    ['a read permission change', 353, { group: 'Nobody', readable: false }, 26],
+    ['a connection list request', 203, {}, 206],
+  ])('%s returns the expected code and creates nothing', async (_what, code, given, expected) => {
     const harness = await withTopic()
     const before = harness.groups.size
     expect((await harness.ask(code, { consumerGroup: 'Nobody', topic: 'T', ...given })).code).toBe(expected)
@@ -210,19 +216,19 @@ describe('a group that is not there', () => {
   })
 })
 
-describe('an offset that the queue has not', () => {
+describe('an out-of-range offset', () => {
   test.each([
     ['beyond the end', 9, 21, 1],
-    ['just behind the last', 1, 19, 1],
+    ['just after the last message', 1, 19, 1],
     ['below zero', -3, 21, 0],
-    ['that no Java long is a safe number for', Number.MAX_SAFE_INTEGER, 21, 1],
-  ])('%s is answered with where to go on', async (_what, queueOffset, code, nextBeginOffset) => {
+    ['at the largest safe integer', Number.MAX_SAFE_INTEGER, 21, 1],
+  ])('%s returns the next valid offset', async (_what, queueOffset, code, nextBeginOffset) => {
     const harness = await withTopic()
     const reply = await harness.ask(11, pullHeader('T', { queueOffset, sysFlag: 4 }))
     expect(reply).toMatchObject({ code, fields: { nextBeginOffset, minOffset: 0, maxOffset: 1 } })
   })
 
-  test('is no place to reset a group to, and none to commit below zero', async () => {
+  test('is rejected for a reset, and for a commit if negative', async () => {
     const harness = await withTopic()
     const reset = { group: 'CG', topic: 'T', timestamp: 0, isForce: true, queueId: 0, offset: 99 }
     expect((await harness.ask(222, reset)).code).toBe(1)
@@ -231,7 +237,7 @@ describe('an offset that the queue has not', () => {
     expect(harness.offsets.get('T', 'CG', 0)).toBeUndefined()
   })
 
-  test('is none in a queue that no topic can have', async () => {
+  test('is rejected if the queue id exceeds the limit', async () => {
     const harness = await withTopic()
     const commit = (queueId: number) => harness.ask(15, { consumerGroup: 'CG', topic: 'T', queueId, commitOffset: 1 })
     expect((await commit(16_384)).code).toBe(29)
@@ -239,7 +245,7 @@ describe('an offset that the queue has not', () => {
   })
 })
 
-describe('a header', () => {
+describe('a malformed header', () => {
   const commit = { consumerGroup: 'CG', topic: 'T', queueId: '0', commitOffset: '1' }
   const { commitOffset: _offset, ...withoutOffset } = commit
   const { queueId: _queue, ...withoutQueue } = commit
@@ -258,39 +264,36 @@ describe('a header', () => {
       29,
       '<queueId> is not a 32-bit integer: x',
     ],
-    ['a commit of nothing', 15, withoutOffset, 29, '<commitOffset> is null'],
-    ['a commit in no queue', 15, withoutQueue, 29, '<queueId> is null'],
-    ['a deletion of no topic', 215, {}, 29, '<topic> is null'],
+    ['a commit without an offset', 15, withoutOffset, 29, '<commitOffset> is null'],
+    ['a commit without a queueId', 15, withoutQueue, 29, '<queueId> is null'],
+    ['a deletion without a topic', 215, {}, 29, '<topic> is null'],
     [
-      'a search in what is no queue',
+      'a search with a non-numeric queueId',
       29,
       { topic: 'T', queueId: 'x', timestamp: 1 },
       1,
       '<queueId> is not a 32-bit integer: x',
     ],
     ['a send without a topic', 310, { ...short, b: undefined }, 1, '<b> is null'],
-  ])(
-    'that cannot be read is refused by the code that RocketMQ has for it: %s',
-    async (_what, code, header, answer, remark) => {
-      const harness = await withTopic()
-      const fields = Object.fromEntries(Object.entries(header).filter(([, value]) => value !== undefined))
-      expect(await harness.ask(code, fields)).toMatchObject({ code: answer, remark: `the custom field ${remark}` })
-      expect(harness.offsets.get('T', 'CG', 0)).toBeUndefined()
-      expect(harness.log.messages('T', 0)).toHaveLength(1)
-    },
-  )
+  ])('is rejected with the RocketMQ response code: %s', async (_what, code, header, answer, remark) => {
+    const harness = await withTopic()
+    const fields = Object.fromEntries(Object.entries(header).filter(([, value]) => value !== undefined))
+    expect(await harness.ask(code, fields)).toMatchObject({ code: answer, remark: `the custom field ${remark}` })
+    expect(harness.offsets.get('T', 'CG', 0)).toBeUndefined()
+    expect(harness.log.messages('T', 0)).toHaveLength(1)
+  })
 })
 
 describe('an SQL92 expression', () => {
   test.each([
-    ['that is enormous', `a IN (${Array.from({ length: 5_000 }, (_, at) => `'v${at}'`).join(',')})`],
-    ['that is deep', `${'('.repeat(5_000)}a = 1${')'.repeat(5_000)}`],
-    ['of noise', 'a \u0000\u0001 b'],
-    ['of signs without end', `${'-'.repeat(8_000)}1 = a`],
-    ['of NOT without end', `${'NOT '.repeat(4_000)}a`],
-    ['of comparisons chained without end', `a${' = b'.repeat(4_000)}`],
-    ['of IS NULL chained without end', `a${' IS NULL'.repeat(1_500)}`],
-  ])('%s is refused with the code of a bad subscription', async (_what, subscription) => {
+    ['that is too long', `a IN (${Array.from({ length: 5_000 }, (_, at) => `'v${at}'`).join(',')})`],
+    ['that is deeply nested', `${'('.repeat(5_000)}a = 1${')'.repeat(5_000)}`],
+    ['with arbitrary bytes', 'a \u0000\u0001 b'],
+    ['with thousands of unary signs', `${'-'.repeat(8_000)}1 = a`],
+    ['with thousands of NOT operators', `${'NOT '.repeat(4_000)}a`],
+    ['with thousands of chained comparisons', `a${' = b'.repeat(4_000)}`],
+    ['with a long chain of IS NULL', `a${' IS NULL'.repeat(1_500)}`],
+  ])('%s is rejected with SUBSCRIPTION_PARSE_FAILED', async (_what, subscription) => {
     const harness = await withTopic()
     const reply = await harness.ask(11, pullHeader('T', { expressionType: 'SQL92', subscription }))
     expect(reply).toMatchObject({ code: 23, remark: expect.stringContaining('column') })
@@ -303,11 +306,11 @@ describe('an SQL92 expression', () => {
     const consumer = { groupName: 'CG', subscriptionDataSet: [data] }
     const heartbeat = JSON.stringify({ clientID: 'c', producerDataSet: [], consumerDataSet: [consumer] })
     expect((await harness.ask(34, {}, heartbeat)).code).toBe(0)
-    // Nothing is pulled by it: the expression is not readable.
+    // The pull fails because the expression cannot be parsed.
     expect((await harness.ask(11, pullHeader('T', { sysFlag: 2 }))).code).not.toBe(0)
   })
 
-  test('as long as it may be, and as wide, is evaluated', async () => {
+  test('with 1,000 terms is evaluated', async () => {
     const harness = await withTopic()
     const terms = Array.from({ length: 1_000 }, (_, at) => `a <> ${at}`)
     for (const word of [' AND ', ' OR ']) {

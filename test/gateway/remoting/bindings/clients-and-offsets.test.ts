@@ -15,7 +15,7 @@ const listOf = async (harness: Harness, consumerGroup: string): Promise<unknown>
 const told = (origin: FakeOrigin): number => origin.received.filter(({ code }) => code === NOTICE).length
 
 describe('a heartbeat', () => {
-  test('makes the group and its retry topic, and is answered when they are', async () => {
+  test('creates the group and its retry topic before responding', async () => {
     const harness = withTopic()
     harness.log.isHolding = true
     const replies = harness.send(34, {}, beat('c1', 'CG'))
@@ -29,7 +29,7 @@ describe('a heartbeat', () => {
     expect(harness.topics.get('%RETRY%CG')).toMatchObject({ readQueueNums: 1, writeQueueNums: 1, perm: 6 })
   })
 
-  test('again changes nothing and proposes nothing', async () => {
+  test('proposes nothing when repeated', async () => {
     const harness = withTopic()
     await harness.ask(34, {}, beat('c1', 'CG'))
     const proposed = harness.log.commands.length
@@ -37,7 +37,7 @@ describe('a heartbeat', () => {
     expect(harness.log.commands).toHaveLength(proposed)
   })
 
-  test('on a follower is taken and shared with the leader, and proposes nothing', async () => {
+  test('on a follower is accepted and reported to the leader without a proposal', async () => {
     const harness = withTopic()
     harness.leadership.isReady = false
     expect((await harness.ask(34, {}, beat('c1', 'CG'))).code).toBe(0)
@@ -46,7 +46,7 @@ describe('a heartbeat', () => {
     expect(harness.log.commands).toHaveLength(0)
   })
 
-  test('is answered by the leader with a digest of who is in the groups of its consumers', async () => {
+  test('on the leader returns a digest of the group members', async () => {
     const harness = withTopic()
     const said = async (clientID: string): Promise<unknown> =>
       (await harness.ask(34, {}, beat(clientID, 'CG'), { origin: new FakeOrigin(clientID) })).fields['groupMembers']
@@ -60,7 +60,7 @@ describe('a heartbeat', () => {
     expect(await said('c1')).toBeUndefined()
   })
 
-  test('that another node reports makes the group, too', async () => {
+  test('reported by another node also creates the group', async () => {
     const harness = withTopic()
     const follower = withTopic()
     follower.leadership.isReady = false
@@ -71,7 +71,7 @@ describe('a heartbeat', () => {
     expect(await listOf(harness, 'CG')).toEqual(['c9'])
   })
 
-  test('of a body that is none is refused and nothing is registered', async () => {
+  test('with a malformed body is rejected', async () => {
     const harness = withTopic()
     expect((await harness.ask(34, {}, '{"clientID":')).code).toBe(1)
     expect((await harness.ask(34, {}, '{}')).code).toBe(1)
@@ -79,7 +79,7 @@ describe('a heartbeat', () => {
 })
 
 describe('the consumers of a group', () => {
-  test('are listed once each, in order, whatever their connections', async () => {
+  test('are listed in order without duplicates across connections', async () => {
     const harness = withTopic()
     await harness.ask(34, {}, beat('c2', 'CG'), { origin: new FakeOrigin('1.1.1.1') })
     await harness.ask(34, {}, beat('c1', 'CG'), { origin: new FakeOrigin('2.2.2.2') })
@@ -91,11 +91,11 @@ describe('the consumers of a group', () => {
     expect(await listOf(harness, 'CG')).toEqual(['c1', 'c2'])
   })
 
-  test('of a group without any are SYSTEM_ERROR', async () => {
+  test('cannot be listed if the group is empty', async () => {
     expect(await listOf(withTopic(), 'Nobody')).toBe(1)
   })
 
-  test('hear of it when one comes, leaves, or loses its connection', async () => {
+  test('are notified when a member joins, leaves or disconnects', async () => {
     const harness = withTopic()
     const [first, second] = [new FakeOrigin('1.1.1.1'), new FakeOrigin('2.2.2.2')]
     await harness.ask(34, {}, beat('c1', 'CG'), { origin: first })
@@ -116,7 +116,7 @@ describe('the consumers of a group', () => {
     expect(told(first)).toBeGreaterThanOrEqual(before + 3)
   })
 
-  test('hear of it when their subscription changed, and not when it did not', async () => {
+  test('are notified only when the subscription changes', async () => {
     const harness = withTopic()
     await harness.ask(34, {}, beat('c1', 'CG'))
     await harness.turn()
@@ -129,7 +129,7 @@ describe('the consumers of a group', () => {
     expect(told(harness.origin)).toBe(before + 1)
   })
 
-  test('do not hear of it in a group that broadcasts, nor from a follower', async () => {
+  test('are not notified in broadcast mode or by a follower', async () => {
     const harness = withTopic()
     await harness.ask(34, {}, beat('c1', 'BG', { messageModel: 'BROADCASTING' }))
     harness.leadership.isReady = false
@@ -138,7 +138,7 @@ describe('the consumers of a group', () => {
     expect(told(harness.origin)).toBe(0)
   })
 
-  test('hear once that another node leads, also those that share nothing out: their pulls may be held elsewhere', async () => {
+  test('are notified once of a new leader, even in broadcast mode, because their pulls may be held on another node', async () => {
     const harness = withTopic()
     const [one, other] = [new FakeOrigin('c1'), new FakeOrigin('c2')]
     harness.leadership.isReady = false
@@ -150,7 +150,7 @@ describe('the consumers of a group', () => {
     expect([told(one), told(other)]).toEqual([1, 1])
   })
 
-  test('of a slave whose master is away hear of each other from the slave', async () => {
+  test('are notified by a slave while its master is unreachable', async () => {
     const harness = withTopic()
     Object.assign(harness.leadership, { isReady: false, isAlone: true })
     const [one, other] = [new FakeOrigin('1.1.1.1'), new FakeOrigin('2.2.2.2')]
@@ -162,7 +162,7 @@ describe('the consumers of a group', () => {
     expect([told(one), told(other)]).toEqual([2, 1])
   })
 
-  test('of a large group hear once of all that join within a while, not of each', async () => {
+  test('get one notification for a burst of joins in a large group', async () => {
     const harness = withTopic()
     const origins = Array.from({ length: 80 }, (_, at) => new FakeOrigin('1.1.1.1', 1_000 + at))
     const join = async (origin: FakeOrigin, at: number): Promise<void> => {
@@ -174,7 +174,7 @@ describe('the consumers of a group', () => {
     harness.clock.advance(1_000)
     await harness.turn()
     const [first] = origins
-    if (first === undefined) throw new Error('there is a first')
+    if (first === undefined) throw new Error('expected at least one connection')
     await join(new FakeOrigin('2.2.2.2'), 100)
     const before = told(first)
     for (const [at, origin] of origins.slice(60).entries()) await join(origin, 60 + at)
@@ -187,7 +187,7 @@ describe('the consumers of a group', () => {
     expect(told(first)).toBe(before + 1)
   })
 
-  test('of a very large group are told so rarely that the lists they ask for stay bounded, and of one that comes alone at once', async () => {
+  test('get rate-limited notifications in a very large group, but an isolated join is announced immediately', async () => {
     const harness = withTopic()
     const join = (node: string, connectionId: number): void =>
       harness.clients.report(node, {
@@ -204,7 +204,7 @@ describe('the consumers of a group', () => {
     await harness.turn()
     expect(told(harness.origin)).toBe(before + 1)
     join('n2', 2)
-    // A thousand members ask for a thousand names each: at 200,000 names a second that is five seconds.
+    // 1,000 members each fetch 1,000 ids, which takes five seconds at 200,000 ids per second.
     harness.clock.advance(4_000)
     await harness.turn()
     expect(told(harness.origin)).toBe(before + 1)
@@ -213,7 +213,7 @@ describe('the consumers of a group', () => {
     expect(told(harness.origin)).toBe(before + 2)
   })
 
-  test('are forgotten when their heartbeats stop', async () => {
+  test('expire when their heartbeats stop', async () => {
     const harness = withTopic()
     await harness.ask(34, {}, beat('c1', 'CG'))
     harness.clock.advance(100_000)
@@ -222,7 +222,7 @@ describe('the consumers of a group', () => {
     expect(await listOf(harness, 'CG')).toEqual(['c2'])
   })
 
-  test('that another node reported are forgotten with the node', async () => {
+  test('are removed when the node that reported them is lost', async () => {
     const harness = withTopic()
     await harness.ask(34, {}, beat('c1', 'CG'))
     const report = harness.clients.localReports()[0]
@@ -237,7 +237,7 @@ describe('the consumers of a group', () => {
 describe('a consumer offset', () => {
   const commit = { consumerGroup: 'CG', topic: 'T', queueId: 1, commitOffset: 42 }
 
-  test('is found again, also before its command is applied', async () => {
+  test('is readable before its command is applied', async () => {
     const harness = withTopic()
     await harness.ask(34, {}, beat('c1', 'CG'))
     harness.log.isHolding = true
@@ -250,7 +250,7 @@ describe('a consumer offset', () => {
     expect(harness.offsets.get('T', 'CG', 1)).toBe(42)
   })
 
-  test('of many queues and groups becomes one command in 200 ms', async () => {
+  test('is batched with others into one command every 200 ms', async () => {
     const harness = withTopic()
     await harness.ask(34, {}, beat('c1', 'CG'))
     await harness.ask(15, { ...commit, commitOffset: 1 }, '', { oneway: true })
@@ -268,7 +268,7 @@ describe('a consumer offset', () => {
     expect([...harness.offsets.ofTopic('T', 'CG').values()]).toEqual([7, 7, 7, 7])
   })
 
-  test('that is committed already costs no command', async () => {
+  test('is not proposed again if unchanged', async () => {
     const harness = withTopic()
     await harness.ask(34, {}, beat('c1', 'CG'))
     await harness.ask(15, commit, '', { oneway: true })
@@ -280,7 +280,7 @@ describe('a consumer offset', () => {
     expect(harness.log.commands).toHaveLength(before)
   })
 
-  test('whose sender wants an answer is answered after its commit', async () => {
+  test('in a two-way request is acknowledged after the commit', async () => {
     const harness = withTopic()
     await harness.ask(34, {}, beat('c1', 'CG'))
     harness.log.isHolding = true
@@ -293,7 +293,7 @@ describe('a consumer offset', () => {
     expect(replies[0]?.code).toBe(0)
   })
 
-  test('that could not be proposed for lack of room is tried again, under what came since', async () => {
+  test('is retried after BROKER_BUSY without overwriting newer offsets', async () => {
     const harness = withTopic()
     await harness.ask(34, {}, beat('c1', 'CG'))
     harness.log.failure = refusal('BROKER_BUSY', 'full')
@@ -313,7 +313,7 @@ describe('a consumer offset', () => {
     )
   })
 
-  test('that came while an older one was tried in vain is not overtaken by it', async () => {
+  test('is not overwritten by an older offset whose proposal failed', async () => {
     const harness = withTopic()
     await harness.ask(34, {}, beat('c1', 'CG'))
     harness.log.isHolding = true
@@ -330,14 +330,14 @@ describe('a consumer offset', () => {
     expect(harness.offsets.get('T', 'CG', 1)).toBe(50)
   })
 
-  test('of a group or topic that does not exist is refused', async () => {
+  test('is rejected for an unknown group or topic', async () => {
     const harness = withTopic()
     expect((await harness.ask(15, commit)).code).toBe(26)
     await harness.ask(34, {}, beat('c1', 'CG'))
     expect((await harness.ask(15, { ...commit, topic: 'Nope' })).code).toBe(17)
   })
 
-  test('never committed is the start of a queue that is empty or young, else QUERY_NOT_FOUND', async () => {
+  test('defaults to the start of an empty or recent queue, otherwise QUERY_NOT_FOUND', async () => {
     const harness = withTopic()
     expect((await harness.ask(14, commit)).fields).toEqual({ offset: 0 })
     await harness.ask(10, sendHeader('T', { queueId: 1 }), 'x')
@@ -352,7 +352,7 @@ describe('a consumer offset', () => {
     expect((await harness.ask(14, commit)).code).toBe(22)
   })
 
-  test('is not told by a node that is not sure to lead', async () => {
+  test('is not served by a node that cannot confirm its leadership', async () => {
     const harness = withTopic()
     harness.leadership.readBarrier = () => Promise.reject(refusal('BROKER_NOT_LEADER', 'deposed'))
     expect((await harness.ask(14, commit)).code).toBe(14)
@@ -360,7 +360,7 @@ describe('a consumer offset', () => {
     expect((await harness.ask(30, { topic: 'T', queueId: 0 })).code).toBe(14)
   })
 
-  test('of all groups comes in fastjson’s dialect', async () => {
+  test('list is encoded in fastjson format', async () => {
     const harness = withTopic()
     await harness.ask(34, {}, beat('c1', 'CG'))
     await harness.ask(15, commit, '', { oneway: true })
@@ -371,7 +371,7 @@ describe('a consumer offset', () => {
 })
 
 describe('the offsets of a queue', () => {
-  test('are its lowest, one above its highest, and those of a time', async () => {
+  test('can be queried by minimum, maximum and timestamp', async () => {
     const harness = withTopic()
     const startMs = harness.clock.nowMs()
     for (let at = 0; at < 3; at++) {
@@ -389,7 +389,7 @@ describe('the offsets of a queue', () => {
     expect((await harness.ask(32, queue)).fields).toEqual({ timestamp: startMs })
   })
 
-  test('of a queue without messages are 0, its earliest time -1', async () => {
+  test('are 0 for an empty queue, whose earliest store time is -1', async () => {
     const harness = withTopic()
     const queue = { topic: 'T', queueId: 3 }
     expect((await harness.ask(30, queue)).fields).toEqual({ offset: 0 })
@@ -399,7 +399,7 @@ describe('the offsets of a queue', () => {
 })
 
 describe('a queue lock', () => {
-  test('has one holder, who renews it without a command', async () => {
+  test('has one holder and is renewed without a proposal', async () => {
     const harness = withTopic()
     expect(await lock(harness, 'c1', [0, 1])).toEqual([0, 1])
     const proposed = harness.log.commands.length
@@ -408,9 +408,9 @@ describe('a queue lock', () => {
     expect(await lock(harness, 'c2', [0, 1, 2])).toEqual([2])
   })
 
-  test('is proposed by the node that granted it, and never handed to another leader', async () => {
+  test('is proposed by the granting node and never forwarded to another leader', async () => {
     const harness = withTopic()
-    harness.log.command = () => Promise.reject(new Error('handed on'))
+    harness.log.command = () => Promise.reject(new Error('unexpected forwarding'))
     expect(await lock(harness, 'c1', [0])).toEqual([0])
     harness.log.failure = refusal('BROKER_NOT_LEADER', 'leadership moved')
     expect((await harness.ask(41, {}, lockBody('c1', [1]))).code).toBe(14)
@@ -418,7 +418,7 @@ describe('a queue lock', () => {
     expect(await lock(harness, 'c2', [0, 1])).toEqual([1])
   })
 
-  test('passes on when it is given back, or not renewed for 60 s', async () => {
+  test('becomes available when released or not renewed for 60 s', async () => {
     const harness = withTopic()
     await lock(harness, 'c1', [0, 1])
     await harness.ask(42, {}, lockBody('c1', [0]))
@@ -428,7 +428,7 @@ describe('a queue lock', () => {
     expect(await lock(harness, 'c1', [1])).toEqual([])
   })
 
-  test('is not given to two that ask at the same time', async () => {
+  test('is granted to only one of two concurrent requests', async () => {
     const harness = withTopic()
     harness.log.isHolding = true
     const first = harness.send(41, {}, lockBody('c1', [0]))
@@ -440,7 +440,7 @@ describe('a queue lock', () => {
     expect(second[0]?.bytes.toString()).toBe('{"lockOKMQSet":[]}')
   })
 
-  test('begins anew with a new leader, so that no queue has two holders', async () => {
+  test('gets a new lease after a leader change, so that no queue has two holders', async () => {
     const harness = withTopic()
     await lock(harness, 'c1', [0])
     harness.clock.advance(60_000)
@@ -452,7 +452,7 @@ describe('a queue lock', () => {
     expect(await lock(harness, 'c2', [0])).toEqual([0])
   })
 
-  test('of somebody else is not given back', async () => {
+  test('cannot be released by another client', async () => {
     const harness = withTopic()
     await lock(harness, 'c1', [0])
     await harness.ask(42, {}, lockBody('c2', [0]))
@@ -477,7 +477,7 @@ function heartbeatOf(harness: Harness, clientId: string) {
   for (const report of harness.relay.reports) {
     if (report.kind === 'heartbeat' && report.heartbeat.clientId === clientId) return report.heartbeat
   }
-  throw new Error(`no heartbeat of ${clientId}`)
+  throw new Error(`no heartbeat from ${clientId}`)
 }
 
 function lockBody(clientId: string, queueIds: number[]): string {

@@ -3,7 +3,7 @@ import { decodeRecords } from '../../../../src/message/record.ts'
 import { type Harness, pullHeader, sendHeader, type TestReply } from './harness.ts'
 import { wait, withTopic } from './topic-harness.ts'
 
-/** A queue of six messages, of which the third and the fourth are damaged. */
+/** A queue of six messages, of which the third and fourth are corrupt. */
 async function damaged(): Promise<Harness> {
   const harness = withTopic(1)
   for (let at = 0; at < 6; at++) await harness.ask(10, sendHeader('T'), `m${at}`)
@@ -21,8 +21,8 @@ const pop = (harness: Harness, maxMsgNums: number): Promise<TestReply> => {
 
 const bodies = ({ bytes }: TestReply): string[] => decodeRecords(bytes).map(({ body }) => body.toString())
 
-describe('messages that have rotted on a node by itself', () => {
-  test('are lost once the disk was asked for them again for a minute: consumers go on behind them, and each is told of once', async () => {
+describe('corrupt messages', () => {
+  test('on a single node are skipped after a minute of failed reads and counted once', async () => {
     const harness = await damaged()
     expect(bodies(await pull(harness, 0))).toEqual(['m0', 'm1'])
     expect((await pull(harness, 2)).code).toBe(1)
@@ -36,7 +36,7 @@ describe('messages that have rotted on a node by itself', () => {
     expect(harness.stats.sums('CORRUPT_NUMS')).toEqual([['T', 2]])
   })
 
-  test('keep none behind them from being popped, and no checkpoint of a pop from its end', async () => {
+  test('on a single node block neither POP nor the completion of checkpoints', async () => {
     const harness = await damaged()
     expect(bodies(await pop(harness, 2))).toEqual(['m0', 'm1'])
     expect((await pop(harness, 2)).code).toBe(1)
@@ -46,7 +46,7 @@ describe('messages that have rotted on a node by itself', () => {
     expect(Array.from(harness.checkpoints.all()).flatMap(({ pending }) => Array.from(pending))).toHaveLength(3)
   })
 
-  test('are waited for where others have them', async () => {
+  test('are not skipped while a peer may have a valid copy', async () => {
     const harness = await damaged()
     harness.peers.push('n1')
     expect((await pull(harness, 2)).code).toBe(1)
@@ -58,7 +58,7 @@ describe('messages that have rotted on a node by itself', () => {
   })
 })
 
-test('consumers are led at once past messages that no node of a group has any more', async () => {
+test('consumers immediately skip messages that no replica has a valid copy of', async () => {
   const harness = await damaged()
   harness.peers.push('n1')
   harness.store.isRotLost = true

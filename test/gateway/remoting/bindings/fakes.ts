@@ -1,11 +1,11 @@
-/** Clients as processors see them: a connection, and the way to it. */
+/** Fake client connections and a fake client relay. */
 import type { RemotingCommand } from '../../../../src/remoting/command.ts'
 import type { Request } from '../../../../src/remoting/connection.ts'
 import type { Origin } from '../../../../src/remoting/route.ts'
 import type { ClientReport, Clients, Member, Place } from '../../../../src/broker/sessions/clients.ts'
 import type { ClientSession, ClientEvent, ClientQuery, ClientReply } from '../../../../src/broker/api/context.ts'
 
-/** A client's connection; what it is sent is in `received`. */
+/** A client connection that records broker-to-client requests in `received`. */
 export class FakeOrigin implements Origin {
   readonly remoteAddress: string
   readonly remoteHost: string
@@ -34,7 +34,9 @@ export class FakeOrigin implements Origin {
 
   invoke(request: Request): Promise<RemotingCommand> {
     this.received.push(request)
-    return this.answer === undefined ? Promise.reject(new Error('no answer')) : Promise.resolve(this.answer)
+    return this.answer === undefined
+      ? Promise.reject(new Error('no response configured'))
+      : Promise.resolve(this.answer)
   }
 
   invokeCallback(): void {
@@ -47,7 +49,7 @@ export class FakeOrigin implements Origin {
   }
 }
 
-/** What `ClientRelay` does, on one node. */
+/** A single-node replacement for `ClientRelay`. */
 export class FakeRelay {
   readonly reports: ClientReport[] = []
   readonly #clients: Clients

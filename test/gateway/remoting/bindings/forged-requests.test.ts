@@ -1,6 +1,6 @@
 /**
- * Every request of the broker with every field forged in turn, and with bodies that are none: it is answered, a refusal
- * changes nothing, and nothing fails in a way that nobody foresaw.
+ * Fuzzes every request with invalid values in each field and with malformed bodies. A rejected request must not change
+ * state, and no request may cause an unexpected error.
  */
 import { describe, expect, test } from 'vitest'
 import type { Log } from '../../../../src/lib/log.ts'
@@ -15,7 +15,7 @@ import { withTopic } from './topic-harness.ts'
 
 const routes = createHarness().routes
 
-/** What a sane client would say, by the field's name; by its kind where no name is here. */
+/** Valid values by field name. Other fields use `validByKind`. */
 const sane: Readonly<Record<string, string>> = {
   topic: 'T',
   consumerGroup: 'CG',
@@ -86,7 +86,7 @@ const bodies = [
 ]
 
 interface World extends Harness {
-  /** What failed unforeseen. */
+  /** Unexpected errors that were logged. */
   readonly said: string[]
 }
 
@@ -102,14 +102,14 @@ async function begin(): Promise<World> {
   return { ...harness, said }
 }
 
-/** Whoever says the name of a group has it made, and its retry topic: also one who is refused then, as in RocketMQ. */
+/** As in RocketMQ, these requests auto-create the group and its retry topic even if they are then rejected. */
 const makingGroups: ReadonlySet<number> = new Set([
   RequestCode.PULL_MESSAGE,
   RequestCode.LITE_PULL_MESSAGE,
   RequestCode.CONSUMER_SEND_MSG_BACK,
 ])
 
-/** All that is replicated and that a refused request must leave alone. */
+/** A digest of the replicated state that a rejected request must not change. */
 function stateOf({ log }: Harness, code: number): string {
   const isMade = (table: string, key: string): boolean =>
     makingGroups.has(code) && (table === 'subscriptionGroups' || (table === 'topics' && /^@|^%RETRY%/.test(key)))
@@ -120,14 +120,14 @@ function stateOf({ log }: Harness, code: number): string {
 }
 
 function fieldsOf(route: (typeof routes)[number]): readonly { name: string; kind: keyof typeof forged }[] {
-  // 310, 320 and 325 are a send under one-letter names.
+  // The V2 send requests use one-letter field names.
   const table: FieldTable = 'fields' in route.request ? tableOf(route.request.fields) : SendMessageRequestHeader.fields
   const isShort = !('fields' in route.request)
   return Object.entries(table).map(([name, { kind, short }]) => ({ name: isShort ? (short ?? name) : name, kind }))
 }
 
 function tableOf(fields: unknown): FieldTable {
-  // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- what `defineHeader` gives under this name
+  // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- `defineHeader` sets `fields` to a FieldTable
   return fields as FieldTable
 }
 
@@ -142,7 +142,7 @@ function saneFields(route: (typeof routes)[number]): Record<string, string> {
   )
 }
 
-/** What went wrong with the request; undefined when nothing did. */
+/** Describes the fault that the request caused, if any. */
 async function faultOf(world: World, code: number, fields: Record<string, string>, body: Buffer | string = '') {
   const before = stateOf(world, code)
   const replies = world.send(code, fields, body)
@@ -150,14 +150,15 @@ async function faultOf(world: World, code: number, fields: Record<string, string
   const [reply] = replies
   const unforeseen = world.said.splice(0)
   if (unforeseen.length > 0) return unforeseen.join('\n').slice(0, 400)
-  if (world.log.broken !== undefined) return `the log cannot hold it: ${world.log.broken.message}`
+  if (world.log.broken !== undefined) return `the record cannot be encoded: ${world.log.broken.message}`
   const isRefused = reply !== undefined && reply.code !== 0 && reply.header === undefined
-  if (isRefused && stateOf(world, code) !== before) return `it is refused (${reply.code}), and something changed`
+  if (isRefused && stateOf(world, code) !== before)
+    return `state changed although the request was rejected (${reply.code})`
   return undefined
 }
 
 describe.each(routes.map((route) => [requestCodeName(route.code), route] as const))('%s', (_name, route) => {
-  test('with any field forged does no harm', async () => {
+  test('handles invalid values in every field', async () => {
     const world = await begin()
     const faults: string[] = []
     for (const { name, kind } of fieldsOf(route)) {
@@ -169,7 +170,7 @@ describe.each(routes.map((route) => [requestCodeName(route.code), route] as cons
     expect(faults).toEqual([])
   })
 
-  test('with a body that is none, or without fields, does no harm', async () => {
+  test('handles malformed bodies and missing fields', async () => {
     const world = await begin()
     const faults: string[] = []
     for (const body of bodies) {

@@ -1,4 +1,4 @@
-/** A broker of one node without log, disk or sockets: the processors' real routes on real tables and a store in memory. */
+/** A single-node broker without Raft, disk or sockets: the real routes, handlers and tables on an in-memory store. */
 import { type Log, silentLog } from '../../../../src/lib/log.ts'
 import { seededRandom } from '../../../../src/lib/prng.ts'
 import { RateLimitedLogger } from '../../../../src/lib/rate-limited-logger.ts'
@@ -62,7 +62,7 @@ export interface TestReply extends Reply {
 
 export interface Asking {
   readonly letGo?: () => void
-  /** A LanguageCode; Java unless said otherwise. */
+  /** A LanguageCode. Defaults to Java. */
   readonly language?: number
   readonly version?: number
   readonly oneway?: boolean
@@ -78,10 +78,10 @@ export function createHarness(
     readonly slaveAcks?: Pick<SlaveAcks, 'confirm'>
     readonly options?: Readonly<Record<string, boolean | number | string>>
     readonly clock?: ManualClock
-    /** The door to the log; without it, what is proposed is applied at once. */
+    /** Overrides the proposal pipeline. By default, proposals are applied synchronously. */
     readonly proposals?: (log: MemoryLog) => Proposals
     readonly beforeRead?: () => Promise<void> | undefined
-    /** Hears what failed in a way that nobody foresaw, and that sends do. */
+    /** Receives unexpected errors and send failure warnings. */
     readonly log?: Log
   } = {},
 ) {
@@ -175,7 +175,7 @@ export function createHarness(
     fileReservedTime: 72,
     ...given.options,
   }
-  /** Nodes that have a copy of the log. */
+  /** Other nodes that have a replica of the log. */
   const peers: string[] = []
   const rotten = new CorruptMessages({ isAlone: () => peers.length === 0, store, stats, clock, log: silentLog })
   const shared = { clock, random, log: silentLog, tables, store, rotten, stats }
@@ -183,7 +183,7 @@ export function createHarness(
   const common = { ...shared, proposals, leadership, autoCreate, options, answers }
   const clientServices = new ClientServices({ ...common, clients, relay, identity, isElectedInDoubt: () => true })
   const { hold, commits, cutQueues, sessions } = clientServices
-  // Not started: tests begin and end what it does by the clock one by one.
+  // Not started: tests start and stop the scheduled jobs individually.
   const timed = new ScheduleServices({
     ...common,
     timers: timerIndex,
@@ -252,14 +252,14 @@ export function createHarness(
     configuration,
     nodeRuntime: () => Promise.resolve(runtime),
     changeMode: () => Promise.resolve(),
-    transferLeadership: () => Promise.reject(new Error('a group of one')),
+    transferLeadership: () => Promise.reject(new Error('not supported in a single-node group')),
     acceptDoubt: () => {},
     members: {
       list: () => ({ term: 1, isChanging: false, members: [], removed: [] }),
-      change: () => Promise.reject(new Error('a group of one')),
+      change: () => Promise.reject(new Error('not supported in a single-node group')),
       followerFor: (told) => told,
     },
-    slaves: { join: () => Promise.reject(new Error('no slaves here')) },
+    slaves: { join: () => Promise.reject(new Error('slaves are not supported in this harness')) },
     slaveAcks: given.slaveAcks,
     options,
   })
@@ -273,7 +273,7 @@ export function createHarness(
   const router = new Router({ routes, errors: errorReplies, log: given.log ?? silentLog })
   const origin = new FakeOrigin()
 
-  /** Sends a request; `replies` fills when it is answered. */
+  /** Sends a request. The returned array receives the response. */
   function send(
     code: number,
     fields: Readonly<Record<string, string | number | boolean | undefined>> = {},
@@ -294,7 +294,7 @@ export function createHarness(
       hold: () => undefined,
       letGo: () => asking.letGo?.(),
       respond(reply) {
-        if (replies.length > 0) throw new Error('answered twice')
+        if (replies.length > 0) throw new Error('responded twice')
         const parts = reply.body === undefined ? [] : Buffer.isBuffer(reply.body) ? [reply.body] : [...reply.body]
         replies.push({ ...reply, fields: reply.header ?? {}, bytes: Buffer.concat(parts) })
       },
@@ -307,11 +307,11 @@ export function createHarness(
     const replies = send(...request)
     for (let turns = 0; turns < 50 && replies.length === 0; turns++) await turn()
     const reply = replies[0]
-    if (reply === undefined) throw new Error(`no answer to ${request[0]}`)
+    if (reply === undefined) throw new Error(`no response to request ${request[0]}`)
     return reply
   }
 
-  /** Lets promises and the turn's end run, so many times. */
+  /** Runs `times` event loop turns. */
   async function turn(times = 1): Promise<void> {
     for (let turns = 0; turns < times; turns++) {
       await new Promise<void>((resolve) => setImmediate(resolve))
@@ -360,7 +360,7 @@ export function createHarness(
     send,
     ask,
     turn,
-    /** As if this node led from now on. */
+    /** Simulates a leadership change on this node. */
     elected: () => clientServices.roleChanged(),
   }
 }

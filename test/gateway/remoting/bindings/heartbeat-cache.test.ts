@@ -1,11 +1,11 @@
-/** Clients say the same every 30 s: what that costs, and what must be told again none the less. */
+/** Clients repeat the same heartbeat every 30 s. Followers deduplicate them but must still report changes. */
 import { expect, test } from 'vitest'
 import { createHarness } from './harness.ts'
 import { beat } from './request-headers.ts'
 
 const HEARTBEAT_MS = 30_000
 
-test('a follower tells its leader again of a client that says the same before the leader forgets it, but not each time', async () => {
+test('a follower reports an unchanged heartbeat only often enough to prevent its expiry on the leader', async () => {
   const follower = createHarness()
   follower.leadership.isReady = false
   const toldAtMs: number[] = []
@@ -19,7 +19,7 @@ test('a follower tells its leader again of a client that says the same before th
   expect(follower.clients.clientIds('CG')).toEqual(['c1'])
 })
 
-test('what a client says anew is told at once, and that it is back after it left its group', async () => {
+test('a follower immediately reports a changed heartbeat or a rejoining client', async () => {
   const follower = createHarness()
   follower.leadership.isReady = false
   const told = async (body: string): Promise<number> => {

@@ -1,4 +1,4 @@
-/** Messages that have as many properties as the broker takes: none of what it adds to them later may find no room. */
+/** Messages with the largest accepted properties must leave space for the properties that the broker adds later. */
 import { describe, expect, test } from 'vitest'
 import { DelaySchedule } from '../../../../src/broker/schedule/delay-schedule.ts'
 import { TransactionChecks } from '../../../../src/broker/transaction/transaction-checks.ts'
@@ -10,7 +10,7 @@ import { wait, withTopic } from './topic-harness.ts'
 const HALF = 'RMQ_SYS_TRANS_HALF_TOPIC'
 const TIMER = 'rmq_sys_wheel_timer'
 
-/** Sends `large` with the longest property that is taken beside these, then `small` without it. */
+/** Sends `large` with `properties` plus the longest accepted padding, then `small` without padding. */
 async function sendBoth(harness: Harness, properties: string): Promise<void> {
   const bornTimestamp = harness.clock.nowMs()
   const codeOf = async (body: string, more: string): Promise<number> =>
@@ -24,15 +24,15 @@ async function sendBoth(harness: Harness, properties: string): Promise<void> {
 const texts = (harness: Harness, topic: string): string[] =>
   harness.log.messages(topic, 0).map(({ body }) => body.toString())
 
-describe('a message with as many properties as are taken', () => {
-  test('that waits for its time is delivered, and keeps no other waiting', async () => {
+describe('a message with maximum-size properties', () => {
+  test('with a timer is delivered and does not block others', async () => {
     const harness = withTopic(1)
     await sendBoth(harness, 'TIMER_DELAY_MS\u00011000\u0002')
     await wait(harness, 1_500)
     expect(texts(harness, 'T')).toEqual(['large', 'small'])
   })
 
-  test('that waits for its time is stored again before retention drops it', async () => {
+  test('with a timer is rewritten before retention deletes it', async () => {
     const harness = withTopic(1)
     await sendBoth(harness, 'TIMER_DELAY_SEC\u00013600\u0002')
     const last = harness.log.messages(TIMER, 0).at(-1)?.offset ?? 0
@@ -40,7 +40,7 @@ describe('a message with as many properties as are taken', () => {
     expect(texts(harness, TIMER)).toEqual(['large', 'small', 'large', 'small'])
   })
 
-  test('that waits at a delay level is stored again before retention drops it', async () => {
+  test('with a delay level is rewritten before retention deletes it', async () => {
     const harness = withTopic(1)
     const { delayOffsets: offsets, delayLevels: levels } = harness
     const schedule = new DelaySchedule({ ...harness, offsets, levels, proposals: harness.log, log: silentLog })
@@ -51,7 +51,7 @@ describe('a message with as many properties as are taken', () => {
     expect(texts(harness, TIMER)).toEqual(['large', 'small'])
   })
 
-  test('that is the half of a transaction is asked about, and so are all others', async () => {
+  test('that is a half message is checked and does not block other checks', async () => {
     const harness = withTopic(1)
     const producer = new FakeOrigin('10.0.0.9')
     const body = { clientID: 'p1', producerDataSet: [{ groupName: 'PG' }], consumerDataSet: [] }

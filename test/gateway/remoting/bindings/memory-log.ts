@@ -1,4 +1,4 @@
-/** A log that applies what is proposed at once: a broker of one node without a disk. */
+/** An in-memory log for a single-node broker. */
 import type { Clock } from '../../../../src/lib/clock.ts'
 import type { MessagesDraft } from '../../../../src/message/batch-draft.ts'
 import { decodeRecord, type RecordDraft, type StoredMessage } from '../../../../src/message/record.ts'
@@ -7,29 +7,28 @@ import { takesQueueOffset } from '../../../../src/message/sys-flag.ts'
 import type { AckWhen, Command, Proposals, ReplicatedTable, Stored } from '../../../../src/broker/common/ports.ts'
 import { recordDrafts } from '../../../message/drafts.ts'
 
-/** What one entry of the log holds. */
 export interface MemoryEntry {
   readonly command: Command | undefined
   readonly drafts: readonly RecordDraft[]
   readonly timestampMs: number
 }
 
-/** Applies at once, unless told otherwise. */
+/** Applies proposals synchronously unless `isHolding` is set. */
 export class MemoryLog implements Proposals {
   readonly commands: Command[] = []
   readonly tables = new Map<string, ReplicatedTable>()
   readonly queues = new Map<string, Buffer[]>()
-  /** Lowest queueOffset kept, by `topic@queueId`. */
+  /** The lowest retained queueOffset, by `topic@queueId`. */
   readonly lowest = new Map<string, number>()
-  /** What every proposal fails with. */
+  /** If set, every proposal fails with this error. */
   failure: Error | undefined
-  /** What whoever asks for room is told. */
+  /** If set, admission checks return this error. */
   full: Error | undefined
-  /** Why a record that was proposed could not be written: a node would have ended. */
+  /** The error from a record that could not be encoded, which would stop a real node. */
   broken: Error | undefined
   /** While true, proposals wait in `held`. */
   isHolding = false
-  /** Of every send, whether it was to be acknowledged when the leader has written it. */
+  /** The acknowledgement condition of each send. */
   readonly acks: AckWhen[] = []
   readonly held: (() => void)[] = []
   onStored: ((draft: RecordDraft, stored: Stored) => void) | undefined
@@ -66,7 +65,7 @@ export class MemoryLog implements Proposals {
     return this.#later(() => this.#now(command, drafts).stored)
   }
 
-  /** As a replica does: the command first. */
+  /** Applies the command before the records, as a replica does. */
   apply({ command, drafts, timestampMs }: MemoryEntry): { readonly result: unknown; readonly stored: Stored[] } {
     const result = command === undefined ? undefined : this.#apply(command, timestampMs)
     return { result, stored: this.#store(drafts, timestampMs) }
@@ -108,7 +107,7 @@ export class MemoryLog implements Proposals {
     this.commands.push(command)
     const table = this.tables.get(command.table)
     if (table === undefined) throw new Error(`no table ${command.table}`)
-    // As it comes back from the log: plain data.
+    // Commands read from a real log are plain data.
     const { op, args } = structuredClone(command)
     return table.apply(op, args, { timestampMs })
   }
@@ -135,9 +134,9 @@ export class MemoryLog implements Proposals {
   }
 }
 
-/** Fields of 32 bits do not say that a number was too large for them. */
+/** Detects values that silently overflow their 32-bit fields. */
 function checkWritten(draft: RecordDraft, written: StoredMessage): void {
-  if (!takesQueueOffset(draft.sysFlag)) throw new Error(`with sysFlag ${draft.sysFlag} it has no place in its queue`)
+  if (!takesQueueOffset(draft.sysFlag)) throw new Error(`a record with sysFlag ${draft.sysFlag} gets no queue offset`)
   for (const field of ['queueId', 'flag', 'reconsumeTimes', 'bornTimestampMs'] as const) {
     if (draft[field] !== written[field]) throw new Error(`${field} ${draft[field]} became ${written[field]}`)
   }

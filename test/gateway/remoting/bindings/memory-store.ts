@@ -6,21 +6,21 @@ import type { KeyQuery, KeyResult } from '../../../../src/store/indexes/key-quer
 import { storeErrors } from '../../../../src/store/common/errors.ts'
 import type { MemoryLog } from './memory-log.ts'
 
-/** Reads what a `MemoryLog` holds, as the message store does. */
+/** A fake message store that reads from a `MemoryLog`. */
 export class MemoryStore {
   readonly #log: MemoryLog
-  /** While true, a pull waits for `read` to be called: as if from disk. */
+  /** While true, pulls wait until `read` is called, which simulates disk reads. */
   isSlow = false
   readonly waiting: (() => void)[] = []
-  /** The log went on far since the first message of every queue. */
+  /** Simulates queues whose first message is far behind the end of the log. */
   isOld = false
-  /** Offsets of records that cannot be read. */
+  /** Offsets of corrupt records. */
   readonly rotten = new Set<number>()
-  /** No node has them any more. */
+  /** No replica has a valid copy of the corrupt records. */
   isRotLost = false
   readonly #beforeRead: () => Promise<void> | undefined
 
-  /** `beforeRead`: what a read of records waits for. */
+  /** Every record read waits for the promise that `beforeRead` returns. */
   constructor(log: MemoryLog, beforeRead: () => Promise<void> | undefined = () => undefined) {
     this.#log = log
     this.#beforeRead = beforeRead
@@ -51,7 +51,7 @@ export class MemoryStore {
   }
 
   #rot(): Error {
-    return storeErrors.create(this.isRotLost ? 'STORE_LOST' : 'STORE_CORRUPT', 'it is damaged on disk')
+    return storeErrors.create(this.isRotLost ? 'STORE_LOST' : 'STORE_CORRUPT', 'the record is corrupt')
   }
 
   read(): void {

@@ -1,4 +1,4 @@
-/** What `TimerIndex` is to a broker, in memory. */
+/** An in-memory replacement for `TimerIndex`. */
 import { findProperty } from '../../../../src/message/properties.ts'
 import type { RecordDraft } from '../../../../src/message/record.ts'
 import { RemovalWatch } from '../../../../src/store/indexes/timer-index.ts'

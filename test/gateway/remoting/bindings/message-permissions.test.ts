@@ -1,4 +1,4 @@
-/** Requests that name a message by its place in the log are held against what lies there. */
+/** Requests that identify a message by CommitLog offset are authorized against the topic of the stored message. */
 import { expect, test } from 'vitest'
 import { decodeOffsetMessageId, encodeOffsetMessageId } from '../../../../src/message/message-id.ts'
 import { RequestCode } from '../../../../src/remoting/codes.ts'
@@ -6,7 +6,7 @@ import { createHarness, identity, sendHeader } from './harness.ts'
 
 const by = { AccessKey: 'app' }
 
-/** A message of each topic, and a user with rights to `mine` and to the group G. */
+/** A broker with a user who may access topic `mine` and group G. */
 function world() {
   const harness = createHarness({ options: { authorizationEnabled: true } })
   const { ask, access } = harness
@@ -29,7 +29,7 @@ function world() {
 
 const theirs = 'User:app has no permission to access Topic:theirs from 10.0.0.7, no matched policies.'
 
-test('a message is shown to whoever may look at its topic, whatever the request says of it', async () => {
+test('viewing a message requires permission on its actual topic', async () => {
   const { ask, send } = world()
   const [mine, other] = [await send('mine'), await send('theirs')]
   const delayed = await send('theirs', 'DELAY\u00013\u0002')
@@ -39,7 +39,7 @@ test('a message is shown to whoever may look at its topic, whatever the request 
   expect(await view(delayed)).toMatchObject({ code: 16, remark: theirs })
 })
 
-test('a message comes again to the group of whoever may consume its topic, and is handed to no other consumer', async () => {
+test('sending a message back or consuming it directly requires permission on its actual topic', async () => {
   const { ask, send } = world()
   const [mine, other] = [await send('mine'), await send('theirs')]
   const back = (offset: number) =>
@@ -53,7 +53,7 @@ test('a message comes again to the group of whoever may consume its topic, and i
   expect(directly).toMatchObject({ code: 16, remark: theirs })
 })
 
-test('a message that comes again to a group is handed to none whose name that one begins with', async () => {
+test('a group cannot send back the retries of another group whose name starts with its own', async () => {
   const { ask, send } = world()
   const back = (offset: number) =>
     ask(RequestCode.CONSUMER_SEND_MSG_BACK, { ...by, group: 'G', offset, delayLevel: -1 })
@@ -64,7 +64,7 @@ test('a message that comes again to a group is handed to none whose name that on
   expect(await back(await send('%RETRY%G', 'RETRY_TOPIC\u0001mine\u0002'))).toMatchObject({ code: 0 })
 })
 
-test('a transaction is ended by whoever may send to its topic, whatever the request says of it', async () => {
+test('ending a transaction requires permission on its actual topic', async () => {
   const { ask, send } = world()
   const half = 'TRAN_MSG\u0001true\u0002PGROUP\u0001P\u0002'
   const end = (commitLogOffset: number, tranStateTableOffset: number) => {

@@ -37,7 +37,7 @@ const commit = (harness: Harness, consumerGroup: string, queueId: number, commit
 
 const reset = { group: 'CG', topic: 'T', timestamp: -1, isForce: true }
 
-/** As `Clock.advance` of a commit's period. */
+/** Advances the clock until pending offsets are committed and `request` resolves. */
 async function committed(harness: Harness, asked: Promise<unknown>): Promise<void> {
   for (let turns = 0; turns < 3; turns++) {
     await harness.turn()
@@ -46,8 +46,8 @@ async function committed(harness: Harness, asked: Promise<unknown>): Promise<voi
   await asked
 }
 
-describe('resetting a group', () => {
-  test('sets the committed offsets of all queues with no consumer online, to a time or to the end', async () => {
+describe('an offset reset', () => {
+  test('moves all queues to a timestamp or to the end while no consumer is online', async () => {
     const harness = await withMessages(3)
     const reply = await harness.ask(222, reset)
     expect(reply.bytes.toString()).toContain('{"brokerName":"broker-a","queueId":0,"topic":"T"}:3')
@@ -57,7 +57,7 @@ describe('resetting a group', () => {
     expect(harness.offsets.get('T', 'CG', 0)).toBe(1)
   })
 
-  test('to 30 s ago is not treated as now where a clock was a year ahead', async () => {
+  test('to 30 s ago is not affected by a message stored with the clock a year ahead', async () => {
     const harness = await withMessages(1)
     const yearMs = 365 * 86_400_000
     harness.clock.advance(60_000)
@@ -69,7 +69,7 @@ describe('resetting a group', () => {
     expect(harness.offsets.get('T', 'CG', 0)).toBe(1)
   })
 
-  test('to an offset of one queue leaves the others, and keeps within the queue', async () => {
+  test('of one queue leaves the others unchanged and checks the offset range', async () => {
     const harness = await withMessages(3)
     expect((await harness.ask(222, { ...reset, queueId: 0, offset: 2 })).code).toBe(0)
     expect([0, 1].map((queueId) => harness.offsets.get('T', 'CG', queueId))).toEqual([2, undefined])
@@ -80,13 +80,13 @@ describe('resetting a group', () => {
     expect((await harness.ask(222, { ...reset, queueId: 7, offset: 0 })).code).toBe(1)
   })
 
-  test('of a queue that the topic has not is refused, to a time as to an offset', async () => {
+  test('by timestamp is rejected for a nonexistent queue', async () => {
     const harness = await withMessages(3)
     expect((await harness.ask(222, { ...reset, queueId: 7 })).code).toBe(1)
     expect(harness.offsets.ofTopic('T', 'CG')).toEqual(new Map())
   })
 
-  test('of one queue leaves what consumers said of the others just before', async () => {
+  test('of one queue keeps pending commits for other queues', async () => {
     const harness = await withMessages(3)
     await harness.ask(10, sendHeader('T', { queueId: 1 }), 'other')
     const said = commit(harness, 'CG', 1, 1)
@@ -95,7 +95,7 @@ describe('resetting a group', () => {
     expect([0, 1].map((queueId) => harness.offsets.get('T', 'CG', queueId))).toEqual([2, 1])
   })
 
-  test('moves a consumer, too, that waits behind messages which its filter does not want', async () => {
+  test('moves a consumer whose held pull has skipped filtered messages', async () => {
     const harness = await withMessages(3)
     await consumer(harness, 'CONSUME_PASSIVELY')
     const replies = harness.send(11, pullHeader('T', { queueOffset: 3, subscription: 'B' }))
@@ -105,13 +105,13 @@ describe('resetting a group', () => {
     expect(replies[0]).toMatchObject({ code: 21, remark: 'OFFSET_RESET', fields: { nextBeginOffset: 4 } })
   })
 
-  test('of an unknown topic or group is refused', async () => {
+  test('is rejected for an unknown topic or group', async () => {
     const harness = await withMessages(0)
     expect((await harness.ask(222, { ...reset, topic: 'No' })).code).toBe(17)
     expect((await harness.ask(222, { ...reset, group: 'No' })).code).toBe(26)
   })
 
-  test('is not undone by what a consumer committed just before, or commits until it pulls where it was sent', async () => {
+  test('is not undone by commits made before the consumer pulls from the new offset', async () => {
     const harness = await withMessages(3)
     await consumer(harness, 'CONSUME_PASSIVELY')
     const say = (commitOffset: number) =>
@@ -129,12 +129,12 @@ describe('resetting a group', () => {
     expect(harness.offsets.get('T', 'CG', 0)).toBe(1)
   })
 
-  test('moves consumers with their next pull; who did not hear is told again, who goes elsewhere since may', async () => {
+  test('redirects pulls until the consumer has moved to the new offset', async () => {
     const harness = await withMessages(3)
     await consumer(harness, 'CONSUME_ACTIVELY')
     const pull = (queueOffset: number) => harness.ask(361, pullHeader('T', { queueOffset }))
     await harness.ask(222, { ...reset, timestamp: 0 })
-    for (const _ of ['asked', 'the answer was lost']) {
+    for (const _ of ['first attempt', 'the response was lost']) {
       expect(await pull(2)).toMatchObject({ code: 21, remark: 'OFFSET_RESET', fields: { nextBeginOffset: 0 } })
     }
     expect((await pull(1)).code).toBe(0)
@@ -142,10 +142,10 @@ describe('resetting a group', () => {
   })
 
   test.each([
-    ['is sent there by the next leader if the last one died before it heard', 'CLUSTERING', false, 21],
-    ['stays if it went there and committed since', 'CLUSTERING', true, 0],
-    ['stays if each member has a place of its own', 'BROADCASTING', false, 0],
-  ])('goes on behind a failover: a consumer %s', async (_what, messageModel, hasCommitted, code) => {
+    ['is redirected by the new leader if it has not moved yet', 'CLUSTERING', false, 21],
+    ['is not redirected if it has moved and committed', 'CLUSTERING', true, 0],
+    ['is not redirected in broadcast mode', 'BROADCASTING', false, 0],
+  ])('survives a failover: a consumer %s', async (_what, messageModel, hasCommitted, code) => {
     const harness = await withMessages(3)
     await consumer(harness, 'CONSUME_PASSIVELY', messageModel)
     await committed(harness, commit(harness, 'CG', 0, 2))
@@ -158,7 +158,7 @@ describe('resetting a group', () => {
     expect((await harness.ask(11, pullHeader('T', { queueOffset: 2 }))).code).toBe(code)
   })
 
-  test('that comes later wins over one that its consumers have not heard of', async () => {
+  test('supersedes an earlier reset that consumers have not received', async () => {
     const harness = await withMessages(3)
     const origin = await consumer(harness, 'CONSUME_PASSIVELY')
     await harness.ask(222, reset)
@@ -168,11 +168,11 @@ describe('resetting a group', () => {
     expect((await harness.ask(11, pullHeader('T', { queueOffset: 0 }))).code).toBe(0)
   })
 
-  test('of a group that pops is not carried out again once it pulls', async () => {
+  test('of a POP group is not replayed when it switches to pull mode', async () => {
     const harness = await withMessages(3)
     const setMode = (mode: string) =>
       harness.ask(401, {}, JSON.stringify({ topic: 'T', consumerGroup: 'CG', mode, popShareQueueNum: 0 }))
-    // A push consumer whose queues the broker assigns says that it pulls.
+    // A push consumer with server-side assignment reports CONSUME_PASSIVELY even in POP mode.
     await consumer(harness, 'CONSUME_PASSIVELY')
     await harness.ask(222, { ...reset, timestamp: 0 })
     await setMode('POP')
@@ -182,8 +182,8 @@ describe('resetting a group', () => {
   })
 
   test.each([
-    ['moves consumers with their next pull, too, of whom no broker is told, as behind RocketMQ’s proxy', false, 21],
-    ['is not carried out by a pull of who popped there since, of whom no broker is told either', true, 0],
+    ['redirects the next pull of an unregistered consumer, such as one behind the RocketMQ proxy', false, 21],
+    ['does not redirect an unregistered consumer that has popped since', true, 0],
   ])('%s', async (_what, hasPopped, code) => {
     const harness = await withMessages(3)
     await harness.ask(222, { ...reset, timestamp: 0 })
@@ -197,7 +197,7 @@ describe('resetting a group', () => {
   test.each([
     ['the end', -1, 210],
     ['the beginning', 0, 0],
-  ])('to %s holds for a group that pops in order, whatever it acknowledges then', async (_where, timestamp, code) => {
+  ])('to %s is not undone by a late acknowledgement of an ordered pop', async (_where, timestamp, code) => {
     const harness = await withMessages(3)
     const ask = { consumerGroup: 'CG', topic: 'T', queueId: 0, maxMsgNums: 1, invisibleTime: 10_000, order: true }
     const pop = () => harness.ask(200_050, { ...ask, pollTime: 0, bornTime: 0, initMode: 0 })
@@ -215,16 +215,19 @@ describe('resetting a group', () => {
 
   test.each([
     ['', 'CONSUME_PASSIVELY', 'BROADCASTING'],
-    [' by clients in C++, which say it in numbers,', 1, 0],
-  ])('tells all consumers of a broadcast%s at once: each has its own place', async (_by, consumeType, messageModel) => {
-    const harness = await withMessages(3)
-    const origin = await consumer(harness, consumeType, messageModel)
-    const reply = await harness.ask(222, reset)
-    expect(origin.received.at(-1)).toMatchObject({ code: 220, header: { topic: 'T', group: 'CG', timestamp: -1 } })
-    expect(String(origin.received.at(-1)?.body)).toBe(reply.bytes.toString())
-  })
+    [' (C++ clients send numeric enums)', 1, 0],
+  ])(
+    'is pushed to all broadcast consumers%s, which store their own offsets',
+    async (_by, consumeType, messageModel) => {
+      const harness = await withMessages(3)
+      const origin = await consumer(harness, consumeType, messageModel)
+      const reply = await harness.ask(222, reset)
+      expect(origin.received.at(-1)).toMatchObject({ code: 220, header: { topic: 'T', group: 'CG', timestamp: -1 } })
+      expect(String(origin.received.at(-1)?.body)).toBe(reply.bytes.toString())
+    },
+  )
 
-  test('tells consumers that a follower may serve: their pulls may never come here, and what they commit counts', async () => {
+  test('is pushed to consumers that may pull from a follower, and their later commits are accepted', async () => {
     const harness = await withMessages(3, { slaveReadEnable: true })
     const origin = await consumer(harness, 'CONSUME_PASSIVELY')
     await harness.ask(222, { ...reset, timestamp: 0 })
@@ -234,7 +237,7 @@ describe('resetting a group', () => {
     expect(harness.offsets.get('T', 'CG', 0)).toBe(2)
   })
 
-  test('goes through the online consumers alone where useServerSideResetOffset is off', async () => {
+  test('only goes through online consumers if useServerSideResetOffset is disabled', async () => {
     const harness = await withMessages(3, { useServerSideResetOffset: false })
     const origin = await consumer(harness, 'CONSUME_PASSIVELY')
     expect(await harness.ask(222, reset)).toMatchObject({ code: 1, remark: 'THe consumer group <CG> not exist' })
@@ -246,17 +249,17 @@ describe('resetting a group', () => {
   })
 })
 
-/** The topic, which a consumer pulls, is deleted, in so many words, and comes back with the next send. */
+/** Deletes a topic that has a consumer `deletions` times, then re-creates it with a send. */
 async function madeAnew(deletions = 1): Promise<Harness> {
   const harness = await withMessages(3)
   await consumer(harness, 'CONSUME_PASSIVELY')
   for (let said = 0; said < deletions; said++) await harness.ask(215, { topic: 'T' })
-  await harness.ask(10, sendHeader('T'), 'by whoever sends on')
+  await harness.ask(10, sendHeader('T'), 'after deletion')
   return harness
 }
 
-describe('a consumer of a topic that is deleted and made anew', () => {
-  test('is sent to its start, and commits nothing of the old one until it goes there', async () => {
+describe('a consumer of a deleted and re-created topic', () => {
+  test('is redirected to the start, and its commits are ignored until then', async () => {
     const harness = await madeAnew()
     const pull = (queueOffset: number) => harness.ask(11, pullHeader('T', { queueOffset }))
     expect(await pull(3)).toMatchObject({ code: 21, fields: { nextBeginOffset: 0 } })
@@ -267,28 +270,28 @@ describe('a consumer of a topic that is deleted and made anew', () => {
     expect(harness.offsets.get('T', 'CG', 0)).toBe(1)
   })
 
-  test('is sent there, too, if the deletion came after whoever asked for it had been told that it is undecided', async () => {
+  test('is redirected if the deletion commits after its request timed out', async () => {
     const harness = await withMessages(3)
     await consumer(harness, 'CONSUME_PASSIVELY')
     harness.log.apply({ command: harness.topics.commands.delete('T'), drafts: [], timestampMs: 1 })
-    await harness.ask(10, sendHeader('T'), 'by whoever sends on')
+    await harness.ask(10, sendHeader('T'), 'after deletion')
     expect((await harness.ask(11, pullHeader('T', { queueOffset: 3 }))).fields).toMatchObject({ nextBeginOffset: 0 })
   })
 
-  test('is sent there by the next leader, too, though it looks where its group is before it commits there', async () => {
+  test('is redirected by a new leader even if it queries its offset before committing', async () => {
     const harness = await withMessages(3)
     await consumer(harness, 'CONSUME_PASSIVELY')
     await committed(harness, commit(harness, 'CG', 0, 3))
     await harness.ask(215, { topic: 'T' })
     harness.elected()
-    await harness.ask(10, sendHeader('T'), 'by whoever sends on')
+    await harness.ask(10, sendHeader('T'), 'after deletion')
     const look = { consumerGroup: 'CG', topic: 'T', queueId: 0, setZeroIfNotFound: false }
     expect((await harness.ask(14, look)).code).toBe(22)
     await committed(harness, commit(harness, 'CG', 0, 3))
     expect((await harness.ask(11, pullHeader('T', { queueOffset: 3 }))).fields).toMatchObject({ nextBeginOffset: 0 })
   })
 
-  test('is sent there by the next leader, too, if it had committed nothing yet, and not again once it did', async () => {
+  test('is redirected by a new leader only until it commits', async () => {
     const harness = await madeAnew()
     const pull = (queueOffset: number) => harness.ask(11, pullHeader('T', { queueOffset }))
     harness.elected()
@@ -299,29 +302,26 @@ describe('a consumer of a topic that is deleted and made anew', () => {
     harness.elected()
     expect((await pull(1)).code).toBe(0)
   })
-  test.each(['CLUSTERING', 'BROADCASTING'])(
-    'is sent there, too, by nodes that were all started since, as it goes on asking: %s',
-    async (model) => {
-      const harness = await withMessages(3)
-      await consumer(harness, 'CONSUME_PASSIVELY', model)
-      await harness.ask(215, { topic: 'T' })
-      harness.offsets.load(harness.offsets.rows())
-      harness.elected()
-      const pull = (queueOffset: number) => harness.ask(11, pullHeader('T', { queueOffset }))
-      expect((await pull(3)).code).toBe(17)
-      await harness.ask(10, sendHeader('T'), 'by whoever sends on')
-      expect(await pull(3)).toMatchObject({ code: 21, fields: { nextBeginOffset: 0 } })
-      expect([(await pull(0)).code, (await pull(3)).code]).toEqual([0, 0])
-    },
-  )
+  test.each(['CLUSTERING', 'BROADCASTING'])('is redirected after all nodes restart: %s', async (model) => {
+    const harness = await withMessages(3)
+    await consumer(harness, 'CONSUME_PASSIVELY', model)
+    await harness.ask(215, { topic: 'T' })
+    harness.offsets.load(harness.offsets.rows())
+    harness.elected()
+    const pull = (queueOffset: number) => harness.ask(11, pullHeader('T', { queueOffset }))
+    expect((await pull(3)).code).toBe(17)
+    await harness.ask(10, sendHeader('T'), 'after deletion')
+    expect(await pull(3)).toMatchObject({ code: 21, fields: { nextBeginOffset: 0 } })
+    expect([(await pull(0)).code, (await pull(3)).code]).toEqual([0, 0])
+  })
 
   test.each([
-    ['has a place of its own', 'CONSUME_PASSIVELY', 'BROADCASTING', false, [220]],
+    ['stores its own offsets', 'CONSUME_PASSIVELY', 'BROADCASTING', false, [220]],
     ['may be served by a follower', 'CONSUME_PASSIVELY', 'CLUSTERING', true, [220]],
     ['pulls from the leader', 'CONSUME_PASSIVELY', 'CLUSTERING', false, []],
     ['pops', 'CONSUME_POP', 'CLUSTERING', true, []],
   ])(
-    'that %s is told to begin anew where no pull would tell it',
+    'that %s is sent a reset only if a pull cannot redirect it',
     async (_which, type, model, slaveReadEnable, told) => {
       const harness = await withMessages(3, { slaveReadEnable })
       const origin = await consumer(harness, type, model)
@@ -335,7 +335,7 @@ describe('a consumer of a topic that is deleted and made anew', () => {
     },
   )
 
-  test('is told by the next leader where the last one died with the deletion', async () => {
+  test('is notified by the new leader if the old one failed during the deletion', async () => {
     const harness = await withMessages(3)
     const origin = await consumer(harness, 'CONSUME_PASSIVELY', 'BROADCASTING')
     origin.received.length = 0
@@ -349,7 +349,7 @@ describe('a consumer of a topic that is deleted and made anew', () => {
     expect(origin.received.map(({ code, header }) => [code, header?.['topic']])).toEqual([[220, 'T']])
   })
 
-  test('is told once, and of no topic that had no messages or is not there: it stands still for ten seconds then', async () => {
+  test('is notified once and not for empty or missing topics, because a reset pauses it for 10 s', async () => {
     const harness = await withMessages(3, { slaveReadEnable: true })
     const origin = await consumer(harness, 'CONSUME_PASSIVELY')
     harness.topics.apply('create', [topicConfig('E', { readQueueNums: 2, writeQueueNums: 2 })], { timestampMs: 1 })
@@ -361,20 +361,20 @@ describe('a consumer of a topic that is deleted and made anew', () => {
     expect(origin.received.map(({ header }) => header?.['topic'])).toEqual(['T'])
   })
 
-  test('is sent to its start as well where the deletion was said again, as mqadmin tells each node of a group', async () => {
+  test('is redirected after repeated deletions, which mqadmin sends to every node', async () => {
     const harness = await madeAnew(3)
     const pull = pullHeader('T', { queueOffset: 3 })
     expect(await harness.ask(11, pull)).toMatchObject({ code: 21, fields: { nextBeginOffset: 0 } })
   })
 
-  test('is sent to its start also where its group was deleted as well, while it ran on', async () => {
+  test('is redirected even if its group was also deleted', async () => {
     const harness = await madeAnew()
     await harness.ask(207, { groupName: 'CG', cleanOffset: true })
     const pull = pullHeader('T', { queueOffset: 3 })
     expect(await harness.ask(11, pull)).toMatchObject({ code: 21, fields: { nextBeginOffset: 0 } })
   })
 
-  test('is sent there by the next leader, too, if its group was deleted as well', async () => {
+  test('is redirected by a new leader even if its group was also deleted', async () => {
     const harness = await madeAnew()
     await harness.ask(207, { groupName: 'CG', cleanOffset: true })
     harness.elected()
@@ -382,7 +382,7 @@ describe('a consumer of a topic that is deleted and made anew', () => {
     expect(await harness.ask(11, pull)).toMatchObject({ code: 21, fields: { nextBeginOffset: 0 } })
   })
 
-  test('is sent to the start also of a queue that a topic between the two had not', async () => {
+  test('is redirected in a queue that an intermediate version of the topic did not have', async () => {
     const harness = await withMessages(3)
     await consumer(harness, 'CONSUME_PASSIVELY')
     for (const queues of [1, 2]) {
@@ -395,14 +395,14 @@ describe('a consumer of a topic that is deleted and made anew', () => {
     expect(await harness.ask(11, pull)).toMatchObject({ code: 21, fields: { nextBeginOffset: 0 } })
   })
 
-  test('stays where it begins if it has asked for its place since', async () => {
+  test('is not redirected if it has queried its offset since', async () => {
     const harness = await madeAnew()
     await harness.ask(14, { consumerGroup: 'CG', topic: 'T', queueId: 0 })
     expect((await harness.ask(11, pullHeader('T', { queueOffset: 3 }))).code).toBe(0)
   })
 })
 
-test('cloning a group takes over all its offsets, or those of one topic', async () => {
+test('cloning a group copies all its offsets, or those of one topic', async () => {
   const harness = await withMessages(3)
   await committed(harness, commit(harness, 'CG', 0, 2))
   const clone = { srcGroup: 'CG', destGroup: 'Other', offline: true }
@@ -415,7 +415,7 @@ test('cloning a group takes over all its offsets, or those of one topic', async 
   expect(harness.offsets.get('T', 'Other', 0)).toBe(3)
 })
 
-test('cloning makes the other group, if it has a name that groups may have', async () => {
+test('cloning creates the destination group if its name is valid', async () => {
   const harness = await withMessages(3)
   await committed(harness, commit(harness, 'CG', 0, 2))
   const clone = { srcGroup: 'CG', offline: true }
@@ -426,7 +426,7 @@ test('cloning makes the other group, if it has a name that groups may have', asy
   expect(harness.offsets.get('T', 'a b', 0)).toBeUndefined()
 })
 
-test('a group says how long its messages wait', async () => {
+test('QUERY_CONSUME_TIME_SPAN reports the consumption delay of a group', async () => {
   const harness = await withMessages(3)
   await committed(harness, commit(harness, 'CG', 0, 2))
   const { consumeTimeSpanSet } = QueryConsumeTimeSpanBody.decode(
@@ -443,7 +443,7 @@ test('a group says how long its messages wait', async () => {
   expect((await harness.ask(303, { topic: 'No', group: 'CG' })).code).toBe(17)
 })
 
-test('the lowest offset of all groups is found, and those that are left out keep theirs', async () => {
+test('QUERY_CORRECTION_OFFSET returns the lowest offset and leaves excluded groups unchanged', async () => {
   const harness = await withMessages(3)
   await committed(harness, commit(harness, 'CG', 0, 2))
   await committed(harness, commit(harness, 'Other', 0, 1))
@@ -456,7 +456,7 @@ test('the lowest offset of all groups is found, and those that are left out keep
   expect(harness.offsets.get('T', 'Other', 0)).toBe(1)
 })
 
-test('the units of a queue are shown from an index on', async () => {
+test('QUERY_CONSUME_QUEUE lists the entries starting at an index', async () => {
   const harness = await withMessages(3)
   const ask = async (given: Record<string, string | number>) =>
     harness.ask(321, { topic: 'T', queueId: 0, index: 1, count: 5, ...given })
@@ -468,7 +468,7 @@ test('the units of a queue are shown from an index on', async () => {
   expect((await ask({ index: 9 })).remark).toBe('Index 9 of 0@T is not exist!')
 })
 
-test('a topic that is forbidden to a group is not pulled by it until it is allowed again', async () => {
+test('a group cannot pull a forbidden topic until it is allowed again', async () => {
   const harness = await withMessages(1)
   await consumer(harness, 'CONSUME_PASSIVELY')
   const pull = () => harness.ask(11, pullHeader('T', { sysFlag: 0 }))
@@ -482,7 +482,7 @@ test('a topic that is forbidden to a group is not pulled by it until it is allow
   expect((await pull()).code).toBe(0)
 })
 
-test('cleaning is answered, and drops expired segments at any hour', async () => {
+test('cleanup requests succeed, and DELETE_EXPIRED_COMMITLOG works at any hour', async () => {
   const harness = createHarness()
   expect([(await harness.ask(306)).code, (await harness.ask(316)).code]).toEqual([0, 0])
   expect(harness.dropped).toEqual([])

@@ -28,7 +28,7 @@ const popHeader = (given: Given = {}): Given => ({
 const bodies = (reply: TestReply | undefined): string[] =>
   decodeRecords(reply?.bytes ?? Buffer.alloc(0)).map(({ body }) => body.toString())
 
-/** The time of what was popped goes by, and what is due comes again. */
+/** Advances past the invisibility timeout so that popped messages are redelivered. */
 async function comeAgain(harness: Harness): Promise<void> {
   harness.clock.advance(10_000)
   await harness.turn(10)
@@ -36,13 +36,13 @@ async function comeAgain(harness: Harness): Promise<void> {
   await harness.turn(10)
 }
 
-test('a pop takes one message of a queue while the answers to others wait for the network', async () => {
+test('a pop returns one message per queue under network backpressure', async () => {
   const harness = await withMessages(3)
   harness.answers.isBackedUp = true
   expect(bodies(await harness.ask(200_050, popHeader()))).toEqual(['m0'])
 })
 
-test('a pop takes no more than an answer may hold, from however many queues: clients read no frame above 16 MiB', async () => {
+test('a pop limits the response size across queues, because clients reject frames above 16 MiB', async () => {
   const harness = withTopic(4)
   harness.groups.apply('create', [subscriptionGroup('CG')], { timestampMs: 1 })
   const sizes = [1_500_000, 1_500_000, 1_500_000, 4_194_304]
@@ -59,20 +59,20 @@ test('a pop takes no more than an answer may hold, from however many queues: cli
   expect(large).toEqual([[4_194_304]])
 })
 
-describe('a pop that waits', () => {
-  test('is given what comes while another one takes from the queue', async () => {
+describe('a held pop', () => {
+  test('receives a message that arrives while another pop is in progress', async () => {
     const harness = await withMessages(0)
-    // The group keeps where it begins.
+    // Records the initial offset of the group.
     expect((await harness.ask(200_050, popHeader())).code).toBe(210)
     const replies = [1, 2].map(() => harness.send(200_050, popHeader({ pollTime: 15_000 })))
     await harness.turn()
-    // The second message comes before it is decided who has the first.
+    // The second message arrives before the first is assigned.
     for (const body of ['one', 'two']) harness.send(10, sendHeader('T'), body)
     await harness.turn(10)
     expect(replies.map(([reply]) => bodies(reply))).toEqual([['one'], ['two']])
   })
 
-  test('is given what a notification was told of before', async () => {
+  test('receives a message that also triggered a notification', async () => {
     const harness = await withMessages(0)
     const notices = harness.send(200_054, { ...ask, pollTime: 15_000 })
     const replies = harness.send(200_050, popHeader({ pollTime: 15_000 }))
@@ -83,11 +83,11 @@ describe('a pop that waits', () => {
     expect(bodies(replies[0])).toEqual(['one'])
   })
 
-  test('for what lies far behind messages that its filter does not want looks on, whether more comes or not', async () => {
+  test('keeps scanning past many filtered messages even if no new ones arrive', async () => {
     const harness = await withMessages(100)
     await harness.ask(10, sendHeader('T', { properties: 'TAGS\u0001B\u0002' }), 'wanted')
     const pull = harness.store.pull.bind(harness.store)
-    // A read looks at so many messages, and says where it stands.
+    // Each read scans a limited number of messages and returns its position.
     harness.store.pull = (request) =>
       request.queueOffset < 100 ? emptyResult('noMatched', request.queueOffset + 1, 0, 101) : pull(request)
     const replies = harness.send(200_050, popHeader({ exp: 'B', expType: 'TAG', pollTime: 15_000 }))
@@ -98,7 +98,7 @@ describe('a pop that waits', () => {
     expect(bodies(replies[0])).toEqual(['wanted'])
   })
 
-  test('because too much is in flight is given more with the next acknowledgement', async () => {
+  test('blocked by the in-flight limit resumes on the next acknowledgement', async () => {
     const harness = await withMessages(11)
     const { popTime } = (await harness.ask(200_050, popHeader({ maxMsgNums: 10 }))).fields
     const replies = harness.send(200_050, popHeader({ pollTime: 5_000 }))
@@ -110,7 +110,7 @@ describe('a pop that waits', () => {
     expect(bodies(replies[0])).toEqual(['m10'])
   })
 
-  test('in order is told at once of what it was given itself and did not hear of', async () => {
+  test('in ordered mode immediately reports messages already assigned to the same attempt', async () => {
     const harness = await withMessages(1)
     await harness.ask(200_050, popHeader({ order: true, attemptId: 'a' }))
     const hasMsg = async (attemptId: string): Promise<unknown> =>
@@ -118,7 +118,7 @@ describe('a pop that waits', () => {
     expect([await hasMsg('a'), await hasMsg('b')]).toEqual([true, false])
   })
 
-  test('in order is given what was not acknowledged once its time is over', async () => {
+  test('in ordered mode receives unacknowledged messages after their invisibility timeout', async () => {
     const harness = await withMessages(2)
     await harness.ask(200_050, popHeader({ order: true }))
     const replies = harness.send(200_050, popHeader({ order: true, pollTime: 60_000 }))
@@ -133,7 +133,7 @@ describe('a pop that waits', () => {
     expect(bodies(replies[0])).toEqual(['m0', 'm1'])
   })
 
-  test('in order does not wait longer than a message that is made visible sooner', async () => {
+  test('in ordered mode wakes early if the invisibility timeout is shortened', async () => {
     const harness = await withMessages(1)
     const { popTime } = (await harness.ask(200_050, popHeader({ order: true }))).fields
     const replies = harness.send(200_050, popHeader({ order: true, pollTime: 60_000 }))
@@ -149,7 +149,7 @@ describe('a pop that waits', () => {
   })
 })
 
-test('a group that popped before anything came is given all that came while its consumers were away', async () => {
+test('a group that popped an empty queue receives all messages that arrived while it was offline', async () => {
   const harness = await withMessages(0)
   expect((await harness.ask(200_050, popHeader({ initMode: 1 }))).code).toBe(210)
   for (const body of ['one', 'two']) await harness.ask(10, sendHeader('T'), body)
@@ -157,7 +157,7 @@ test('a group that popped before anything came is given all that came while its 
   expect(bodies(await harness.ask(200_050, popHeader({ initMode: 1 })))).toEqual(['one', 'two'])
 })
 
-test('a popped message whose properties leave room for no more comes again, and keeps back none behind it', async () => {
+test('a popped message with maximum-size properties is redelivered and does not block later ones', async () => {
   const harness = await withMessages(0)
   const properties = `UNIQ_KEY\u0001U1\u0002own\u0001${'x'.repeat(32_660)}\u0002`
   expect((await harness.ask(10, sendHeader('T', { properties }), 'full')).code).toBe(0)
@@ -167,7 +167,7 @@ test('a popped message whose properties leave room for no more comes again, and 
   expect(bodies(await harness.ask(200_050, popHeader()))).toEqual(['full', 'behind'])
 })
 
-/** Of the first message, as it was popped at `popTime`. */
+/** The receipt for the first message, popped at `popTime`. */
 const receipt = (popTime: unknown): Given => ({
   ...ask,
   queueId: 0,
@@ -175,7 +175,7 @@ const receipt = (popTime: unknown): Given => ({
   extraInfo: `0 ${String(popTime)} 1 0 0 broker-a 0 0`,
 })
 
-test('a popped message whose time is changed by two requests at once is acknowledged by either answer', async () => {
+test('concurrent invisibility changes return receipts that both acknowledge the message', async () => {
   const harness = await withMessages(1)
   const { popTime } = (await harness.ask(200_050, popHeader())).fields
   harness.clock.advance(1_000)
@@ -193,7 +193,7 @@ test('a popped message whose time is changed by two requests at once is acknowle
   expect([...harness.checkpoints.all()]).toEqual([])
 })
 
-test('what was acknowledged while its leader stood still does not come again: that is read first', async () => {
+test('an acknowledgement received during a process pause is handled before redelivery', async () => {
   const harness = await withMessages(2)
   await harness.ask(200_050, popHeader({ maxMsgNums: 1 }))
   await comeAgain(harness)
@@ -228,7 +228,7 @@ test.each([
   expect(harness.log.messages('%RETRY%CG_T', 0)).toHaveLength(1)
 })
 
-test('a queue that was popped in order by such a clock is closed for as long, and gives it again then', async () => {
+test('an ordered pop with a skewed clock blocks the queue only for the invisibility timeout', async () => {
   const harness = await withMessages(1)
   harness.clock.jumpWall(365 * 86_400_000)
   await harness.ask(200_050, popHeader({ order: true }))
@@ -241,7 +241,7 @@ test('a queue that was popped in order by such a clock is closed for as long, an
   expect(bodies(replies[0])).toEqual(['m0'])
 })
 
-test('a topic that is deleted takes with it what was popped of it and would come again', async () => {
+test('deleting a topic deletes its POP retry topics', async () => {
   const harness = await withMessages(1)
   await harness.ask(200_050, popHeader())
   await comeAgain(harness)
@@ -250,7 +250,7 @@ test('a topic that is deleted takes with it what was popped of it and would come
   expect(harness.topics.has('%RETRY%CG_T')).toBe(false)
 })
 
-test('a topic that is deleted leaves what a group gave back whose name is that of both', async () => {
+test('deleting a topic keeps a POP retry topic whose name is also the retry topic of another group', async () => {
   const harness = await withMessages(1)
   await harness.ask(200_050, popHeader())
   await comeAgain(harness)
@@ -260,12 +260,12 @@ test('a topic that is deleted leaves what a group gave back whose name is that o
 })
 
 test.each([true, false])(
-  'a group that is deleted takes with it what would come again, with its offsets: %s',
+  'deleting a group deletes its retry topics only with cleanOffset (%s)',
   async (cleanOffset) => {
     const harness = await withMessages(1)
     await harness.ask(200_050, popHeader())
     await comeAgain(harness)
-    await harness.ask(10, sendHeader('%RETRY%CG'), 'given back')
+    await harness.ask(10, sendHeader('%RETRY%CG'), 'sent back')
     const left = (): boolean[] => ['%RETRY%CG', '%RETRY%CG_T'].map((topic) => harness.topics.has(topic))
     expect(left()).toEqual([true, true])
     expect((await harness.ask(207, { groupName: 'CG', cleanOffset })).code).toBe(0)

@@ -51,7 +51,7 @@ interface Receipt {
   readonly extraInfo: string
 }
 
-/** Receipts as the Java client makes them (MQClientAPIImpl.processPopResponse). */
+/** Builds receipts as the Java client does (MQClientAPIImpl.processPopResponse). */
 function receiptsOf(reply: TestReply): Receipt[] {
   const { popTime, invisibleTime, reviveQid, startOffsetInfo, msgOffsetInfo } = reply.fields
   const starts = new Map(
@@ -78,7 +78,7 @@ function receiptsOf(reply: TestReply): Receipt[] {
 
 const ack = (harness: Harness, receipt: Receipt | undefined) => harness.ask(200_051, { ...receipt })
 
-/** Lets the time of invisible messages go by, and what is due come again. */
+/** Advances the clock and lets due messages be redelivered. */
 async function pass(harness: Harness, ms: number): Promise<void> {
   harness.clock.advance(ms)
   await harness.turn(10)
@@ -106,7 +106,7 @@ const setMode = (harness: Harness, popShareQueueNum: number, given: Record<strin
   harness.ask(401, {}, JSON.stringify({ topic: 'T', consumerGroup: 'CG', mode: 'POP', popShareQueueNum, ...given }))
 
 describe('a pop', () => {
-  test('gives messages of all queues, each once, and remembers them until they are acknowledged', async () => {
+  test('returns each message of all queues once and tracks it until it is acknowledged', async () => {
     const harness = await withMessages(6, 3)
     const first = await pop(harness, { maxMsgNums: 4 })
     const second = await pop(harness)
@@ -121,14 +121,14 @@ describe('a pop', () => {
     expect((await pop(harness)).code).toBe(210)
   })
 
-  test('of one queue takes of that alone', async () => {
+  test('with a queue id reads only that queue', async () => {
     const harness = await withMessages(6, 3)
     const reply = await pop(harness, { queueId: 1 })
     expect(bodies(reply)).toEqual(['m1', 'm4'])
     expect(reply.fields).toMatchObject({ startOffsetInfo: '0 1 0', msgOffsetInfo: '0 1 0,1' })
   })
 
-  test('passes over what its filter does not want, and does not look at it again', async () => {
+  test('skips filtered messages permanently', async () => {
     const harness = await withMessages(0)
     for (const tag of ['A', 'B', 'A']) await send(harness, tag, 0, tag)
     expect(bodies(await pop(harness, { exp: 'B', expType: 'TAG' }))).toEqual(['B'])
@@ -138,7 +138,7 @@ describe('a pop', () => {
     expect(bodies(await pop(harness, { exp: "TAGS = 'C'", expType: 'SQL92' }))).toEqual(['C'])
   })
 
-  test('waits for a message as long as it may', async () => {
+  test('waits for a message until pollTime expires', async () => {
     const harness = await withMessages(0)
     const replies = harness.send(200_050, popHeader({ pollTime: 15_000 }))
     await pass(harness, 0)
@@ -155,7 +155,7 @@ describe('a pop', () => {
     expect(fruitless[0]?.code).toBe(210)
   })
 
-  test('of a client that is gone gives way to the next one that waits', async () => {
+  test('from a disconnected client yields to the next held pop', async () => {
     const harness = await withMessages(0)
     const gone = new FakeOrigin('10.0.0.1')
     const lost = harness.send(200_050, popHeader({ pollTime: 15_000 }), undefined, { origin: gone })
@@ -167,19 +167,19 @@ describe('a pop', () => {
     expect([bodies(replies[0]), lost]).toEqual([['late'], []])
   })
 
-  test('of a new group begins at the first message or, in an old queue, at the last', async () => {
+  test('by a new group starts at the last message of an old queue with initMode MAX', async () => {
     const harness = await withMessages(4)
     harness.store.isOld = true
     expect(bodies(await pop(harness, { initMode: 1 }))).toEqual(['m3'])
   })
 
-  test('stops where a group has too much in flight', async () => {
+  test('stops at the in-flight limit of the group', async () => {
     const harness = await withMessages(15)
     expect(bodies(await pop(harness, { maxMsgNums: 10 }))).toHaveLength(10)
     expect((await pop(harness)).code).toBe(210)
   })
 
-  test('whose record is void, because the group was moved meanwhile, gives nothing', async () => {
+  test('discards its result if the group offset moved concurrently', async () => {
     const harness = await withMessages(3)
     harness.log.isHolding = true
     const replies = harness.send(200_050, popHeader())
@@ -192,19 +192,19 @@ describe('a pop', () => {
   })
 
   test.each([
-    ['of an unknown topic', { topic: 'No' }, 17],
-    ['of a queue that is none', { queueId: 9 }, 29],
-    ['of too many messages', { maxMsgNums: 33 }, 29],
-    ['that hides messages for no time', { invisibleTime: -5 }, 29],
-    ['with an unreadable filter', { exp: 'a >', expType: 'SQL92' }, 23],
-    ['of a group with an illegal name', { consumerGroup: 'a b' }, 26],
-  ])('%s is refused', async (_what, given, code) => {
+    ['for an unknown topic', { topic: 'No' }, 17],
+    ['for a nonexistent queue', { queueId: 9 }, 29],
+    ['for too many messages', { maxMsgNums: 33 }, 29],
+    ['with a negative invisibleTime', { invisibleTime: -5 }, 29],
+    ['with an invalid filter', { exp: 'a >', expType: 'SQL92' }, 23],
+    ['with an illegal group name', { consumerGroup: 'a b' }, 26],
+  ])('%s is rejected', async (_what, given, code) => {
     expect((await pop(await withMessages(1), given)).code).toBe(code)
   })
 })
 
 describe('a popped message', () => {
-  test('that is not acknowledged in time comes again, once, from the retry topic', async () => {
+  test('is redelivered once from the retry topic if not acknowledged in time', async () => {
     const harness = await withMessages(2)
     const [first] = receiptsOf(await pop(harness))
     await ack(harness, first)
@@ -222,7 +222,7 @@ describe('a popped message', () => {
     expect(harness.log.messages(RETRY, 0)).toHaveLength(1)
   })
 
-  test('comes again from the retry topic into the retry topic, counted', async () => {
+  test('increments reconsumeTimes on every redelivery', async () => {
     const harness = await withMessages(1)
     for (let times = 0; times < 3; times++) {
       expect(decodeRecords((await pop(harness)).bytes)[0]?.reconsumeTimes).toBe(times)
@@ -230,7 +230,7 @@ describe('a popped message', () => {
     }
   })
 
-  test('wakes a pop that waits when it comes again', async () => {
+  test('wakes a held pop when it is redelivered', async () => {
     const harness = await withMessages(1)
     await pop(harness)
     const replies = harness.send(200_050, popHeader({ pollTime: 30_000 }))
@@ -238,10 +238,10 @@ describe('a popped message', () => {
     expect(bodies(replies[0])).toEqual(['m0'])
   })
 
-  test('stays away longer when its time is changed, and is acknowledged by the new receipt', async () => {
+  test('stays invisible after an extension and is acknowledged with the new receipt', async () => {
     const harness = await withMessages(2)
     const [one, two] = receiptsOf(await pop(harness))
-    if (one === undefined) throw new Error('two were popped')
+    if (one === undefined) throw new Error('expected two popped messages')
     const changed = await harness.ask(200_053, { ...one, invisibleTime: 60_000 })
     expect(changed).toMatchObject({ code: 0, fields: { invisibleTime: 60_000, reviveQid: 0 } })
     await ack(harness, two)
@@ -253,7 +253,7 @@ describe('a popped message', () => {
     expect((await pop(harness)).code).toBe(210)
   })
 
-  test('whose time is changed twice by one receipt, because an answer was lost, is acknowledged by what came last', async () => {
+  test('can be acknowledged after an invisibility change is retried with the same receipt', async () => {
     const harness = await withMessages(1)
     const [receipt] = receiptsOf(await pop(harness))
     harness.clock.advance(1000)
@@ -268,7 +268,7 @@ describe('a popped message', () => {
     expect([...harness.checkpoints.all()]).toEqual([])
   })
 
-  test('comes again sooner when its time is cut', async () => {
+  test('is redelivered sooner if its invisibility is shortened', async () => {
     const harness = await withMessages(1)
     const [one] = receiptsOf(await pop(harness))
     await harness.ask(200_053, { ...one, invisibleTime: 0 })
@@ -276,7 +276,7 @@ describe('a popped message', () => {
     expect(bodies(await pop(harness))).toEqual(['m0'])
   })
 
-  test('whose acknowledgement is on its way does not come again behind it', async () => {
+  test('is not redelivered while its acknowledgement is in flight', async () => {
     const harness = await withMessages(1)
     harness.topics.apply('create', [topicConfig(RETRY)], { timestampMs: 1 })
     const [one] = receiptsOf(await pop(harness))
@@ -290,11 +290,11 @@ describe('a popped message', () => {
     expect(harness.log.messages(RETRY, 0)).toEqual([])
   })
 
-  test('that is not known here is done, or stays away longer, only where this node surely leads', async () => {
+  test('with an unknown receipt is acknowledged or extended only after leadership is confirmed', async () => {
     const harness = await withMessages(1)
     const receipt = receiptsOf(await pop(harness))[0]
     const unknown = receipt && { ...receipt, extraInfo: receipt.extraInfo.replace(/^\d+ \d+/, '0 1') }
-    harness.leadership.readBarrier = () => Promise.reject(refusal('BROKER_NOT_LEADER', 'another one leads'))
+    harness.leadership.readBarrier = () => Promise.reject(refusal('BROKER_NOT_LEADER', 'another node is the leader'))
     expect((await ack(harness, unknown)).code).not.toBe(0)
     expect((await harness.ask(200_053, { ...unknown, invisibleTime: 60_000 })).code).not.toBe(0)
     expect((await ack(harness, receipt)).code).toBe(0)
@@ -302,7 +302,7 @@ describe('a popped message', () => {
     expect((await ack(harness, unknown)).code).toBe(0)
   })
 
-  test('may be acknowledged in a batch of bits', async () => {
+  test('can be acknowledged with a batch bit set', async () => {
     const harness = await withMessages(10)
     const reply = await pop(harness)
     const batch = { c: 'CG', t: 'T', r: '0', so: 0, q: 0, rq: 0, pt: reply.fields['popTime'], it: 10_000 }
@@ -315,18 +315,18 @@ describe('a popped message', () => {
   })
 })
 
-describe('a wrong receipt', () => {
+describe('an invalid receipt', () => {
   test.each([
-    ['that is none', { extraInfo: 'nonsense' }, 1],
+    ['that is malformed', { extraInfo: 'nonsense' }, 1],
     ['with too few parts', { extraInfo: '0 1 2' }, 1],
-    ['with numbers that are none', { extraInfo: '0 1e9 2 3 0 broker-a 0 0' }, 1],
-    ['of an unknown topic', { topic: 'No' }, 17],
-    ['of a queue that is none', { queueId: 7 }, 13],
-    ['of an offset that the queue has not', { offset: 99 }, 208],
-    ['of another pop', { extraInfo: '0 1 2 3 0 broker-a 0 0' }, 0],
-    ['of a message that was not popped', { offset: 1 }, 0],
-    ['of an ordered pop that was none', { extraInfo: '0 1 2 999 0 broker-a 0 0' }, 0],
-  ])('%s is answered as RocketMQ does and changes nothing', async (_what, given, code) => {
+    ['with malformed numbers', { extraInfo: '0 1e9 2 3 0 broker-a 0 0' }, 1],
+    ['for an unknown topic', { topic: 'No' }, 17],
+    ['for a nonexistent queue', { queueId: 7 }, 13],
+    ['for an out-of-range offset', { offset: 99 }, 208],
+    ['from another pop', { extraInfo: '0 1 2 3 0 broker-a 0 0' }, 0],
+    ['for a message that was not popped', { offset: 1 }, 0],
+    ['wrongly marked as ordered', { extraInfo: '0 1 2 999 0 broker-a 0 0' }, 0],
+  ])('%s gets the RocketMQ response code and changes nothing', async (_what, given, code) => {
     const harness = await withMessages(2)
     const [one] = receiptsOf(await pop(harness, { maxMsgNums: 1 }))
     const before = digestRows(harness.checkpoints.rows())
@@ -336,14 +336,14 @@ describe('a wrong receipt', () => {
   })
 })
 
-test('the place behind the last message can be acknowledged, and has no time to change', async () => {
+test('the offset after the last message can be acknowledged, but its invisibility cannot be changed', async () => {
   const harness = await withMessages(2)
   const [one] = receiptsOf(await pop(harness))
   expect((await harness.ask(200_051, { ...one, offset: 2 })).code).toBe(0)
   expect((await harness.ask(200_053, { ...one, offset: 2, invisibleTime: 5 })).code).toBe(208)
 })
 
-test('a batch of acknowledgements one of which says of nothing is refused as a whole', async () => {
+test('a batch acknowledgement with an empty bit set is rejected entirely', async () => {
   const harness = await withMessages(2)
   const [one] = receiptsOf(await pop(harness))
   const [so, pt, it] = one?.extraInfo.split(' ').map(Number) ?? []
@@ -355,7 +355,7 @@ test('a batch of acknowledgements one of which says of nothing is refused as a w
   expect([...harness.checkpoints.all()]).toEqual([])
 })
 
-test('a notification by an expression that cannot be read is refused', async () => {
+test('a notification request with an invalid expression is rejected', async () => {
   const harness = await withMessages(1)
   const header = { consumerGroup: 'CG', topic: 'T', queueId: 0, pollTime: 0, bornTime: 0, expType: 'SQL92' }
   expect((await harness.ask(200_054, { ...header, exp: 'a >' })).code).toBe(23)
@@ -365,7 +365,7 @@ test('a notification by an expression that cannot be read is refused', async () 
 describe('an ordered pop', () => {
   const ordered = { order: true, queueId: 0, maxMsgNums: 2 }
 
-  test('gives nothing more of a queue until what it gave is acknowledged', async () => {
+  test('blocks the queue until the delivered messages are acknowledged', async () => {
     const harness = await withMessages(4)
     const first = await pop(harness, ordered)
     expect(bodies(first)).toEqual(['m0', 'm1'])
@@ -378,7 +378,7 @@ describe('an ordered pop', () => {
     expect(bodies(waiting[0])).toEqual(['m2', 'm3'])
   })
 
-  test('gives what was not acknowledged once more, counted, from the first of it on', async () => {
+  test('redelivers from the first unacknowledged message and counts the attempt', async () => {
     const harness = await withMessages(4)
     const [one] = receiptsOf(await pop(harness, ordered))
     await ack(harness, one)
@@ -389,7 +389,7 @@ describe('an ordered pop', () => {
     expect(again.fields['orderCountInfo']).toBe('0 qo0%1 1')
   })
 
-  test('that is asked again by the same attempt is given the same', async () => {
+  test('returns the same messages for the same attemptId', async () => {
     const harness = await withMessages(4)
     await pop(harness, { ...ordered, attemptId: 'x' })
     const same = await pop(harness, { ...ordered, attemptId: 'x' })
@@ -397,7 +397,7 @@ describe('an ordered pop', () => {
     expect((await pop(harness, { ...ordered, attemptId: 'y' })).code).toBe(210)
   })
 
-  test('may be made visible sooner', async () => {
+  test('can have its invisibility shortened', async () => {
     const harness = await withMessages(2)
     for (const receipt of receiptsOf(await pop(harness, ordered))) {
       expect((await harness.ask(200_053, { ...receipt, invisibleTime: 100 })).code).toBe(0)
@@ -407,7 +407,7 @@ describe('an ordered pop', () => {
   })
 })
 
-test('a notification says that there is something, at once or when it comes', async () => {
+test('a notification reports available messages immediately or when they arrive', async () => {
   const harness = await withMessages(1)
   const ask = { consumerGroup: 'CG', topic: 'T', queueId: -1, pollTime: 10_000, bornTime: 0 }
   expect((await harness.ask(200_054, ask)).fields).toMatchObject({ hasMsg: true })
@@ -421,7 +421,7 @@ test('a notification says that there is something, at once or when it comes', as
   expect(fruitless[0]?.fields).toMatchObject({ hasMsg: false })
 })
 
-test('peeking shows what comes again, too, and how much there is', async () => {
+test('a peek includes retried messages and the remaining count', async () => {
   const harness = await withMessages(2)
   await pop(harness, { invisibleTime: 1_000 })
   const peek = (maxMsgNums: number) => harness.ask(200_052, { topic: 'T', consumerGroup: 'CG', queueId: 0, maxMsgNums })
@@ -432,7 +432,7 @@ test('peeking shows what comes again, too, and how much there is', async () => {
   expect((await peek(0)).code).toBe(19)
 })
 
-test('peeking takes nothing away', async () => {
+test('a peek does not consume messages', async () => {
   const harness = await withMessages(2)
   const peek = { topic: 'T', consumerGroup: 'CG', queueId: 0, maxMsgNums: 1 }
   expect(bodies(await harness.ask(200_052, peek))).toEqual(['m0'])
@@ -440,7 +440,7 @@ test('peeking takes nothing away', async () => {
   expect((await harness.ask(200_056)).code).toBe(0)
 })
 
-test('the table of checkpoints is the same after a snapshot, and empty after its topic or group is gone', async () => {
+test('the checkpoint table survives a snapshot and is cleared when its group is deleted', async () => {
   const harness = await withMessages(8, 2)
   const [one] = receiptsOf(await pop(harness, { maxMsgNums: 3 }))
   await ack(harness, one)
@@ -455,8 +455,8 @@ test('the table of checkpoints is the same after a snapshot, and empty after its
   expect([...copy.rows()]).toEqual([])
 })
 
-describe('the queues of a consumer', () => {
-  test('are its share, pulled, until the group is set to POP: then one pop of the broker’s queues', async () => {
+describe('queue assignment', () => {
+  test('divides queues in pull mode and assigns queue -1 in POP mode', async () => {
     const harness = await withConsumers(2)
     expect(await assigned(harness, 'c0')).toEqual(['PULL 0', 'PULL 1'])
     expect(await assigned(harness, 'c1', 'AVG_BY_CIRCLE')).toEqual(['PULL 1', 'PULL 3'])
@@ -466,13 +466,13 @@ describe('the queues of a consumer', () => {
     expect((await harness.ask(402)).bytes.toString()).toContain('"mode":"POP"')
   })
 
-  test('are shared with as many others as was set', async () => {
+  test('shares queues according to popShareQueueNum', async () => {
     const harness = await withConsumers(4)
     await setMode(harness, 1)
     expect(await assigned(harness, 'c3')).toEqual(['POP 3', 'POP 0'])
   })
 
-  test('are popped by all where the broker’s file says so, but for those of the group’s retry topic', async () => {
+  test('uses defaultMessageRequestMode, except for the retry topic', async () => {
     const harness = await withConsumers(2, { defaultMessageRequestMode: 'POP' })
     harness.topics.apply('create', [topicConfig('%RETRY%CG', { readQueueNums: 1 })], { timestampMs: 1 })
     expect(await assigned(harness, 'c0')).toEqual(['POP -1'])
@@ -481,18 +481,18 @@ describe('the queues of a consumer', () => {
     expect(await assigned(harness, 'c0')).toEqual(['PULL 0', 'PULL 1'])
   })
 
-  test('are all, where the broker does not share them out', async () => {
+  test('returns all queues if serverLoadBalancerEnable is off', async () => {
     const harness = await withConsumers(2, { serverLoadBalancerEnable: false })
     expect(await assigned(harness, 'stranger')).toEqual(['PULL 0', 'PULL 1', 'PULL 2', 'PULL 3'])
   })
 
-  test('of an unknown topic, group or mode are not set', async () => {
+  test('rejects a request mode with an invalid topic, group or mode', async () => {
     const harness = await withConsumers(0)
     expect((await setMode(harness, 0, { topic: 'No' })).code).toBe(17)
     expect((await setMode(harness, 0, { topic: RETRY })).code).toBe(16)
     expect((await setMode(harness, 0, { consumerGroup: 'a b' })).code).toBe(26)
     expect(harness.requestModes.all()).toEqual([])
-    // As whoever consumes makes a group.
+    // The group is auto-created, as for any consumer request.
     expect((await setMode(harness, 0, { consumerGroup: 'New' })).code).toBe(0)
     expect(harness.groups.has('New')).toBe(true)
     expect((await setMode(harness, 0, { mode: 'PUSH' })).code).toBe(29)

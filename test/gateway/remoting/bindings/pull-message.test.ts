@@ -51,7 +51,7 @@ const heartbeat = (group: string, given: Record<string, unknown> = {}): string =
   })
 
 describe('a pull', () => {
-  test('gives stored records back to back, and always the four offsets', async () => {
+  test('returns consecutive records and the offset header fields', async () => {
     const harness = await filled(3)
     const reply = await harness.ask(11, pullHeader('T', { queueOffset: 1 }))
     expect(reply).toMatchObject({
@@ -62,7 +62,7 @@ describe('a pull', () => {
     expect(bodies(reply)).toEqual(['m1', 'm2'])
   })
 
-  test('says where to pull next when slaves are read from: far behind at a slave, else at the master', async () => {
+  test('with slaveReadEnable suggests a slave if far behind, otherwise the master', async () => {
     const harness = await filled(6, () => 'A', { slaveReadEnable: true })
     const suggested = async (queueOffset: number): Promise<unknown> =>
       (await harness.ask(11, pullHeader('T', { queueOffset }))).fields['suggestWhichBrokerId']
@@ -70,19 +70,19 @@ describe('a pull', () => {
     expect(await suggested(5)).toBe(0)
     harness.leadership.isReady = false
     expect([await suggested(0), await suggested(5)]).toEqual([1, 0])
-    // The operator wants this group to be served by node 2, whoever leads.
+    // The group is configured to use broker 2 regardless of the leader.
     harness.groups.apply('update', [[subscriptionGroup('CG', { brokerId: 2 })], []], { timestampMs: 2 })
     expect([await suggested(0), await suggested(5)]).toEqual([1, 2])
   })
 
-  test('gives at most the number asked for', async () => {
+  test('returns at most maxMsgNums messages', async () => {
     const harness = await filled(5)
     const reply = await harness.ask(11, pullHeader('T', { maxMsgNums: 2 }))
     expect(bodies(reply)).toEqual(['m0', 'm1'])
     expect(reply.fields['nextBeginOffset']).toBe(2)
   })
 
-  test('gives one message at a time while the answers to others wait for the network', async () => {
+  test('returns one message at a time under network backpressure', async () => {
     const harness = await filled(3)
     harness.answers.isBackedUp = true
     expect(bodies(await harness.ask(11, pullHeader('T')))).toEqual(['m0'])
@@ -90,25 +90,25 @@ describe('a pull', () => {
     expect(bodies(await harness.ask(11, pullHeader('T', { queueOffset: 1 })))).toEqual(['m1', 'm2'])
   })
 
-  test('filters by the tags of its own subscription', async () => {
+  test('filters by the tags in the request', async () => {
     const harness = await filled(4, (at) => (at % 2 === 0 ? 'A' : 'B'))
     expect(bodies(await harness.ask(11, pullHeader('T', { subscription: 'B || C' })))).toEqual(['m1', 'm3'])
     expect(bodies(await harness.ask(361, pullHeader('T', { subscription: 'A' })))).toEqual(['m0', 'm2'])
   })
 
-  test('that matches nothing is RETRY_IMMEDIATELY with where to go on', async () => {
+  test('that matches nothing returns PULL_RETRY_IMMEDIATELY with the next offset', async () => {
     const harness = await filled(4)
     const reply = await harness.ask(11, pullHeader('T', { subscription: 'Z' }))
     expect(reply).toMatchObject({ code: 20, remark: 'NO_MATCHED_MESSAGE', fields: { nextBeginOffset: 4 } })
   })
 
-  test('without its own subscription uses the one of the group’s heartbeat', async () => {
+  test('without a subscription uses the one from the heartbeat', async () => {
     const harness = await filled(2, (at) => (at === 0 ? 'A' : 'B'))
     await harness.ask(34, {}, heartbeat('CG'))
     expect(bodies(await harness.ask(11, pullHeader('T', { sysFlag: 2, subVersion: 5 })))).toEqual(['m0'])
   })
 
-  test('of newer tags than are known gets all messages: Java’s clients look again, and may say their tags half a minute late', async () => {
+  test('with a newer tag subscription gets all messages, because Java clients filter locally and may report it 30 s late', async () => {
     const harness = await filled(2, (at) => (at === 0 ? 'A' : 'B'))
     await harness.ask(34, {}, heartbeat('CG'))
     const pull = pullHeader('T', { sysFlag: 2, subVersion: 6, expressionType: 'TAG' })
@@ -117,9 +117,9 @@ describe('a pull', () => {
   })
 
   test.each([
-    ['by an SQL92 expression', 'SQL92', LanguageCode.JAVA],
-    ['of a client that may not look at tags', 'TAG', LanguageCode.OTHER],
-  ])('of a newer subscription than is known is refused %s', async (_which, expressionType, language) => {
+    ['for an SQL92 expression', 'SQL92', LanguageCode.JAVA],
+    ['for a client that may not filter tags', 'TAG', LanguageCode.OTHER],
+  ])('with an unknown newer subscription is rejected %s', async (_which, expressionType, language) => {
     const harness = await filled(1)
     await harness.ask(34, {}, heartbeat('CG'))
     const pull = pullHeader('T', { sysFlag: 2, subVersion: 6, expressionType })
@@ -127,9 +127,9 @@ describe('a pull', () => {
   })
 
   test.each([
-    ['of a group without a member', 'T', 'Other'],
-    ['of a topic that the group does not subscribe to', 'BenchmarkTest', 'CG'],
-  ])('%s is SUBSCRIPTION_NOT_EXIST, half a second later', async (_what, topic, consumerGroup) => {
+    ['by a group without members', 'T', 'Other'],
+    ['for a topic that the group does not subscribe to', 'BenchmarkTest', 'CG'],
+  ])('%s returns SUBSCRIPTION_NOT_EXIST after 500 ms', async (_what, topic, consumerGroup) => {
     const harness = await filled(1)
     await harness.ask(34, {}, heartbeat('CG'))
     const replies = harness.send(11, pullHeader(topic, { sysFlag: 2, consumerGroup }))
@@ -140,7 +140,7 @@ describe('a pull', () => {
     expect((await harness.ask(11, pullHeader(topic, { sysFlag: 0, consumerGroup }))).code).toBe(24)
   })
 
-  test('that comes before the heartbeat of its client is answered once that is there', async () => {
+  test('that precedes the first heartbeat completes when the heartbeat arrives', async () => {
     const harness = await filled(3)
     const replies = harness.send(11, pullHeader('T', { sysFlag: 2 }))
     expect(replies).toEqual([])
@@ -149,7 +149,7 @@ describe('a pull', () => {
     harness.clock.advance(1_000)
   })
 
-  test('of an unknown client is answered at once where too many wait', async () => {
+  test('from an unknown client fails immediately if too many are waiting', async () => {
     const harness = await filled(1)
     const pull = pullHeader('T', { sysFlag: 2 })
     const waiting = [1, 2, 3].map(() => harness.send(11, pull))
@@ -158,18 +158,18 @@ describe('a pull', () => {
   })
 
   test.each([
-    ['of an unknown topic', { topic: 'Nope' }, 17],
-    ['of a queue beyond the last', { queueId: 4 }, 29],
-    ['of a negative queue', { queueId: -1 }, 29],
-    ['by an SQL92 expression that is none', { expressionType: 'SQL92', subscription: 'a >' }, 23],
-    ['by an unknown type of expression', { expressionType: 'REGEX', subscription: 'a.*' }, 23],
-    ['of an expression without a tag', { subscription: '||' }, 23],
+    ['for an unknown topic', { topic: 'Nope' }, 17],
+    ['for an out-of-range queue id', { queueId: 4 }, 29],
+    ['for a negative queue id', { queueId: -1 }, 29],
+    ['with an invalid SQL92 expression', { expressionType: 'SQL92', subscription: 'a >' }, 23],
+    ['with an unknown expression type', { expressionType: 'REGEX', subscription: 'a.*' }, 23],
+    ['with an empty tag expression', { subscription: '||' }, 23],
     ['by a group with an illegal name', { consumerGroup: 'a b' }, 26],
-  ])('%s is refused', async (_what, given, code) => {
+  ])('%s is rejected', async (_what, given, code) => {
     expect((await (await filled(1)).ask(11, { ...pullHeader('T'), ...given })).code).toBe(code)
   })
 
-  test('of a topic that may not be read, or by a group that may not consume, is NO_PERMISSION', async () => {
+  test('returns NO_PERMISSION for an unreadable topic or a disabled group', async () => {
     const harness = await filled(1)
     harness.topics.apply('create', [topicConfig('W', { perm: 2 })], { timestampMs: 1 })
     expect((await harness.ask(11, pullHeader('W'))).code).toBe(16)
@@ -177,7 +177,7 @@ describe('a pull', () => {
     expect((await harness.ask(11, pullHeader('T', { consumerGroup: 'Off' }))).code).toBe(16)
   })
 
-  test('makes its group on the leader without waiting for it', async () => {
+  test('auto-creates its group without waiting for the commit', async () => {
     const harness = await filled(1)
     harness.log.isHolding = true
     expect((await harness.ask(11, pullHeader('T', { consumerGroup: 'Fresh' }))).code).toBe(0)
@@ -186,10 +186,10 @@ describe('a pull', () => {
   })
 
   test.each([
-    ['below the lowest', 0, 21, 'OFFSET_TOO_SMALL', 2],
+    ['below the minimum offset', 0, 21, 'OFFSET_TOO_SMALL', 2],
     ['at the end', 5, 19, 'OFFSET_OVERFLOW_ONE', 5],
     ['beyond the end', 9, 21, 'OFFSET_OVERFLOW_BADLY', 5],
-  ])('%s answers as RocketMQ', async (_what, queueOffset, code, remark, nextBeginOffset) => {
+  ])('%s gets the same response as in RocketMQ', async (_what, queueOffset, code, remark, nextBeginOffset) => {
     const harness = await filled(5)
     harness.log.lowest.set('T@0', 2)
     const reply = await harness.ask(11, pullHeader('T', { queueOffset, sysFlag: 4 }))
@@ -199,12 +199,12 @@ describe('a pull', () => {
   test.each([
     [0, 19],
     [3, 21],
-  ])('of a queue without messages from offset %d is %d', async (queueOffset, code) => {
+  ])('of an empty queue at offset %d returns code %d', async (queueOffset, code) => {
     const reply = await (await filled(1)).ask(11, pullHeader('T', { queueId: 2, queueOffset, sysFlag: 4 }))
     expect(reply).toMatchObject({ code, fields: { nextBeginOffset: 0, minOffset: 0, maxOffset: 0 } })
   })
 
-  test('commits the offset that it carries, when it says so', async () => {
+  test('commits its offset if the commit flag is set', async () => {
     const harness = await filled(3)
     await harness.ask(11, pullHeader('T', { sysFlag: 1 | 2 | 4, commitOffset: 2, queueOffset: 2 }))
     await harness.ask(11, pullHeader('T', { sysFlag: 2 | 4, commitOffset: 1, queueOffset: 2 }))
@@ -212,7 +212,7 @@ describe('a pull', () => {
     expect(harness.offsets.get('T', 'CG', 0)).toBe(2)
   })
 
-  test('commits nothing at a follower, from where it would come behind what its consumer told the leader since', async () => {
+  test('does not commit on a follower, where it could overwrite a newer offset on the leader', async () => {
     const harness = await filled(3)
     harness.leadership.isReady = false
     await harness.ask(11, pullHeader('T', { sysFlag: 1 | 2 | 4, commitOffset: 2, queueOffset: 2 }))
@@ -220,7 +220,7 @@ describe('a pull', () => {
     expect(harness.offsets.get('T', 'CG', 0)).toBeUndefined()
   })
 
-  test('is answered while leadership is handed over, though its offset is for the next leader', async () => {
+  test('is served during a leadership transfer, although its offset is not committed', async () => {
     const harness = await filled(3)
     void harness.commits.handOver(200)
     const reply = await harness.ask(11, pullHeader('T', { sysFlag: 1 | 2 | 4, commitOffset: 2, queueOffset: 2 }))
@@ -232,8 +232,8 @@ describe('a pull', () => {
   })
 })
 
-describe('a pull that finds nothing', () => {
-  test('waits for a message, and is answered with it', async () => {
+describe('a pull without available messages', () => {
+  test('is held until a message arrives', async () => {
     const harness = await filled(1)
     const replies = harness.send(11, pullHeader('T', { queueOffset: 1 }))
     await harness.turn()
@@ -242,7 +242,7 @@ describe('a pull that finds nothing', () => {
     expect(bodies(replies[0])).toEqual(['late'])
   })
 
-  test('is answered PULL_NOT_FOUND when its time is up', async () => {
+  test('returns PULL_NOT_FOUND on timeout', async () => {
     const harness = await filled(1)
     const replies = harness.send(11, pullHeader('T', { queueOffset: 1, suspendTimeoutMillis: 5_000 }))
     harness.clock.advance(4_900)
@@ -252,7 +252,7 @@ describe('a pull that finds nothing', () => {
     expect(harness.hold.parkedCount).toBe(0)
   })
 
-  test('and came over another node is answered before that gives it up', async () => {
+  test('completes before the forwarding timeout if it was forwarded', async () => {
     const harness = await filled(1)
     const origin = new ForwardedOrigin('10.0.0.7', 40_001)
     const replies = harness.send(11, pullHeader('T', { queueOffset: 1 }), '', { origin })
@@ -260,7 +260,7 @@ describe('a pull that finds nothing', () => {
     expect(replies[0]?.code).toBe(19)
   })
 
-  test('and whose client is gone takes no message, and does not count one as consumed', async () => {
+  test('is dropped without counting a delivery if its client disconnects', async () => {
     const harness = await filled(1)
     const origin = new FakeOrigin()
     const replies = harness.send(11, pullHeader('T', { queueOffset: 1 }), '', { origin })
@@ -271,25 +271,25 @@ describe('a pull that finds nothing', () => {
     expect([replies, harness.hold.parkedCount, harness.stats.counters.getMessages]).toEqual([[], 0, getMessages])
   })
 
-  test('does not wait when it does not ask to', async () => {
+  test('is not held without the suspend flag', async () => {
     const harness = await filled(1)
     expect((await harness.ask(11, pullHeader('T', { queueOffset: 1, sysFlag: 4 }))).code).toBe(19)
   })
 
-  test('hears that the broker is busy when too many wait: of nothing new it would ask again at once, without end', async () => {
+  test('returns SYSTEM_BUSY if too many are held, because an empty result would cause a retry loop', async () => {
     const harness = await filled(1)
     for (let i = 0; i < 3; i++) harness.send(11, pullHeader('T', { queueOffset: 1 }))
     expect((await harness.ask(11, pullHeader('T', { queueOffset: 1 }))).code).toBe(2)
   })
 
-  test('is not woken by a message of another queue', async () => {
+  test('is not woken by a message in another queue', async () => {
     const harness = await filled(1)
     const replies = harness.send(11, pullHeader('T', { queueOffset: 1 }))
     await harness.ask(10, sendHeader('T', { queueId: 1 }), 'elsewhere')
     expect(replies).toHaveLength(0)
   })
 
-  test('sees a message that came while the disk was read', async () => {
+  test('sees a message that arrives during a disk read', async () => {
     const harness = await filled(1)
     harness.store.isSlow = true
     const replies = harness.send(11, pullHeader('T', { queueOffset: 1 }))
@@ -302,7 +302,7 @@ describe('a pull that finds nothing', () => {
   })
 })
 
-test('a parked pull whose topic is deleted is told so', async () => {
+test('a held pull returns TOPIC_NOT_EXIST when its topic is deleted', async () => {
   const harness = await filled(1)
   const replies = harness.send(11, pullHeader('T', { queueOffset: 1 }))
   await harness.ask(215, { topic: 'T' })
@@ -310,8 +310,8 @@ test('a parked pull whose topic is deleted is told so', async () => {
   expect(replies[0]?.code).toBe(17)
 })
 
-describe('a pull beyond the commit that this node knows', () => {
-  test('waits, and is then answered PULL_NOT_FOUND with the offset asked for, never PULL_OFFSET_MOVED', async () => {
+describe('a pull beyond the committed data of a follower', () => {
+  test('is held, then returns PULL_NOT_FOUND with the requested offset instead of PULL_OFFSET_MOVED', async () => {
     const harness = await filled(2)
     harness.leadership.isReady = false
     const replies = harness.send(11, pullHeader('T', { queueOffset: 7, suspendTimeoutMillis: 1_000 }))
@@ -321,7 +321,7 @@ describe('a pull beyond the commit that this node knows', () => {
     expect(replies[0]).toMatchObject({ code: 19, fields: { nextBeginOffset: 7, minOffset: 0, maxOffset: 7 } })
   })
 
-  test('goes on waiting while messages below it arrive', async () => {
+  test('stays held while earlier messages arrive', async () => {
     const harness = await filled(2)
     harness.leadership.isReady = false
     const replies = harness.send(11, pullHeader('T', { queueOffset: 3 }))
@@ -331,14 +331,14 @@ describe('a pull beyond the commit that this node knows', () => {
     expect(bodies(replies[0])).toEqual(['m3'])
   })
 
-  test('of a queue of which this node has nothing is answered the same way', async () => {
+  test('returns PULL_NOT_FOUND for a queue that the follower does not have yet', async () => {
     const harness = await filled(0)
     harness.leadership.isReady = false
     const reply = await harness.ask(11, pullHeader('T', { queueOffset: 7, sysFlag: 4 }))
     expect(reply).toMatchObject({ code: 19, fields: { nextBeginOffset: 7 } })
   })
 
-  test('is decided when this node leads', async () => {
+  test('is resolved when the node becomes leader', async () => {
     const harness = await filled(2)
     harness.leadership.isReady = false
     const replies = harness.send(11, pullHeader('T', { queueOffset: 7 }))

@@ -6,7 +6,7 @@ import { createHarness, FakeOrigin, type Harness, sendHeader, type TestReply } f
 
 const REPLY_TOPIC = 'DefaultCluster_REPLY_TOPIC'
 
-/** A producer that waits for replies and answers pushes with `code`. */
+/** A producer that waits for replies and responds to pushes with `code`. */
 async function requester(harness: Harness, clientID: string, code = 0): Promise<FakeOrigin> {
   const origin = new FakeOrigin()
   origin.answer = new RemotingCommand({
@@ -33,7 +33,7 @@ function reply(harness: Harness, properties: Readonly<Record<string, string>>, g
 }
 
 describe('a reply', () => {
-  test('is pushed to the client that asked, with what it came with, and stored', async () => {
+  test('is pushed unchanged to the requester and stored', async () => {
     const harness = createHarness()
     const origin = await requester(harness, 'asker')
     const answer = await reply(harness, { REPLY_TO_CLIENT: 'asker', CORRELATION_ID: 'c1', TTL: '3000' }, { flag: 7 })
@@ -47,14 +47,14 @@ describe('a reply', () => {
     expect(harness.log.messages(REPLY_TOPIC, 0).map(({ body }) => body.toString())).toEqual(['the reply'])
   })
 
-  test('is only pushed where storeReplyMessageEnable is off', async () => {
+  test('is pushed but not stored if storeReplyMessageEnable is off', async () => {
     const harness = createHarness({ options: { storeReplyMessageEnable: false } })
     await requester(harness, 'asker')
     expect(await reply(harness, { REPLY_TO_CLIENT: 'asker' })).toMatchObject({ code: 0, fields: { msgId: '0' } })
     expect(harness.log.messages(REPLY_TOPIC, 0)).toEqual([])
   })
 
-  test('that is pushed but cannot be stored has arrived', async () => {
+  test('succeeds if it is pushed but cannot be stored', async () => {
     const harness = createHarness()
     await requester(harness, 'asker')
     harness.log.failure = new Error('no quorum')
@@ -62,10 +62,10 @@ describe('a reply', () => {
   })
 
   test.each([
-    ['for nobody', {}, 'reply message properties[REPLY_TO_CLIENT] is null'],
-    ['for a client that is gone', { REPLY_TO_CLIENT: 'gone' }, 'channel of <gone> not found'],
-    ['that the client refuses', { REPLY_TO_CLIENT: 'refuser' }, 'push reply message to refuserfail.'],
-  ])('%s is SYSTEM_ERROR, and stored', async (_what, properties, remark) => {
+    ['without a recipient', {}, 'reply message properties[REPLY_TO_CLIENT] is null'],
+    ['for a disconnected client', { REPLY_TO_CLIENT: 'gone' }, 'channel of <gone> not found'],
+    ['that the client rejects', { REPLY_TO_CLIENT: 'refuser' }, 'push reply message to refuserfail.'],
+  ])('%s returns SYSTEM_ERROR and is stored', async (_what, properties, remark) => {
     const harness = createHarness()
     await requester(harness, 'refuser', 1)
     expect(await reply(harness, properties)).toMatchObject({ code: 1, remark: expect.stringContaining(remark) })
@@ -73,7 +73,7 @@ describe('a reply', () => {
   })
 
   test.each([4, 8, 12])(
-    'with sysFlag %i is stored as no step of a transaction: behind a half its queue would end',
+    'with sysFlag %i is stored without transaction flags, which would break its queue',
     async (sysFlag) => {
       const harness = createHarness()
       await requester(harness, 'asker')
@@ -82,7 +82,7 @@ describe('a reply', () => {
     },
   )
 
-  test('that its client is slow to take keeps no sends out', async () => {
+  test('to a slow client does not block sends', async () => {
     const harness = createHarness({ maxSends: 1 })
     const origin = await requester(harness, 'asker')
     origin.invoke = () => new Promise(() => undefined)
@@ -92,7 +92,7 @@ describe('a reply', () => {
     expect((await harness.ask(10, sendHeader('T'), 'x')).code).toBe(0)
   })
 
-  test('goes where its client is still connected after another of its connections closed', async () => {
+  test('uses a remaining connection after another connection of the client closes', async () => {
     const harness = createHarness()
     const first = await requester(harness, 'asker')
     const second = await requester(harness, 'asker')
@@ -104,11 +104,11 @@ describe('a reply', () => {
   })
 
   test.each([
-    ['too large', {}, 'x'.repeat(4_194_305), 13],
-    ['for a queue that is none', { queueId: 9 }, 'x', 29],
-    ['for a topic that cannot be', { topic: 'a b' }, 'x', 29],
-    ['for a topic that may not be sent to', { topic: 'SCHEDULE_TOPIC_XXXX' }, 'x', 16],
-  ])('%s is refused and not pushed', async (_what, given, body, code) => {
+    ['that is too large', {}, 'x'.repeat(4_194_305), 13],
+    ['for a nonexistent queue', { queueId: 9 }, 'x', 29],
+    ['for an illegal topic name', { topic: 'a b' }, 'x', 29],
+    ['for a forbidden topic', { topic: 'SCHEDULE_TOPIC_XXXX' }, 'x', 16],
+  ])('%s is rejected and not pushed', async (_what, given, body, code) => {
     const harness = createHarness()
     const origin = await requester(harness, 'asker')
     const header = sendHeader(REPLY_TOPIC, { properties: 'REPLY_TO_CLIENT\u0001asker\u0002', ...given })

@@ -1,5 +1,5 @@
-/** Headers of requests as a client sends them, to be varied. */
-/** The header of a send as code 10 has it. */
+/** Request headers and bodies with overridable defaults. */
+/** A SEND_MESSAGE header. */
 export function sendHeader(topic: string, given: Readonly<Record<string, string | number | boolean>> = {}) {
   return {
     producerGroup: 'PG',
@@ -34,7 +34,7 @@ export function pullHeader(topic: string, given: Readonly<Record<string, string 
   }
 }
 
-/** A heartbeat's body: one producer group, and one consumer of `T`. */
+/** A heartbeat body with one producer group and one consumer of `T`. */
 export function beat(clientID: string, group: string, given: Record<string, unknown> = {}): string {
   const subscription = { topic: 'T', subString: '*', tagsSet: [], codeSet: [], subVersion: 1, expressionType: 'TAG' }
   const consumer = {

@@ -56,7 +56,7 @@ test.each([
   ['group shop_eu_orders', 207, { groupName: 'shop_eu_orders', cleanOffset: true }],
 ])('deleting %s keeps the retries of another group', async (_name, code, header) => {
   const harness = await failed('after')
-  // Leaves the name to POP retries alone.
+  // Deletes the colliding group, so that only POP retries use the topic.
   if (code === 215) await harness.ask(207, { groupName: 'shop_eu_orders' })
   expect((await harness.ask(code, header)).code).toBe(0)
   expect(await take(harness, 'shop', 'eu_orders')).toEqual(['failed'])

@@ -2,7 +2,7 @@ import { expect, test, vi } from 'vitest'
 import { KvTable } from '../../../../src/remoting/bodies/broker.ts'
 import { createHarness } from './harness.ts'
 
-test('a client that asks for runtime information without end has it put together once for all that it asked meanwhile', async () => {
+test('concurrent runtime info requests share one encoded result', async () => {
   const encode = vi.spyOn(KvTable, 'encode')
   const harness = createHarness()
   const replies = await Promise.all(Array.from({ length: 50 }, () => harness.ask(28)))

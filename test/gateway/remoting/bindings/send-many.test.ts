@@ -17,7 +17,7 @@ import { createHarness, type Harness, sendHeader, type TestReply } from './harne
 import type { MemoryLog } from './memory-log.ts'
 
 const CODE = RaftmqCode.SEND_TO_MANY_QUEUES
-/** Of a message in a batch that has neither body nor properties. */
+/** The size of a batched message without a body or properties. */
 const EMPTY_BYTES = 22
 const HEADER = { producerGroup: 'PG', defaultTopic: 'TBW102', defaultTopicQueueNums: 4 }
 
@@ -47,7 +47,7 @@ function partsOf(...places: readonly (readonly [topic: string, queueId: number, 
   )
 }
 
-/** The body of a batch. */
+/** Encodes a batch of `count` empty messages. */
 function emptyMessages(count: number): Buffer {
   const batch = Buffer.alloc(count * EMPTY_BYTES)
   for (let at = 0; at < batch.length; at += EMPTY_BYTES) batch.writeInt32BE(EMPTY_BYTES, at)
@@ -60,8 +60,8 @@ const answersOf = (reply: TestReply | undefined, count: number): PartAnswer[] =>
 const codesOf = (reply: TestReply | undefined, count: number): number[] =>
   answersOf(reply, count).map(({ code }) => code)
 
-describe('a send to many queues', () => {
-  test('is stored part by part, each answered with its place', async () => {
+describe('SEND_TO_MANY_QUEUES', () => {
+  test('stores each part and returns its offsets', async () => {
     const harness = withTopics()
     const reply = await harness.ask(CODE, HEADER, partsOf(['T', 1, 'a'], ['U', 0, 'b'], ['T', 1, 'c']))
     expect(reply).toMatchObject({ code: 0, fields: { storeHost: '7F00000100002A9F' } })
@@ -80,7 +80,7 @@ describe('a send to many queues', () => {
     expect(harness.log.messages('U', 0)[0]?.properties.toString()).toBe('UNIQ_KEY\u0001b\u0002')
   })
 
-  test('is refused where an entry of the log does not hold so many messages, as a batch is: the leader ended by it', async () => {
+  test('rejects more messages than a log entry can hold, as a batch send does', async () => {
     const harness = withTopics()
     const header = sendHeader('T', { batch: true, properties: '' })
     expect((await harness.ask(10, header, emptyMessages(65_536))).code).toBe(13)
@@ -95,7 +95,7 @@ describe('a send to many queues', () => {
     expect((await harness.ask(10, header, emptyMessages(65_535))).code).toBe(0)
   })
 
-  test('is stored where messages have to be small, if each of them is: how many come together is no fault of theirs', async () => {
+  test('applies maxMessageSize to each part rather than to the request', async () => {
     const harness = withTopics()
     harness.options.maxMessageSize = 100
     const body = partsOf(['T', 0, 'a'.repeat(100)], ['U', 0, 'b'.repeat(100)], ['U', 1, 'c'.repeat(101)])
@@ -106,11 +106,11 @@ describe('a send to many queues', () => {
     expect(codesOf(await harness.ask(CODE, HEADER, both), 1)).toEqual([13])
   })
 
-  test('without parts is how a client asks whether it may send so', async () => {
+  test('accepts an empty request as a capability probe', async () => {
     expect(await withTopics().ask(CODE, HEADER, '')).toMatchObject({ code: 0, bytes: Buffer.alloc(0) })
   })
 
-  test('is refused part by part: what is wrong with one is not said of the others', async () => {
+  test('rejects invalid parts individually', async () => {
     const harness = withTopics({ autoCreate: false })
     const body = partsOf(
       ['T', 0, 'a'],
@@ -127,7 +127,7 @@ describe('a send to many queues', () => {
     expect(harness.log.all()).toHaveLength(1)
   })
 
-  test('makes topics that may be made', async () => {
+  test('auto-creates topics', async () => {
     const harness = withTopics()
     const reply = await harness.ask(CODE, HEADER, partsOf(['NEW', 1, 'a'], ['T', 0, 'b'], ['NEW', 1, 'c']))
     expect(codesOf(reply, 3)).toEqual([0, 0, 0])
@@ -135,7 +135,7 @@ describe('a send to many queues', () => {
     expect(harness.log.messages('NEW', 1).map(({ body }) => body.toString())).toEqual(['a', 'c'])
   })
 
-  test('whose topic cannot be made in time leaves that part undecided, and the others as they are', async () => {
+  test('reports an unknown outcome only for the part whose topic creation times out', async () => {
     const clock = new ManualClock()
     const never = new Promise<never>(() => {})
     const harness = withTopics({
@@ -155,7 +155,7 @@ describe('a send to many queues', () => {
     expect(answersOf(replies[0], 2)[0]).toMatchObject({ remark: expect.stringMatching(/^UNKNOWN/) })
   })
 
-  test('holds no message in memory beside the log while it waits for its fate', async () => {
+  test('does not retain messages while waiting for the commit', async () => {
     const sent: WeakRef<MessagesDraft>[] = []
     const waiting: unknown[] = []
     const proposals = (log: MemoryLog): Proposals => ({
@@ -177,7 +177,7 @@ describe('a send to many queues', () => {
     ['replicated', 0],
     ['unavailable', 11],
     ['timeout', 12],
-  ] as const)('to a SYNC_MASTER whose slaves’ answer is %s is answered %i', async (answer, code) => {
+  ] as const)('on a SYNC_MASTER maps the slave outcome %s to code %i', async (answer, code) => {
     const slaveAcks = { confirm: (_index: number, done: (answer: SlaveAnswer) => void): void => done(answer) }
     const reply = await withTopics({ slaveAcks }).ask(CODE, HEADER, partsOf(['T', 0, 'a'], ['U', 0, 'b']))
     expect(codesOf(reply, 2)).toEqual([code, code])
@@ -187,13 +187,13 @@ describe('a send to many queues', () => {
     ['BROKER_NOT_LEADER', 14],
     ['BROKER_BUSY', 2],
     ['BROKER_OUTCOME_UNKNOWN', 1],
-  ] as const)('that all fails as %s is answered so as a whole', async (error, code) => {
+  ] as const)('fails as a whole if every part fails with %s', async (error, code) => {
     const harness = withTopics()
     harness.log.failure = refusal(error, 'no')
     expect((await harness.ask(CODE, HEADER, partsOf(['T', 0, 'a'], ['U', 0, 'b']))).code).toBe(code)
   })
 
-  test('that come while the log is full are refused as a whole, before any is looked at', async () => {
+  test('is rejected before parsing while the log is full', async () => {
     const harness = withTopics()
     harness.log.full = refusal('BROKER_BUSY', 'full')
     expect((await harness.ask(CODE, HEADER, partsOf(['SCHEDULE_TOPIC_XXXX', 0, 'a'], ['T', 0, 'b']))).code).toBe(2)
@@ -202,10 +202,10 @@ describe('a send to many queues', () => {
   test.each([
     ['BROKER_BUSY', 'full', 1],
     ['BROKER_BUSY', 'failure', 1],
-    // These go to the leader as they are.
+    // These are forwarded to the leader, which still needs the buffer.
     ['BROKER_NOT_LEADER', 'full', 0],
     ['BROKER_NOT_LEADER', 'failure', 0],
-  ] as const)('that meet %s (%s) let go of their memory %i times', async (code, when, times) => {
+  ] as const)('on %s (%s) releases its buffer %i times', async (code, when, times) => {
     const harness = withTopics()
     harness.log[when] = refusal(code, 'no')
     const letGo = vi.fn<() => void>()
@@ -213,14 +213,14 @@ describe('a send to many queues', () => {
     expect(letGo).toHaveBeenCalledTimes(times)
   })
 
-  test('of which a part was refused before the rest failed says both', async () => {
+  test('reports both a rejected part and the later failure of the others', async () => {
     const harness = withTopics()
     harness.log.failure = refusal('BROKER_BUSY', 'no')
     const reply = await harness.ask(CODE, HEADER, partsOf(['SCHEDULE_TOPIC_XXXX', 0, 'a'], ['T', 0, 'b']))
     expect(codesOf(reply, 2)).toEqual([16, 2])
   })
 
-  test('counts as one where sends wait for the log', async () => {
+  test('counts as one send for admission control', async () => {
     const harness = withTopics({ maxSends: 1 })
     harness.log.isHolding = true
     const first = harness.send(CODE, HEADER, partsOf(['T', 0, 'a'], ['U', 0, 'b']))
@@ -231,23 +231,23 @@ describe('a send to many queues', () => {
   })
 })
 
-describe('a send to many queues that cannot be read', () => {
+describe('a malformed SEND_TO_MANY_QUEUES request', () => {
   const whole = partsOf(['T', 0, 'a'], ['T', 0, 'b'])
   test.each([
-    ['that ends in the middle', whole.subarray(0, -1)],
-    ['of noise', Buffer.from('no parts at all')],
-    ['whose first size is enormous', Buffer.concat([Buffer.of(0x7f, 0xff, 0xff, 0xff), whole.subarray(4)])],
-    ['that is longer than a message may be', Buffer.alloc(4_194_305)],
-  ])('%s is MESSAGE_ILLEGAL as a whole, and nothing is stored', async (_what, body) => {
+    ['that is truncated', whole.subarray(0, -1)],
+    ['with arbitrary bytes', Buffer.from('no parts at all')],
+    ['with an oversized first part length', Buffer.concat([Buffer.of(0x7f, 0xff, 0xff, 0xff), whole.subarray(4)])],
+    ['that exceeds the maximum message size', Buffer.alloc(4_194_305)],
+  ])('%s is rejected entirely with MESSAGE_ILLEGAL', async (_what, body) => {
     const harness = withTopics()
     expect((await harness.ask(CODE, HEADER, body)).code).toBe(13)
     expect(harness.log.all()).toHaveLength(0)
   })
 
-  test('in one of its messages is MESSAGE_ILLEGAL for that part', async () => {
+  test('with one malformed message returns MESSAGE_ILLEGAL for that part', async () => {
     const harness = withTopics()
     const parts = Buffer.concat([partsOf(['T', 0, 'a']), partsOf(['T', 0, 'b'])])
-    // The body of the second message says that it is longer than it is.
+    // Overstates the body length of the second message.
     parts.writeInt32BE(1_000, parts.length / 2 + 18 + 1 + 16)
     expect(codesOf(await harness.ask(CODE, HEADER, parts), 2)).toEqual([0, 13])
     expect(harness.log.messages('T', 0).map(({ body }) => body.toString())).toEqual(['a'])

@@ -23,7 +23,7 @@ const propertiesOf = (harness: Harness, topic: string, queueId = 0): Record<stri
   Object.fromEntries(decodeProperties(harness.log.messages(topic, queueId)[0]?.properties ?? Buffer.alloc(0)))
 
 describe('a send', () => {
-  test('is stored as it came, and answered with its ids and its place', async () => {
+  test('is stored unchanged and returns its ids and queue offset', async () => {
     const harness = withTopic()
     const reply = await harness.ask(10, sendHeader('T', { flag: 7, sysFlag: 1, queueId: 2 }), 'hello')
     expect(reply.code).toBe(0)
@@ -51,18 +51,18 @@ describe('a send', () => {
   })
 
   test.each([
-    ['says nothing', '', 'byMode'],
+    ['omits WAIT', '', 'byMode'],
     ['waits', 'WAIT\u0001true\u0002', 'byMode'],
-    ['does not wait', 'WAIT\u0001false\u0002', 'written'],
-    ['says what Java takes for false', 'WAIT\u0001no\u0002', 'written'],
-    ['has a property that merely ends like it', 'AWAIT\u0001false\u0002', 'byMode'],
-  ])('whose producer %s is acknowledged by that: RocketMQ’s WAIT', async (_what, properties, when) => {
+    ['sets WAIT=false', 'WAIT\u0001false\u0002', 'written'],
+    ['sets a WAIT value that Java parses as false', 'WAIT\u0001no\u0002', 'written'],
+    ['sets a property that only ends in WAIT', 'AWAIT\u0001false\u0002', 'byMode'],
+  ])('gets the matching acknowledgement mode if the producer %s', async (_what, properties, when) => {
     const harness = withTopic()
     await harness.ask(10, sendHeader('T', { properties }), 'hello')
     expect(harness.log.acks).toEqual([when])
   })
 
-  test('of a transaction that is not over waits for the group, whatever WAIT says', async () => {
+  test('of a half message waits for replication regardless of WAIT', async () => {
     const harness = withTopic()
     const properties = 'TRAN_MSG\u0001true\u0002WAIT\u0001false\u0002UNIQ_KEY\u0001U\u0002PGROUP\u0001p\u0002'
     await harness.ask(10, sendHeader('T', { properties, sysFlag: 4 }), 'hello')
@@ -73,7 +73,7 @@ describe('a send', () => {
     ['replicated', 0],
     ['unavailable', 11],
     ['timeout', 12],
-  ] as const)('to a SYNC_MASTER whose slaves’ answer is %s is stored, and answered %i', async (answer, code) => {
+  ] as const)('on a SYNC_MASTER with the slave outcome %s is stored and returns code %i', async (answer, code) => {
     const indexes: number[] = []
     const slaveAcks = {
       confirm(index: number, done: (answer: SlaveAnswer) => void): void {
@@ -85,12 +85,12 @@ describe('a send', () => {
     const reply = await harness.ask(10, sendHeader('T'), 'hello')
     expect(reply).toMatchObject({ code, fields: { queueId: 0, queueOffset: 0, transactionId: 'U1' } })
     expect(harness.log.messages('T', 0)).toHaveLength(1)
-    // RocketMQ needHandleHA: who does not wait for the store does not wait for slaves.
+    // With WAIT=false, the send does not wait for slaves either (RocketMQ needHandleHA).
     await harness.ask(10, sendHeader('T', { properties: 'WAIT\u0001false\u0002' }), 'hello')
     expect(indexes).toEqual([1])
   })
 
-  test('in the one-letter form is the same send', async () => {
+  test('accepts the one-letter fields of SEND_MESSAGE_V2', async () => {
     const harness = withTopic()
     const h = sendHeader('T')
     const short = { a: h.producerGroup, b: 'T', c: 'TBW102', d: 4, e: 1, f: 0, g: 5, h: 0, i: h.properties, m: false }
@@ -99,14 +99,14 @@ describe('a send', () => {
     expect(harness.log.messages('T', 1)).toHaveLength(1)
   })
 
-  test('without a unique key gets one', async () => {
+  test('without a unique key is assigned one', async () => {
     const harness = withTopic()
     const reply = await harness.ask(10, sendHeader('T', { properties: 'a\u0001b' }), 'x')
     expect(reply.fields['transactionId']).toBe('BROKERMADE0')
     expect(propertiesOf(harness, 'T')).toMatchObject({ a: 'b', UNIQ_KEY: 'BROKERMADE0' })
   })
 
-  test('a property that merely ends like the unique key is not taken for it', async () => {
+  test('does not mistake a property ending in UNIQ_KEY for the unique key', async () => {
     const harness = withTopic()
     const reply = await harness.ask(10, sendHeader('T', { properties: 'MY_UNIQ_KEY\u0001no\u0002' }), 'x')
     expect(reply.fields['transactionId']).toBe('BROKERMADE0')
@@ -120,14 +120,14 @@ describe('a send', () => {
     expect(seen).toEqual(new Set([0, 1, 2, 3]))
   })
 
-  test('to a queue that the topic does not have is INVALID_PARAMETER', async () => {
+  test('to a nonexistent queue returns INVALID_PARAMETER', async () => {
     const harness = withTopic()
     const reply = await harness.ask(10, sendHeader('T', { queueId: 4 }), 'x')
     expect(reply).toMatchObject({ code: 29, remark: expect.stringContaining('request queueId[4] is illegal') })
     expect(harness.log.queues.size).toBe(0)
   })
 
-  test('to an unknown topic creates it like TBW102, once for all that ask', async () => {
+  test('to an unknown topic creates it from TBW102, once for concurrent sends', async () => {
     const harness = createHarness()
     harness.log.isHolding = true
     const first = harness.send(10, sendHeader('New'), 'a')
@@ -142,13 +142,13 @@ describe('a send', () => {
     expect(harness.log.messages('New', 0).map(({ body }) => body.toString())).toEqual(['a', 'b'])
   })
 
-  test('gets no more queues than TBW102 has', async () => {
+  test('creates no more queues than TBW102 has', async () => {
     const harness = createHarness()
     await harness.ask(10, sendHeader('New', { defaultTopicQueueNums: 100 }), 'a')
     expect(harness.topics.get('New')).toMatchObject({ readQueueNums: 8, writeQueueNums: 8 })
   })
 
-  test('to an unknown topic is TOPIC_NOT_EXIST where topics are not created by use', async () => {
+  test('to an unknown topic returns TOPIC_NOT_EXIST if auto-creation is disabled', async () => {
     const harness = createHarness({ autoCreate: false })
     const reply = await harness.ask(10, sendHeader('New'), 'a')
     expect(reply).toMatchObject({ code: 17, remark: expect.stringContaining('topic[New] not exist') })
@@ -159,7 +159,7 @@ describe('a send', () => {
     ['that is blank', ' ', 29, 'blank'],
     ['of 128 characters', 'x'.repeat(128), 29, 'longer than topic max length: 127'],
     ['that only the broker writes to', 'SCHEDULE_TOPIC_XXXX', 16, 'is forbidden'],
-  ])('to a topic %s is refused', async (_what, topic, code, remark) => {
+  ])('to a topic %s is rejected', async (_what, topic, code, remark) => {
     const reply = await createHarness().ask(10, sendHeader(topic), 'a')
     expect(reply).toMatchObject({ code, remark: expect.stringContaining(remark) })
   })
@@ -176,21 +176,21 @@ describe('a send', () => {
     expect((await harness.ask(10, { topic: 'Missing', ...header }, 'a')).code).toBe(17)
   })
 
-  test('of a body over the limit is MESSAGE_ILLEGAL; of the limit itself it is stored', async () => {
+  test('accepts a body at maxMessageSize and rejects a larger one with MESSAGE_ILLEGAL', async () => {
     const harness = withTopic()
     expect((await harness.ask(10, sendHeader('T'), Buffer.alloc(4_194_305))).code).toBe(13)
     expect(harness.log.queues.size).toBe(0)
     expect((await harness.ask(10, sendHeader('T'), Buffer.alloc(4_194_304))).code).toBe(0)
   })
 
-  test('of properties over 32,767 bytes is MESSAGE_ILLEGAL, counted in bytes', async () => {
+  test('rejects properties over 32,767 bytes with MESSAGE_ILLEGAL', async () => {
     const harness = withTopic()
     const reply = await harness.ask(10, sendHeader('T', { properties: `k\u0001${'é'.repeat(16_400)}\u0002` }), 'x')
     expect(reply.code).toBe(13)
     expect(harness.log.queues.size).toBe(0)
   })
 
-  test('is not answered before it is decided', async () => {
+  test('is not acknowledged before it is committed', async () => {
     const harness = withTopic()
     harness.log.isHolding = true
     const replies = harness.send(10, sendHeader('T'), 'x')
@@ -204,7 +204,7 @@ describe('a send', () => {
     ['BROKER_NOT_LEADER', 14, 'not stored'],
     ['BROKER_BUSY', 2, 'broker busy'],
     ['BROKER_OUTCOME_UNKNOWN', 1, 'UNKNOWN'],
-  ] as const)('that fails with %s is answered %d', async (error, code, remark) => {
+  ] as const)('that fails with %s returns code %d', async (error, code, remark) => {
     const harness = withTopic()
     harness.log.failure = refusal(error, 'why')
     const reply = await harness.ask(10, sendHeader('T'), 'x')
@@ -212,16 +212,16 @@ describe('a send', () => {
     if (code === 1) expect(reply.remark?.startsWith('UNKNOWN')).toBe(true)
   })
 
-  test('that comes while the log is full is refused before it is taken apart', async () => {
+  test('is rejected before parsing while the log is full', async () => {
     const harness = withTopic()
     harness.log.full = refusal('BROKER_BUSY', 'full')
     const batch = { a: 'PG', b: 'T', c: 'TBW102', d: 4, e: 0, f: 0, g: 5, h: 0, m: true }
-    // No batch at all: taken apart, it would be illegal.
+    // The body is not a valid batch, so parsing would return MESSAGE_ILLEGAL.
     expect((await harness.ask(320, batch, 'x')).code).toBe(2)
     expect(harness.stats.counters.putFailed).toBe(1)
   })
 
-  test('that is refused as the broker is busy, or is not decided in time, is in its log, once a minute', async () => {
+  test('logs busy and unknown-outcome failures at most once a minute', async () => {
     const log = new RecordedLog()
     const harness = withTopic('T', {}, { log })
     const fail = async (
@@ -232,8 +232,8 @@ describe('a send', () => {
       await harness.ask(10, sendHeader('T'), 'x')
     }
     await fail('BROKER_BUSY', 'the log is behind')
-    await fail('BROKER_BUSY', 'the log is behind still')
-    await fail('BROKER_NOT_LEADER', 'it moved')
+    await fail('BROKER_BUSY', 'the log is still behind')
+    await fail('BROKER_NOT_LEADER', 'leadership moved')
     await fail('BROKER_OUTCOME_UNKNOWN', 'no quorum')
     expect(log.warnings.map(({ fields }) => fields)).toEqual([{ reason: 'the log is behind' }, { reason: 'no quorum' }])
     harness.clock.advance(60_000)
@@ -241,7 +241,7 @@ describe('a send', () => {
     expect(log.warnings.at(-1)?.fields).toEqual({ reason: 'the disk is full' })
   })
 
-  test('beyond the number that may wait is SYSTEM_BUSY, and leaves room when decided', async () => {
+  test('over the admission limit returns SYSTEM_BUSY, and completed sends free their slots', async () => {
     const harness = createHarness({ maxSends: 2 })
     harness.topics.apply('create', [topicConfig('T')], { timestampMs: 1 })
     harness.log.isHolding = true
@@ -252,7 +252,7 @@ describe('a send', () => {
     expect(harness.admission.count).toBe(0)
   })
 
-  test('does not store a pop receipt that came along', async () => {
+  test('strips the POP_CK property', async () => {
     const harness = withTopic()
     await harness.ask(10, sendHeader('T', { properties: 'POP_CK\u00010 1 2\u0002UNIQ_KEY\u0001U\u0002' }), 'x')
     expect(propertiesOf(harness, 'T')).not.toHaveProperty('POP_CK')
@@ -260,7 +260,7 @@ describe('a send', () => {
 })
 
 describe('a delayed send', () => {
-  test('waits in the schedule topic, with its own place in properties', async () => {
+  test('is stored in the schedule topic with its real topic and queue in properties', async () => {
     const harness = withTopic()
     const properties = 'DELAY\u00013\u0002UNIQ_KEY\u0001U1\u0002TIMER_DELAY_SEC\u00019\u0002'
     const reply = await harness.ask(10, sendHeader('T', { queueId: 2, properties }), 'x')
@@ -271,13 +271,13 @@ describe('a delayed send', () => {
     expect(waiting).not.toHaveProperty('TIMER_DELAY_SEC')
   })
 
-  test('of a level beyond the last waits the longest', async () => {
+  test('above the highest level is clamped to it', async () => {
     const harness = withTopic()
     await harness.ask(10, sendHeader('T', { properties: 'DELAY\u000199\u0002' }), 'x')
     expect(propertiesOf(harness, 'SCHEDULE_TOPIC_XXXX', 17)).toMatchObject({ DELAY: '18' })
   })
 
-  test('of level 0 does not wait', async () => {
+  test('with level 0 is not delayed', async () => {
     const harness = withTopic()
     await harness.ask(10, sendHeader('T', { properties: 'DELAY\u00010\u0002' }), 'x')
     expect(harness.log.messages('T', 0)).toHaveLength(1)
@@ -292,7 +292,7 @@ describe('a batch', () => {
       properties: `UNIQ_KEY\u0001${text}\u0002`,
     })),
   )
-  test('is stored as records of their own at consecutive places', async () => {
+  test('is stored as separate records with consecutive queue offsets', async () => {
     const harness = withTopic()
     const reply = await harness.ask(320, short('T'), batch)
     expect(reply).toMatchObject({ code: 0, fields: { queueId: 1, queueOffset: 0, transactionId: 'batch' } })
@@ -309,26 +309,26 @@ describe('a batch', () => {
     )
   })
 
-  test('that is cut off is MESSAGE_ILLEGAL, and nothing of it is stored', async () => {
+  test('that is truncated is rejected entirely with MESSAGE_ILLEGAL', async () => {
     const harness = withTopic()
     expect((await harness.ask(320, short('T'), batch.subarray(0, -1))).code).toBe(13)
     expect(harness.log.queues.size).toBe(0)
   })
 
-  test('to a retry topic is MESSAGE_ILLEGAL', async () => {
+  test('to a retry topic is rejected with MESSAGE_ILLEGAL', async () => {
     expect((await createHarness().ask(320, short('%RETRY%CG'), batch)).code).toBe(13)
   })
 })
 
 describe('a send to a retry topic', () => {
-  test('makes the topic, and keeps its number of retries', async () => {
+  test('creates the topic and preserves reconsumeTimes', async () => {
     const harness = createHarness()
     const reply = await harness.ask(10, sendHeader('%RETRY%CG', { reconsumeTimes: 3, maxReconsumeTimes: 16 }), 'x')
     expect(reply.code).toBe(0)
     expect(harness.log.messages('%RETRY%CG', 0)[0]?.reconsumeTimes).toBe(3)
   })
 
-  test('that was retried too often ends in the dead-letter topic, undelayed', async () => {
+  test('over the retry limit goes to the dead-letter topic without delay', async () => {
     const harness = createHarness()
     const properties = 'DELAY\u00015\u0002UNIQ_KEY\u0001U\u0002'
     await harness.ask(10, sendHeader('%RETRY%CG', { reconsumeTimes: 17, properties }), 'x')
@@ -337,14 +337,14 @@ describe('a send to a retry topic', () => {
     expect(harness.topics.get('%DLQ%CG')).toMatchObject({ readQueueNums: 1, perm: 6 })
   })
 
-  test('by a group that consumes in order ends in the dead-letter topic', async () => {
+  test('by an orderly consumer group goes to the dead-letter topic', async () => {
     const harness = createHarness()
     await harness.locks.lock('CG', 'c1', [{ topic: 'T', queueId: 0 }])
     await harness.ask(10, sendHeader('%RETRY%CG', { reconsumeTimes: 1 }), 'x')
     expect(harness.log.messages('%DLQ%CG', 0)).toHaveLength(1)
   })
 
-  test('that nobody gave back, but an administrator sends again, comes to a group that consumes in order', async () => {
+  test('by an administrator is delivered to an orderly consumer group', async () => {
     const harness = createHarness()
     await harness.locks.lock('CG', 'c1', [{ topic: 'T', queueId: 0 }])
     await harness.ask(10, sendHeader('%RETRY%CG', {}), 'x')
@@ -352,7 +352,7 @@ describe('a send to a retry topic', () => {
   })
 })
 
-/** The header of a batch in the one-letter form. */
+/** A SEND_BATCH_MESSAGE header, with one-letter field names. */
 function short(topic: string): Record<string, string | number | boolean> {
   return { a: 'PG', b: topic, c: 'TBW102', d: 4, e: 1, f: 0, g: 5, h: 0, i: 'UNIQ_KEY\u0001batch\u0002', m: true }
 }

@@ -30,20 +30,20 @@ const heartbeat = (groupName: string, subString: string): string => {
   return JSON.stringify({ clientID: 'c1', producerDataSet: [], consumerDataSet: consumers })
 }
 
-describe('a pull by SQL92', () => {
-  test('gives what the properties fulfil, and where to go on', async () => {
+describe('a pull with an SQL92 filter', () => {
+  test('returns the matching messages and the next offset', async () => {
     const harness = await filled(4)
     const reply = await harness.ask(361, sql("TAGS IN ('t1', 't3')"))
     expect(bodies(reply)).toEqual(['m1', 'm3'])
     expect(await harness.ask(11, sql('size > 5'))).toMatchObject({ code: 20, fields: { nextBeginOffset: 4 } })
   })
 
-  test('that is refused says at which column', async () => {
+  test('reports the column of a syntax error', async () => {
     const harness = await filled(1)
     expect((await harness.ask(11, sql('a = 1 AND'))).remark).toContain('At line 1, column 10')
   })
 
-  test('uses the filter of the heartbeat; of one that cannot be read there is none', async () => {
+  test('uses the heartbeat filter, and returns FILTER_DATA_NOT_EXIST if that is invalid', async () => {
     const harness = await filled(3)
     expect((await harness.ask(34, {}, heartbeat('CG', "TAGS ENDSWITH '2'"))).code).toBe(0)
     expect(bodies(await harness.ask(11, pullHeader('T', { sysFlag: 2, subVersion: 5 })))).toEqual(['m2'])
@@ -52,7 +52,7 @@ describe('a pull by SQL92', () => {
     expect(refused).toMatchObject({ code: 27, remark: expect.stringContaining('Your expression may be wrong') })
   })
 
-  test('waits on while what arrives does not match, and answers what does', async () => {
+  test('stays held until a matching message arrives', async () => {
     const harness = await filled(1)
     const replies = harness.send(11, sql("TAGS = 'Z'", { queueOffset: 1 }))
     expect(harness.hold.parkedCount).toBe(1)
@@ -64,7 +64,7 @@ describe('a pull by SQL92', () => {
     expect(replies[0]?.fields['nextBeginOffset']).toBe(3)
   })
 
-  test('that waited in vain goes on behind what did not match', async () => {
+  test('advances past non-matching messages on timeout', async () => {
     const harness = await filled(1)
     const replies = harness.send(11, sql("TAGS = 'Z'", { queueOffset: 1 }))
     await harness.ask(10, sendHeader('T'), 'no')
@@ -72,19 +72,19 @@ describe('a pull by SQL92', () => {
     expect(replies[0]).toMatchObject({ code: 19, fields: { nextBeginOffset: 2 } })
   })
 
-  test('is refused as RocketMQ does it where enablePropertyFilter is off', async () => {
+  test('is rejected as in RocketMQ if enablePropertyFilter is off', async () => {
     const harness = createHarness({ options: { enablePropertyFilter: false } })
     harness.topics.apply('create', [topicConfig('T')], { timestampMs: 1 })
     const remark = 'The broker does not support consumer to filter message by SQL92'
     expect(await harness.ask(11, sql('a = 1'))).toMatchObject({ code: 1, remark })
     expect(await harness.ask(46, {}, check('a = 1'))).toMatchObject({ code: 1, remark })
-    // As RocketMQ forgets to.
+    // RocketMQ does not apply this check to POP either.
     const pop = { consumerGroup: 'CG', topic: 'T', queueId: 0, maxMsgNums: 1, invisibleTime: 1_000, pollTime: 0 }
     const popping = { ...pop, bornTime: 0, initMode: 0, expType: 'SQL92', exp: 'a = 1' }
     expect((await harness.ask(200_050, popping)).code).toBe(210)
   })
 
-  test('is asked about before: 46 says whether the filter will do', async () => {
+  test('can be validated in advance with CHECK_CLIENT_CONFIG', async () => {
     const harness = createHarness()
     const ask = (...given: Parameters<typeof check>) => harness.ask(46, {}, check(...given))
     expect((await ask('a = 1')).code).toBe(0)

@@ -1,8 +1,8 @@
-/** What most tests of processors begin with: a broker that has a topic, and whose time goes on. */
+/** Helpers to create a broker with a topic and to advance its clock. */
 import { topicConfig } from '../../../../src/broker/metadata/topics.ts'
 import { createHarness, type Harness } from './harness.ts'
 
-/** With topic `T`. */
+/** Creates a harness with topic `T`. */
 export function withTopic(queueNums = 4, given: Parameters<typeof createHarness>[0] = {}): Harness {
   const harness = createHarness(given)
   const topic = topicConfig('T', { readQueueNums: queueNums, writeQueueNums: queueNums })
@@ -10,7 +10,7 @@ export function withTopic(queueNums = 4, given: Parameters<typeof createHarness>
   return harness
 }
 
-/** Time goes on tick by tick, as promises need their turns between. */
+/** Advances the clock in ticks, letting promises settle in between. */
 export async function wait({ clock, turn }: Harness, ms: number): Promise<void> {
   const tickMs = ms > 60_000 ? 1_000 : 100
   for (let passedMs = 0; passedMs < ms; passedMs += tickMs) {

@@ -5,7 +5,7 @@ import { withTopic } from './topic-harness.ts'
 
 const group = { consumerGroup: 'CG', topic: 'T', queueId: 0 }
 
-/** A queue of two messages; logs in doubt elected its leader. */
+/** A queue of two messages, on a leader that was elected with untrusted logs. */
 async function ofTwo(): Promise<Harness> {
   const harness = withTopic(1)
   harness.groups.apply('create', [subscriptionGroup('CG')], { timestampMs: 1 })
@@ -23,7 +23,7 @@ test.each([
   ['pulls from', pull, 7],
   ['commits', commit, 7],
   ['acknowledges', acknowledge, 6],
-])('a queue is named that ends before what a consumer %s', async (_what, show, place) => {
+])('reports a queue as truncated if a consumer %s an offset beyond its end', async (_what, show, place) => {
   const harness = await ofTwo()
   await show(harness, 1)
   expect(harness.cutQueues.all).toEqual([])
@@ -31,7 +31,7 @@ test.each([
   expect(harness.cutQueues.all).toEqual([{ topic: 'T', queueId: 0, readTo: 7, end: 2 }])
 })
 
-test('it is named once, with the furthest place that anybody has seen', async () => {
+test('reports a truncated queue once, with the highest offset seen', async () => {
   const harness = await ofTwo()
   await commit(harness, 7)
   await pull(harness, 9)
