@@ -251,7 +251,7 @@ export class LocalProposals implements Proposals {
     if (first.command !== undefined) this.#deps.proposing(first.command)
     const draft: Draft = { entry: { records, queueOffsets, command }, placed: undefined }
     const id = log.propose(draft)
-    // `proposeRejection` was checked synchronously above, so nothing can have changed.
+    // `proposalRejection` was checked synchronously above, so nothing can have changed.
     assert(id !== undefined && draft.placed !== undefined, 'the log must accept a proposal that it did not reject')
     for (const item of items) item.drafts = []
     this.#flightBytes += bytes
