@@ -60,13 +60,26 @@ function collectLinkedFiles({ tokens, env }) {
   }
 }
 
+/** Fits the five columns of the option tables on the page. */
+const wideTables = `
+  .wide .vp-doc table { display: table; table-layout: fixed; width: 100%; overflow-wrap: anywhere }
+  .wide .vp-doc th:first-child { width: 28% }
+  .wide .vp-doc th:nth-child(4) { width: 10% }
+  .wide .vp-doc th:nth-child(5) { width: 32% }`
+
 export default defineConfig({
   title: 'RaftMQ',
   description: 'A RocketMQ-compatible message broker, replicated with Raft',
-  head: [['link', { rel: 'icon', href: 'data:,' }]],
+  head: [
+    ['link', { rel: 'icon', href: 'data:,' }],
+    ['style', {}, wideTables],
+  ],
   srcDir: root,
   srcExclude: ['coverage/**', 'dist*/**', '**/target/**'],
   rewrites: { 'docs/index.md': 'index.md' },
+  transformPageData({ relativePath, frontmatter }) {
+    if (relativePath === 'docs/reference/options.md') Object.assign(frontmatter, { aside: false, pageClass: 'wide' })
+  },
   markdown: {
     config: (markdown) => markdown.core.ruler.push('linked-files', collectLinkedFiles),
     anchor: {
