@@ -1,12 +1,12 @@
-/** How busy the machine is with other work: how long clients wait says little where it is full. */
+/** Measures background CPU load. Gap measurements are unreliable on a busy machine. */
 import { cpus } from 'node:os'
 import { sleep, systemClock } from '../src/lib/clock.ts'
 
 const LOOK_FOR_MS = 1_000
-/** Above it gaps are those of the machine. */
+/** Above this utilization, gaps reflect the machine rather than the cluster. */
 const FULL = 0.5
 
-/** From 0, nothing runs, to 1, for all processors together. */
+/** CPU utilization over all cores, from 0 to 1. */
 export async function busyShare(): Promise<number> {
   const before = times()
   await sleep(systemClock, LOOK_FOR_MS)

@@ -1,8 +1,8 @@
-/** Elections, counted by the term of who leads. */
+/** Counts elections by the leader's term. */
 import { present } from '../src/lib/assert.ts'
 import type { Heal, Scene } from './scenario.ts'
 
-/** So many acknowledgements after the healing an election that it causes has happened. */
+/** Acknowledgements to wait for after healing, so that any election caused by the healing has happened. */
 const SETTLED_AFTER_ACKS = 500
 
 interface Led {
@@ -10,10 +10,10 @@ interface Led {
 }
 
 export async function termOf(cluster: Led): Promise<number> {
-  return present((await cluster.waitForLeader()).status, 'a leader says its term').term
+  return present((await cluster.waitForLeader()).status, "the leader's status").term
 }
 
-/** The fault, and a failure where the term rises by more than `most` until it is healed and messages are acknowledged. */
+/** Wraps a fault so that it fails if the term rises by more than `maxElections` before traffic has recovered. */
 export function electing<S extends Pick<Scene, 'acknowledged'> & { readonly cluster: Led }>(
   most: number,
   fault: (scene: S) => Promise<Heal>,

@@ -1,4 +1,4 @@
-/** The features of a scenario: started together, stopped together, and judged once everything had its end. */
+/** Runs a scenario's feature workloads together and checks them once all their messages are finished. */
 import { Admin } from '../src/client/index.ts'
 import { sleep, systemClock } from '../src/lib/clock.ts'
 import { seededRandom } from '../src/lib/prng.ts'
@@ -16,7 +16,7 @@ export interface FeatureLoadRequest {
   readonly namesrv: string
   readonly brokerName: string
   readonly seed: number
-  /** Every outcome goes there, one event a line. */
+  /** The history file, with one event per line. */
   readonly historyPath: string
 }
 
@@ -24,13 +24,13 @@ interface Running {
   readonly name: FeatureName
   readonly feature: Feature
   readonly guard: (check: () => void) => void
-  /** The first that were broken. */
+  /** The first violations. */
   readonly faults: readonly string[]
 }
 
 const QUEUES = 2
 const LOOK_EVERY_MS = 50
-/** The history has the others. */
+/** Further violations appear only in the history. */
 const MOST_FAULTS = 2
 
 export class FeatureLoad {
@@ -60,7 +60,7 @@ export class FeatureLoad {
     })
   }
 
-  /** What was broken so far. */
+  /** The violations found so far. */
   get faults(): readonly string[] {
     return this.#running.flatMap(({ faults }) => faults)
   }
@@ -79,7 +79,7 @@ export class FeatureLoad {
     }
   }
 
-  /** Resolves once so many more messages of each feature had the end that they were sent for. */
+  /** Resolves once each feature has finished `count` more messages. */
   async more(count: number, withinMs: number): Promise<void> {
     const enough = this.#running.map(({ name, feature: { sends } }) =>
       soMany({ clock: systemClock, count, withinMs, done: `through (${name})`, now: () => sends.endedCount }),
@@ -87,7 +87,7 @@ export class FeatureLoad {
     await Promise.all(enough)
   }
 
-  /** Sends no more, waits until everything has its end, judges, and closes. */
+  /** Stops sending, waits for all messages to finish, runs the final checks and closes. */
   async stop(withinMs: number): Promise<void> {
     await Promise.all(this.#running.map(({ feature }) => feature.sends.stop()))
     const endMs = systemClock.monotonicMs() + withinMs
@@ -97,7 +97,7 @@ export class FeatureLoad {
     await this.close()
   }
 
-  /** Safe to call twice. */
+  /** Idempotent. */
   close(): Promise<void> {
     this.#closed ??= this.#close()
     return this.#closed

@@ -1,14 +1,14 @@
 /**
- * What `java/RecordedLoad.java` says, one event a line, its parts apart by spaces: the time in µs of the program's
- * monotonic clock, a kind, and what that kind has.
+ * Parses the output of `java/RecordedLoad.java`: one event per line, with space-separated fields. T is the program's
+ * monotonic time in microseconds.
  *
  *     T sent PRODUCER SEQUENCE
  *     T acknowledged PRODUCER SEQUENCE BROKER QUEUE_ID QUEUE_OFFSET ATTEMPTS
- *     T failed PRODUCER SEQUENCE CODE           it never left the client
- *     T undecided PRODUCER SEQUENCE CODE
+ *     T failed PRODUCER SEQUENCE CODE           the request never left the client
+ *     T undecided PRODUCER SEQUENCE CODE        the outcome is unknown
  *     T received PRODUCER SEQUENCE BROKER QUEUE_ID QUEUE_OFFSET
- *     T ready                                   sends begin
- *     T stopped                                 no send is in flight any more
+ *     T ready                                   sending starts
+ *     T stopped                                 no sends are in flight
  */
 import { queueKey } from '../src/client/core/message-queue.ts'
 import type { HistoryEvent } from '../src/tools/load/history.ts'
@@ -19,7 +19,7 @@ export type JavaEvent =
   | { readonly type: 'ready'; readonly atMs: number }
   | { readonly type: 'stopped'; readonly atMs: number }
 
-/** Undefined for a line that is none of these: what a library printed. Times are those of the program's clock. */
+/** Returns undefined for other lines, such as library logs. Times are on the program's clock. */
 export function parseJavaEvent(line: string, topic: string): JavaEvent | undefined {
   const [time = '', type, producerText, sequenceText, fifth = '', sixth, seventh, eighth] = line.split(' ')
   if (!/^\d+$/.test(time)) return undefined
@@ -32,6 +32,6 @@ export function parseJavaEvent(line: string, topic: string): JavaEvent | undefin
   const queue = queueKey({ topic, brokerName: fifth, queueId: Number(sixth) })
   const placed = { queue, queueOffset: Number(seventh), ...named }
   if (type === 'received') return { type, reader: LIVE_READER, ...placed }
-  // The client tells nobody how an attempt before the last one ended.
+  // The client does not report the outcome of earlier attempts.
   return { type, mayBeTwice: Number(eighth) > 1, ...placed }
 }

@@ -1,4 +1,4 @@
-/** The stock Java client: one process with producers and a consumer, `java/RecordedLoad.java`. */
+/** Traffic from the stock Java client: one process with producers and a consumer (`java/RecordedLoad.java`). */
 import type { ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { join } from 'node:path'
@@ -10,12 +10,12 @@ import { parseJavaEvent, type JavaEvent } from './java-events.ts'
 import type { Traffic, TrafficRequest } from './traffic.ts'
 
 const READY_WITHIN_MS = 60_000
-/** Every send of the client is over by its own timeout of 3 s, retries included. */
+/** Every send completes within the client's 3 s timeout, retries included. */
 const STOPPED_WITHIN_MS = 30_000
 const CLOSED_WITHIN_MS = 10_000
 const LAST_WORDS = 4_096
 
-/** The class path of the program; compiled when it has changed. Rejects where Maven cannot resolve the client. */
+/** Compiles the program if necessary and returns its class path. Rejects if Maven cannot resolve the client. */
 export const javaProgram = (): Promise<string> =>
   programClassPath('client-5.5', join(checkout, 'chaos/java/RecordedLoad.java'))
 
@@ -24,12 +24,12 @@ export class JavaTraffic implements Traffic {
   readonly #pullRetryMs: number | undefined
   readonly #waiting = new Map<string, () => void>()
   #child: ChildProcess | undefined
-  /** What is to be added to the program's times, in ms; undefined before its first line. */
+  /** The offset from the program's clock to ours. Undefined before its first line. */
   #shiftMs: number | undefined
   #lastMs = 0
   #said = ''
 
-  /** `pullRetryMs`: `pullTimeDelayMillsWhenException` of the consumer; left as it is where undefined. */
+  /** `pullRetryMs` overrides the consumer's `pullTimeDelayMillsWhenException`. */
   constructor(request: TrafficRequest, pullRetryMs?: number) {
     this.#request = request
     this.#pullRetryMs = pullRetryMs
@@ -82,12 +82,12 @@ export class JavaTraffic implements Traffic {
     if (event.type === 'received') deliveries.took(event.queue, event.queueOffset, atMs)
   }
 
-  /** Resolves when the program says so; rejects when it ends before, or is late. */
+  /** Resolves when the program reports the state. Rejects if it exits or times out. */
   #told(what: 'ready' | 'stopped', withinMs: number): Promise<void> {
     return new Promise((resolve, reject) => {
       const late = (): void => reject(new Error(`the Java client is not ${what} after ${withinMs} ms\n${this.#said}`))
       const timer = systemClock.after(withinMs, late)
-      this.#child?.once('exit', (code) => reject(new Error(`the Java client ended with code ${code}\n${this.#said}`)))
+      this.#child?.once('exit', (code) => reject(new Error(`the Java client exited with code ${code}\n${this.#said}`)))
       this.#waiting.set(what, () => {
         timer.cancel()
         resolve()

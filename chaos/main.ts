@@ -1,4 +1,4 @@
-/** `npm run chaos -- [--scenario NAME] [--minutes N] …`: runs scenarios and says what held. See `README.md`. */
+/** Entry point of `npm run chaos`: runs scenarios and reports the results. See `README.md`. */
 import { writeFileSync } from 'node:fs'
 import { errorMessage } from '../src/lib/errors.ts'
 import { isFull } from './busy-share.ts'
@@ -19,8 +19,7 @@ function chosen({ scenarios: named, families, long }: Options): readonly Scenari
   const asked = scenarios.filter(({ name, family }) => isAll || named.includes(name) || families.includes(family))
   const now = asked.filter(({ name, isLong = false }) => !isLong || long || named.includes(name))
   for (const { name } of asked) {
-    if (!now.some((one) => one.name === name))
-      console.log(`left out: ${name} takes more than ten minutes; --long runs it`)
+    if (!now.some((one) => one.name === name)) console.log(`not run: ${name} takes more than ten minutes; use --long`)
   }
   return now
 }
@@ -37,11 +36,11 @@ function say(result: Result): void {
   const { scenario, outcome, rounds, acknowledged, undecided, lost, reasons, seconds, busyBefore } = result
   const sends = gapText(rounds.map(({ gapMs }) => gapMs))
   const deliveries = gapText(rounds.map(({ deliveryGapMs }) => deliveryGapMs))
-  const counts = `${rounds.length} rounds, ${acknowledged} acknowledged, ${undecided} undecided, ${lost} lost`
+  const counts = `${rounds.length} rounds, ${acknowledged} acknowledged, ${undecided} with unknown outcome, ${lost} lost`
   const figures = `${counts}, longest gap in sends ${sends} ms, in deliveries ${deliveries} ms (p50 / p99 / worst), ${seconds} s`
   const told = outcome === 'skipped' ? [] : [figures]
   const busy = isFull(busyBefore)
-    ? [`other work had ${Math.round(busyBefore * 100)} % of the machine: gaps say little`]
+    ? [`background load was ${Math.round(busyBefore * 100)}%, so the gaps are unreliable`]
     : []
   console.log(`${outcome}: ${scenario}: ${[...told, ...busy, ...reasons].join('; ')}`)
 }
@@ -93,7 +92,7 @@ async function main(args: readonly string[]): Promise<number> {
   return sum('failed') === 0 ? 0 : 1
 }
 
-// Timers of the clock hold no process: while nothing else is there it would end unsaid.
+// The clock's timers are unreferenced, so keep the process alive.
 setInterval(() => {}, MINUTE_MS)
 try {
   process.exit(await main(process.argv.slice(2)))

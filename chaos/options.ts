@@ -1,4 +1,4 @@
-/** The command line of the chaos suite. */
+/** Command-line options of the chaos suite. */
 import { parseArgs } from 'node:util'
 import type { Mode } from './scenario.ts'
 import { scenarios, smoke } from './scenarios/index.ts'
@@ -7,36 +7,36 @@ import { isWorkload, workloads } from './workloads.ts'
 
 export const USAGE = `npm run chaos -- [options]
 
-  --scenario NAME           this scenario; several by repetition (default: all)
-  --family NAME             the scenarios of this family; several by repetition
-  --smoke                   one of each family, as \`.ci/run\` does
-  --long                    scenarios of ten minutes and more, too; without it they run when they are named
-  --list                    names these scenarios and what each expects, and runs none
+  --scenario NAME           run this scenario; repeatable (default: all)
+  --family NAME             run the scenarios of this family; repeatable
+  --smoke                   run one scenario per family, as \`.ci/run\` does
+  --long                    include scenarios that take ten minutes or more
+  --list                    list the selected scenarios and their hypotheses
   --rounds N                rounds of each scenario (1)
-  --minutes N               how long each scenario goes on, instead of rounds
-  --flush sync|async        the mode of the group (sync)
-  --replication sync|async  likewise (sync)
-  --workload NAME           whose clients: ${Object.keys(workloads).join(', ')} (own)
-  --features                beside plain messages every feature, where promises about them can hold
-  --seed N                  what is drawn in a scenario (drawn, and named in the report)
-  --rate N                  sends a second (2000)
-  --acks N                  acknowledged before each fault and after it (500)
+  --minutes N               duration of each scenario, instead of --rounds
+  --flush sync|async        flush mode (sync)
+  --replication sync|async  replication mode (sync)
+  --workload NAME           client to use: ${Object.keys(workloads).join(', ')} (own)
+  --features                also run the scheduled, transactional, POP, retry and ordered workloads
+  --seed N                  random seed (default: generated, and shown in the report)
+  --rate N                  sends per second (2000)
+  --acks N                  acknowledgements before and after each fault (500)
   --out PATH                the report, .json and .html (chaos/report)
-  --keep                    folders with logs, history and stores stay; those of a failure stay anyway
-  --record                  adds to chaos/tally.json and docs/internals/testing.md`
+  --keep                    keep logs, history and data even if the scenario passes
+  --record                  add the results to chaos/tally.json and docs/internals/testing.md`
 
 export interface Options {
-  /** With no scenario and no family named, all are meant. */
+  /** If both `scenarios` and `families` are empty, all scenarios run. */
   readonly scenarios: readonly string[]
   readonly families: readonly string[]
   readonly long: boolean
   readonly list: boolean
   readonly rounds: number
-  /** Undefined: so many rounds. */
+  /** If undefined, `rounds` applies. */
   readonly minutes: number | undefined
   readonly mode: Mode
   readonly workload: WorkloadName
-  /** Beside plain messages every feature, in scenarios that have none, too. */
+  /** Run all feature workloads, also in scenarios that have none. */
   readonly features: boolean
   readonly seed: number | undefined
   readonly ratePerSecond: number
@@ -44,7 +44,7 @@ export interface Options {
   readonly out: string
   readonly keep: boolean
   readonly record: boolean
-  /** It was started by `runSealed`, inside the namespaces. */
+  /** Set by `runSealed` for the child process inside the namespaces. */
   readonly sealed: boolean
 }
 
@@ -52,7 +52,7 @@ const modes = ['sync', 'async'] as const
 const names = scenarios.map(({ name }) => name)
 const families = [...new Set(scenarios.map(({ family }) => family))]
 
-/** Throws with one line that says what is allowed. */
+/** Throws a one-line error for invalid arguments. */
 export function readOptions(args: readonly string[]): Options | 'help' {
   const { values } = parseArgs({
     args: [...args],
@@ -81,7 +81,7 @@ export function readOptions(args: readonly string[]): Options | 'help' {
   if (values.help) return 'help'
   const { scenario: named = values.smoke ? smoke : [], features, long, list, out, keep, record, sealed } = values
   const unknown = named.find((name) => !names.includes(name))
-  if (unknown !== undefined) throw new Error(`there is no scenario ${unknown}; --list names them`)
+  if (unknown !== undefined) throw new Error(`unknown scenario ${unknown}; use --list to see all`)
   return {
     scenarios: named,
     families: values.family.map((name) => oneOf('family', name, families)),
@@ -107,18 +107,18 @@ export function readOptions(args: readonly string[]): Options | 'help' {
 
 function oneOf<T extends string>(name: string, value: string, known: readonly T[]): T {
   const found = known.find((each) => each === value)
-  if (found === undefined) throw new Error(`--${name} is one of ${known.join(', ')}, not ${value}`)
+  if (found === undefined) throw new Error(`--${name} must be one of ${known.join(', ')}, got ${value}`)
   return found
 }
 
 function whole(name: string, text: string, least: number): number {
   const value = Number(text)
   if (text !== '' && Number.isSafeInteger(value) && value >= least) return value
-  throw new Error(`--${name} is a whole number from ${least}, not ${text}`)
+  throw new Error(`--${name} must be an integer of at least ${least}, got ${text}`)
 }
 
 function minutesOf(text: string): number {
   const value = Number(text)
   if (Number.isFinite(value) && value > 0) return value
-  throw new Error(`--minutes is a number above 0, not ${text}`)
+  throw new Error(`--minutes must be positive, got ${text}`)
 }

@@ -1,4 +1,4 @@
-/** RaftMQ's own producers and consumer. */
+/** Traffic from RaftMQ's producers and consumer. */
 import { PushConsumer } from '../src/client/index.ts'
 import { queueKey } from '../src/client/core/message-queue.ts'
 import { systemClock } from '../src/lib/clock.ts'
@@ -17,7 +17,7 @@ export class OwnTraffic implements Traffic {
     this.#request = request
     const orderedQueues = Array.from({ length: queues }, (_, queueId) => ({ topic, brokerName, queueId }))
     this.#sends = new RecordedLoad({ ...request, clock: systemClock, orderedQueues })
-    // What fails while something is broken on purpose is no news.
+    // Errors are expected during faults, so do not log them.
     this.#consumer = new PushConsumer({ namesrv, group, from: 'first', log: silentLog }).subscribe(topic)
   }
 

@@ -1,6 +1,6 @@
 /**
- * Toxiproxy between the nodes of a group, one proxy for each that dials another, and between clients and each node. A node
- * is told by its own file where to dial (`raftPeerAddresses`) and what to tell clients (`raftAdvertisedPort`).
+ * Toxiproxy proxies for each directed peer link and for each node's client port. Nodes are pointed at them with
+ * `raftPeerAddresses` and `raftAdvertisedPort`.
  */
 import toxiproxyClient from 'toxiproxy-node-client'
 import { HOST, type NodePlan } from '../src/cluster/cluster-plan.ts'
@@ -10,7 +10,7 @@ import { freePort, startToxiproxy, type ToxiproxyServer } from './toxiproxy-serv
 export interface Toxic {
   readonly type: 'latency' | 'bandwidth' | 'timeout' | 'slicer' | 'limit_data' | 'reset_peer' | 'slow_close'
   readonly attributes: Readonly<Record<string, number>>
-  /** Both ways unless said. */
+  /** Defaults to both directions. */
   readonly stream?: 'upstream' | 'downstream'
 }
 
@@ -42,7 +42,7 @@ export class Proxies {
     return new Proxies(await startToxiproxy(), ports)
   }
 
-  /** For the file of node `id`. */
+  /** The settings that route node `id` through the proxies. */
   propertiesOf(id: string, plans: readonly NodePlan[]): readonly (readonly [key: string, value: string])[] {
     const others = plans.filter((plan) => plan.id !== id)
     return [
@@ -51,7 +51,7 @@ export class Proxies {
     ]
   }
 
-  /** Opens every proxy in front of these nodes. */
+  /** Creates all proxies for these nodes. */
   async open(plans: readonly NodePlan[]): Promise<void> {
     for (const plan of plans) {
       await this.#make(clientName(plan.id), plan.ports.client)
@@ -59,22 +59,22 @@ export class Proxies {
     }
   }
 
-  /** No message goes between the two, either way. */
+  /** Disables the link between two nodes in both directions. */
   cut(one: string, other: string): Promise<void> {
     return this.#setLink(one, other, false)
   }
 
-  /** Undoes `cut`, and nothing else. */
+  /** Re-enables a link that was disabled by `disconnect`. */
   join(one: string, other: string): Promise<void> {
     return this.#setLink(one, other, true)
   }
 
-  /** Clients do not reach the node. */
+  /** Makes the node unreachable for clients. */
   cutClients(id: string): Promise<void> {
     return this.#enable(clientName(id), false)
   }
 
-  /** On what `from` dialled to `to`; `clients` is a `from`, too. */
+  /** Adds a toxic to the connections from `from` to `to`. `from` may be `clients`. */
   async poison(from: string, to: string, toxic: Toxic): Promise<void> {
     const proxy = await this.#client.get(from === 'clients' ? clientName(to) : peerName(from, to))
     const streams = toxic.stream === undefined ? (['upstream', 'downstream'] as const) : [toxic.stream]
@@ -84,7 +84,7 @@ export class Proxies {
     }
   }
 
-  /** Everything is as it was. */
+  /** Removes all toxics and enables all proxies. */
   heal(): Promise<void> {
     return this.#client.reset()
   }
@@ -93,7 +93,7 @@ export class Proxies {
     return this.#server.stop()
   }
 
-  /** Each of two nodes dials the other: a link is two proxies. */
+  /** Each node dials the other, so a link consists of two proxies. */
   async #setLink(one: string, other: string, enabled: boolean): Promise<void> {
     await this.#enable(peerName(one, other), enabled)
     await this.#enable(peerName(other, one), enabled)

@@ -1,4 +1,4 @@
-/** What really lies on the disks: the CommitLogs of stopped nodes, read frame by frame. */
+/** Reads the CommitLogs of stopped nodes directly from disk. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { queueKey } from '../src/client/core/message-queue.ts'
@@ -18,11 +18,11 @@ export interface ReplicaLog {
   /** The node's id. */
   readonly id: string
   readonly broker: string
-  /** Its folder, as `raftmq up` lays it out. */
+  /** The node's directory, in the layout of `raftmq up`. */
   readonly dir: string
 }
 
-/** Calls `onFrame` for each sound frame of the log, in order, until the first that is not. */
+/** Calls `onFrame` for each frame in order, up to the first invalid one. */
 function readFrames(log: ReplicaLog, onFrame: (buffer: Buffer, at: number) => void): void {
   const folder = join(log.dir, 'store', 'commitlog')
   const segments = readdirSync(folder)
@@ -41,7 +41,7 @@ function readFrames(log: ReplicaLog, onFrame: (buffer: Buffer, at: number) => vo
   }
 }
 
-/** The workload's messages in a log, as a reader named after the node received them. */
+/** The workload's messages in a log, as `received` events of a reader named after the node. */
 export function receivedBy(log: ReplicaLog, run: string): readonly HistoryEvent[] {
   const events: HistoryEvent[] = []
   readFrames(log, (buffer, at) => {
@@ -58,8 +58,8 @@ export function receivedBy(log: ReplicaLog, run: string): readonly HistoryEvent[
 }
 
 /**
- * Where replicas differ: entries that two logs both have, with different bytes. A frame's checksum covers all of it and
- * the checksum of the frame before, so equal checksums at one index are equal logs up to it.
+ * Reports entries that have the same index but different contents in two logs. A frame's checksum covers the previous
+ * checksum, so equal checksums at an index imply equal logs up to it.
  */
 export function differences(logs: readonly ReplicaLog[]): readonly string[] {
   const sums = logs.map((log) => {

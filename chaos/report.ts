@@ -1,4 +1,4 @@
-/** What a run found, as one page that needs nothing but itself. Pure. */
+/** Renders the results of a run as a self-contained HTML page. */
 import { drawFigure, page as pageOf, escape } from '../src/tools/report/page.ts'
 import type { Plot } from '../src/tools/report/chart.ts'
 import { gapText } from './gap-text.ts'
@@ -11,7 +11,7 @@ const HEAD = [
   'mode',
   'rounds',
   'acknowledged',
-  'undecided',
+  'unknown outcome',
   'lost',
   'gap in sends, ms (p50 / p99 / worst)',
   'gap in deliveries, ms',
@@ -59,7 +59,7 @@ function row({
   return `<tr class="${outcome}">${cells.map((cell) => `<td>${escape(String(cell))}</td>`).join('')}</tr>`
 }
 
-/** How many rounds lost how much, in tenths of what a failure may lose; nothing where none may. */
+/** A histogram of loss per round, in tenths of the loss bound. Empty if the mode allows no loss. */
 function losses({ scenario, rounds, mayLoseMs }: Result): string {
   if (mayLoseMs === 0) return ''
   const tenths = Array.from({ length: TENTHS + 1 }, () => 0)
@@ -68,9 +68,9 @@ function losses({ scenario, rounds, mayLoseMs }: Result): string {
     tenths[tenth] = (tenths[tenth] ?? 0) + 1
   }
   const plot: Plot = {
-    title: `${scenario}: acknowledgements lost in a round, which may lose those of ${mayLoseMs} ms`,
+    title: `${scenario}: acknowledged messages lost per round (bound: ${mayLoseMs} ms)`,
     kind: 'bars',
-    x: { label: 'lost, at most those of', unit: 'ms' },
+    x: { label: 'loss window, up to', unit: 'ms' },
     y: { label: 'rounds', unit: '', isWhole: true },
     categories: tenths.map((_, tenth) => String(Math.round((tenth * mayLoseMs) / TENTHS))),
     series: [{ name: '', points: tenths.map((count, at) => [at, count] as const) }],
@@ -81,7 +81,7 @@ function losses({ scenario, rounds, mayLoseMs }: Result): string {
 function section(result: Result): string {
   const { scenario, timeline, notes } = result
   const plot: Plot = {
-    title: `${scenario}: acknowledged in each tenth of a second`,
+    title: `${scenario}: acknowledgements per 100 ms`,
     kind: 'lines',
     x: { label: 'time', unit: 's' },
     y: { label: 'acknowledged', unit: 'per 100 ms' },

@@ -1,6 +1,7 @@
 /**
- * What each round lost of what was acknowledged, and whether it may have. What goes at once is a *tail*: the end of one
- * leader's log that nobody else had. A round in which several leaders die may lose several, each up to the bound. Pure.
+ * Computes the acknowledged messages that each round lost and checks them against the loss bound. One failure loses one
+ * *tail*: the unreplicated end of a leader's log. A round that kills several leaders may lose several tails, each up to
+ * the bound.
  */
 import { durability } from '../src/broker/config/options-durability.ts'
 import type { LossStatus } from '../src/client/admin/loss-status.ts'
@@ -9,28 +10,28 @@ import { BODY_BYTES } from '../src/tools/load/recorded-load.ts'
 import type { MessageName } from '../src/tools/load/workload.ts'
 import type { Mode } from './scenario.ts'
 
-/** Of one tail; nothing: zeros. */
+/** The maximum size of one tail. Zero if the mode allows no loss. */
 export interface LossBound {
   readonly ms: number
   readonly bytes: number
 }
 
 export interface RoundSeen {
-  /** On the clock of the history. */
+  /** On the history's clock. */
   readonly startMs: number
-  /** The group's when the round was over: an election of a later term lost nothing in it. */
+  /** The group's term at the end of the round. Later elections belong to later rounds. */
   readonly lastTerm: number
 }
 
 export interface RoundLoss {
   readonly lost: number
   /**
-   * From the first acknowledgement of a tail to the last send that was acknowledged in it: so far apart the leader answered
-   * at least, however late its answers arrived. This and the bodies are those of the tail where they are most.
+   * The time from a tail's first acknowledgement to its last send, which does not depend on response latency. This and
+   * `lostBytes` are maxima over the round's tails.
    */
   readonly lostMs: number
   readonly lostBytes: number
-  /** Messages that the group says the elections of this round lost, or may have. */
+  /** The number of messages that the group reports as lost, or possibly lost, in this round's elections. */
   readonly declared: number
 }
 
@@ -41,11 +42,11 @@ interface Tail {
   readonly lastSentMs: number
 }
 
-/** What one failure may cost in this mode, by the defaults that the groups here run with (`docs/concepts/durability.md`). */
+/** The loss bound of one failure in this mode, with default settings (docs/concepts/durability.md). */
 export function lossBound({ flush, replication }: Mode, isPowerCut: boolean): LossBound {
   const { maxUnflushedMs, maxUnflushedBytes, maxUnreplicatedMs, maxUnreplicatedBytes } = durability
   const isUnreplicated = replication === 'async'
-  // A process that dies leaves what it wrote in the page cache.
+  // A process crash leaves written data in the page cache.
   const isUnflushed = flush === 'async' && isPowerCut
   return {
     ms: (isUnreplicated ? maxUnreplicatedMs.default : 0) + (isUnflushed ? maxUnflushedMs.default : 0),
@@ -53,7 +54,7 @@ export function lossBound({ flush, replication }: Mode, isPowerCut: boolean): Lo
   }
 }
 
-/** Reads the history once. A tail belongs to the round in which its last message was acknowledged: then it broke off. */
+/** Reads the history once. A tail belongs to the round in which its last message was acknowledged. */
 export async function roundLosses(deps: {
   readonly events: AsyncIterable<HistoryEvent> | Iterable<HistoryEvent>
   readonly lost: readonly MessageName[]
@@ -79,12 +80,12 @@ export async function roundLosses(deps: {
   })
 }
 
-/** What does not hold of losses in a mode that may lose something: each round by itself. */
+/** Returns the violations of the loss bound, checking each round separately. */
 export function beyondBound(bound: LossBound, losses: readonly RoundLoss[]): readonly string[] {
   return losses.flatMap(({ lost, lostMs, lostBytes, declared }, at) => {
     const round = `round ${at + 1} lost`
     return [
-      ...(lostMs > bound.ms ? [`${round} what was acknowledged in ${lostMs} ms, more than ${bound.ms}`] : []),
+      ...(lostMs > bound.ms ? [`${round} ${lostMs} ms of acknowledgements, more than ${bound.ms}`] : []),
       ...(lostBytes > bound.bytes ? [`${round} ${lostBytes} bytes at once, more than ${bound.bytes}`] : []),
       ...(lost > declared ? [`${round} ${lost}, and the group declared ${declared}`] : []),
     ]
@@ -92,8 +93,8 @@ export function beyondBound(bound: LossBound, losses: readonly RoundLoss[]): rea
 }
 
 /**
- * A tail is at its end when another leader's messages stand where it ended, or one of its places is lost again. Not before:
- * a leader that was cut off may acknowledge beside the next one.
+ * A tail ends when surviving messages reach its last queueOffset, or when one of its positions is lost again. It cannot
+ * end earlier, because a partitioned leader may keep acknowledging alongside its successor.
  */
 async function tailsOf(
   events: AsyncIterable<HistoryEvent> | Iterable<HistoryEvent>,
@@ -131,7 +132,7 @@ async function tailsOf(
   return tails
 }
 
-/** What logs in doubt lost was in no log: nobody finds it, and the bound is all that is said. */
+/** Messages lost in a power failure are in no log and cannot be counted, so only the bound is known. */
 function mostMessages({ inDoubt, maxBytes, found }: LossStatus): number {
   if (inDoubt || found === null) return Math.floor(maxBytes / BODY_BYTES)
   return found.messages + Math.ceil(found.unrecoverableBytes / BODY_BYTES)

@@ -1,4 +1,4 @@
-/** The load of a scenario: recorded sends, a consumer, and what must never go back: offsets and topics. */
+/** A scenario's plain load: recorded sends, a consumer, and checks that offsets and topics are never rolled back. */
 import { lossesOf, type LossStatus } from '../src/client/admin/loss-status.ts'
 import { Admin } from '../src/client/index.ts'
 import { queueKey } from '../src/client/core/message-queue.ts'
@@ -22,14 +22,14 @@ export interface RunLoadRequest {
 
 const TOPIC = 'chaos'
 const QUEUES = 4
-/** The group that `planCluster` plans first. */
+/** The first group that `planCluster` creates. */
 export const BROKER = 'broker-a'
 const LOOK_EVERY_MS = 50
-/** In each round. */
+/** Per round. */
 const MOST_TOPICS = 20
 const TOPIC_EVERY_MS = 200
 const LIVE_GROUP = 'chaos_live'
-/** A leader writes what consumers commit one-way every 200 ms. */
+/** The leader batches one-way offset commits and logs them every 200 ms. */
 const OFFSETS_LOGGED_WITHIN_MS = 500
 
 export class RunLoad {
@@ -39,10 +39,10 @@ export class RunLoad {
   readonly #record: LoadRecord
   readonly #deliveries = new Deliveries()
   readonly #admin: Admin
-  /** The group's offsets as they were committed: they never go back. */
+  /** The highest committed offsets seen so far. */
   readonly #offsets = new Map<string, number>()
   readonly #topics: string[] = []
-  /** By the term of the election. */
+  /** Keyed by election term. */
   readonly #losses = new Map<number, LossStatus>()
   #isStopped = false
 
@@ -70,12 +70,12 @@ export class RunLoad {
     return this.#record.acknowledged
   }
 
-  /** Places that the consumer was given. */
+  /** Distinct queue positions delivered to the consumer. */
   get delivered(): number {
     return this.#deliveries.count
   }
 
-  /** Acknowledgements in each tenth of a second. */
+  /** Acknowledgements per 100 ms. */
   get timeline(): readonly number[] {
     return this.#record.timeline
   }
@@ -93,7 +93,7 @@ export class RunLoad {
     this.#record.note(text)
   }
 
-  /** From now on gaps are measured anew. */
+  /** Restarts the gap measurements. */
   resetGaps(): void {
     this.#record.resetGap()
     this.#deliveries.resetGap(systemClock.monotonicMs())
@@ -109,23 +109,23 @@ export class RunLoad {
     return this.#record.more(count, withinMs)
   }
 
-  /** The same for messages that the consumer was given. */
+  /** Like `more`, for deliveries. */
   moreDelivered(count: number, withinMs: number): Promise<void> {
     return soMany({ clock: systemClock, count, withinMs, done: 'delivered', now: () => this.delivered })
   }
 
-  /** A topic that must still be there in the end, and offsets that must not go back. */
+  /** Creates a topic and records the current offsets, for `rolledBack` to check later. */
   async remember(): Promise<void> {
     const topic = `chaos_${this.#topics.length}`
     await this.#ask((admin) => admin.createTopic({ topic, queues: 1 }))
     this.#topics.push(topic)
     const shown = await this.#shownOffsets()
-    // What a leader shows may be on its way to the log still.
+    // The leader may report offsets that are not in the log yet.
     await sleep(systemClock, OFFSETS_LOGGED_WITHIN_MS)
     for (const [key, offset] of shown) this.#offsets.set(key, Math.max(this.#offsets.get(key) ?? 0, offset))
   }
 
-  /** Makes topics while something is broken; those that were acknowledged must still be there in the end. */
+  /** Creates topics during a fault. Each acknowledged one must exist at the end. */
   async makeTopics(isOver: () => boolean): Promise<void> {
     for (let asked = 0; asked < MOST_TOPICS && !isOver(); asked++) {
       const topic = `chaos_meanwhile_${this.#topics.length}_${asked}`
@@ -138,7 +138,7 @@ export class RunLoad {
     }
   }
 
-  /** What went back or is gone: offsets of the live group, topics made earlier. */
+  /** Reports offsets that have decreased and topics that have disappeared. */
   async rolledBack(): Promise<readonly string[]> {
     const shown = await this.#shownOffsets()
     const found = [...this.#offsets].flatMap(([key, before]) => {
@@ -158,11 +158,13 @@ export class RunLoad {
     return new Map(rows.map(({ queue, consumerOffset }) => [queueKey(queue), consumerOffset]))
   }
 
-  /** Resolves once `count` nodes have the same log, all of it committed and sound: nobody sends any more. */
+  /**
+   * Resolves once `count` nodes have the same fully committed log without corrupt ranges. Sending must have stopped.
+   */
   async converged(count: number, withinMs: number): Promise<void> {
     const endMs = systemClock.monotonicMs() + withinMs
     for (;;) {
-      // Who left its group is registered for a while, and does not answer.
+      // A removed node stays registered for a while but does not respond.
       const alive = (await this.#ask((admin) => admin.nodes())).flatMap(({ runtime }) =>
         runtime === undefined ? [] : [runtime],
       )
@@ -172,14 +174,14 @@ export class RunLoad {
       const isSame = places.length === count && first !== undefined && places.flat().every((place) => place === first)
       if (isSame && damaged === 0) return
       if (systemClock.monotonicMs() > endMs) {
-        const text = `${JSON.stringify(places)}, ${damaged} of them damaged`
+        const text = `${JSON.stringify(places)}, ${damaged} with corrupt ranges`
         throw new Error(`the nodes have different logs ${withinMs} ms later: ${text}`)
       }
       await sleep(systemClock, LOOK_EVERY_MS)
     }
   }
 
-  /** What the group says its elections lost, or may have; it keeps the newest alone, so that each round asks. */
+  /** The losses that the group has declared. It keeps only the newest, so call this after every round. */
   async losses(): Promise<readonly LossStatus[]> {
     const nodes = await this.#ask((admin) => admin.nodes())
     for (const loss of nodes.flatMap(({ runtime }) => lossesOf(runtime?.get('raftmq.losses') ?? null))) {
@@ -188,7 +190,7 @@ export class RunLoad {
     return [...this.#losses.values()]
   }
 
-  /** Stops sending, waits until what is in flight is decided, and so long until the consumer has what there is. */
+  /** Stops sending, waits for in-flight sends, then waits for the consumer to catch up. */
   async stop(deliveredWithinMs: number): Promise<void> {
     if (this.#isStopped) return
     this.#isStopped = true
@@ -208,13 +210,13 @@ export class RunLoad {
       const missing = ends.reduce((sum, { minOffset, maxOffset }) => sum + maxOffset - minOffset, 0) - this.delivered
       if (missing <= 0) return
       if (systemClock.monotonicMs() > endMs) {
-        throw new Error(`the consumer was not given ${missing} messages, ${withinMs} ms after the last one was sent`)
+        throw new Error(`${missing} messages were not delivered within ${withinMs} ms of the last send`)
       }
       await sleep(systemClock, LOOK_EVERY_MS)
     }
   }
 
-  /** Reads the topic from its start with a group of its own; what it sees goes to `path`. */
+  /** Reads the topic from the start with a new group and writes the events to `path`. */
   async readAll(path: string): Promise<void> {
     const { namesrv, run } = this.#request
     const history = historyWriter(path)

@@ -1,4 +1,4 @@
-/** Runs one scenario: a group of its own under load, round after round, and what became of everything. */
+/** Runs one scenario: starts a group under load, injects the fault in each round and verifies the history. */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -25,24 +25,24 @@ export interface RunRequest {
   readonly scenario: Scenario
   readonly workload: WorkloadName
   readonly mode: Mode
-  /** Rounds go on until this time is over; there is one at least. */
+  /** Rounds repeat for this long. At least one round runs. */
   readonly ms: number
   readonly maxRounds: number
   readonly seed: number
   readonly ratePerSecond: number
-  /** Messages acknowledged before a fault, and again after it. */
+  /** Acknowledgements to wait for before and after each fault. */
   readonly acks: number
   readonly keep: boolean
-  /** Called every now and then: where it stands, in one line. */
+  /** Called periodically with a one-line progress report. */
   readonly look: (line: string) => void
 }
 
 export interface Round {
   readonly gapMs: number
   readonly deliveryGapMs: number
-  /** From the end of healing until messages were acknowledged again. */
+  /** Time from the end of healing until sends are acknowledged again. */
   readonly recoveryMs: number
-  /** Messages acknowledged in it that are gone. */
+  /** Acknowledged messages lost in this round. */
   readonly lost: number
   /** See `RoundLoss`. */
   readonly lostMs: number
@@ -53,29 +53,29 @@ export interface Result {
   readonly workload: WorkloadName
   readonly family: string
   readonly outcome: 'passed' | 'failed' | 'skipped'
-  /** What did not hold, or why it could not run. */
+  /** The violations, or the reason for skipping. */
   readonly reasons: readonly string[]
   readonly mode: Mode
   readonly seed: number
   readonly rounds: readonly Round[]
-  /** What a failure may lose, in modes that may: the acknowledgements of so many milliseconds; 0: none. */
+  /** The mode's loss bound in milliseconds of acknowledgements. 0 if it allows no loss. */
   readonly mayLoseMs: number
   readonly acknowledged: number
   readonly failed: number
   readonly undecided: number
   readonly lost: number
   readonly seconds: number
-  /** How busy the machine was with other work before it began (`busyShare`). */
+  /** Background CPU utilization before the run, from 0 to 1. */
   readonly busyBefore: number
-  /** Acknowledgements in each tenth of a second. */
+  /** Acknowledgements per 100 ms. */
   readonly timeline: readonly number[]
   readonly notes: readonly { readonly atMs: number; readonly text: string }[]
 }
 
 const LOOK_EVERY_MS = 250
-/** So many acknowledgements, and a group counts as recovered. */
+/** The group counts as recovered after this many acknowledgements. */
 const FIRST_ACKS = 100
-/** So many messages of each feature have their end before a fault, and again after it. */
+/** Messages that each feature must finish before and after each fault. */
 const FEATURE_MESSAGES = 20
 
 type Pace = Omit<Round, 'lost' | 'lostMs'>
@@ -101,7 +101,7 @@ export async function runScenario(request: RunRequest): Promise<Result> {
     return result
   } catch (error) {
     console.log(`kept: ${dir}`)
-    return nothing(request, 'failed', [`it ended early: ${errorMessage(error)}`])
+    return nothing(request, 'failed', [`aborted: ${errorMessage(error)}`])
   } finally {
     process.off('SIGINT', interrupted)
     await proxies?.stop()
@@ -182,15 +182,15 @@ interface Loads {
 interface Played {
   readonly rounds: Pace[]
   readonly seen: RoundSeen[]
-  /** What did not hold meanwhile. */
+  /** Violations found during the rounds. */
   readonly reasons: string[]
-  /** Whether all was read once more in the end. */
+  /** Whether the final read of the topic completed. */
   isRead: boolean
-  /** What the group says that it lost. */
+  /** The losses that the group declared. */
   declared: readonly LossStatus[]
 }
 
-/** Round after round, until one fails or the time is over; then the load ends, and all is read once more. */
+/** Runs rounds until one fails or the time is up, then stops the load and reads the whole topic. */
 async function play(
   request: RunRequest,
   scene: Scene,
@@ -236,17 +236,17 @@ async function play(
 }
 
 async function round({ scenario, acks }: RunRequest, scene: Scene, { load, beside }: Loads): Promise<Pace> {
-  // At the slowest a third of the rate.
+  // Allow one extra millisecond per acknowledgement.
   const withinMs = scenario.recoverWithinMs + acks
   await load.more(acks, withinMs)
-  // A consumer that was never given anything has no place to go on from.
+  // Wait for a delivery, so that the consumer has an offset to resume from.
   await load.moreDelivered(1, scenario.recoverWithinMs)
   await beside.more(FEATURE_MESSAGES, withinMs)
   await load.remember()
-  // A power cut may take what was committed in the flush window: what was remembered is to be older.
+  // A power failure may lose commits within the flush window, so let the recorded state age beyond it.
   if (scene.mode.flush === 'async') await scene.sleep(2 * durability.maxUnflushedMs.default)
   load.resetGaps()
-  // A power cut may take topics of the flush window, too.
+  // It may also lose topics created within the flush window, so create none.
   let isOver = isPowerCut(scenario) && scene.mode.flush === 'async'
   const topicsMade = load.makeTopics(() => isOver)
   try {
@@ -269,14 +269,14 @@ async function round({ scenario, acks }: RunRequest, scene: Scene, { load, besid
   return { gapMs: sendsMs, deliveryGapMs: deliveriesMs, recoveryMs }
 }
 
-/** Rounds in which clients waited for longer than the scenario allows. The others go on, and are judged like any. */
+/** Reports rounds in which clients stalled for longer than the scenario allows. */
 function tooLong(
   { scenario: { maxGapMs = Infinity }, workload }: RunRequest,
   rounds: readonly Pace[],
 ): readonly string[] {
   return rounds.flatMap(({ gapMs, deliveryGapMs }, at) => [
     ...(gapMs > maxGapMs ? [`no acknowledgement for ${gapMs} ms in round ${at + 1}, more than ${maxGapMs}`] : []),
-    // A stock consumer waits for half a minute for a pull that a silent broker holds.
+    // A stock consumer waits 30 s for a pull on an unresponsive broker, so its gaps are not checked.
     ...(deliveryGapMs > maxGapMs && workload === 'own'
       ? [`no delivery for ${deliveryGapMs} ms in round ${at + 1}, more than ${maxGapMs}`]
       : []),

@@ -1,11 +1,11 @@
-/** Runs one scenario in a process with network and mount namespaces of its own; needs root on Linux. */
+/** Runs one scenario in private network and mount namespaces. Requires root on Linux. */
 import { spawn } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Result, RunRequest } from './run-scenario.ts'
 
-/** Resolves with what the process found; it has said why where there is nothing. */
+/** Resolves with the child's result. If there is none, the child has printed the reason. */
 export async function runSealed({
   scenario,
   workload,
@@ -40,9 +40,9 @@ export async function runSealed({
   })
   await new Promise((resolve) => child.once('close', resolve))
   try {
-    // Written by `main.ts` from values of this type.
+    // `main.ts` wrote this file from values of this type.
     const [result]: readonly Result[] = JSON.parse(readFileSync(`${out}.json`, 'utf8'))
-    if (result === undefined) throw new Error('nothing was run')
+    if (result === undefined) throw new Error('the child process ran no scenario')
     return result
   } finally {
     rmSync(dir, { recursive: true, force: true })

@@ -1,4 +1,4 @@
-/** A scenario as data: what is believed, what is broken and how it is healed. The table is in `scenarios/`. */
+/** A scenario is a hypothesis, a fault and its healing. The scenarios are defined in `scenarios/`. */
 import type { Random } from '../src/lib/prng.ts'
 import type { NodePlan } from '../src/cluster/cluster-plan.ts'
 import type { ProcessCluster } from '../src/tools/launcher/process-cluster.ts'
@@ -22,64 +22,66 @@ export interface Mode {
   readonly replication: 'sync' | 'async'
 }
 
-/** What a fault has to work with. */
+/** The resources available to a fault. */
 export interface Scene {
   readonly cluster: ProcessCluster
-  /** Between the nodes, and between clients and nodes; undefined unless the scenario asked for them. */
+  /** Undefined unless the scenario sets `usesProxies`. */
   readonly proxies: Proxies | undefined
   readonly random: Random
   readonly mode: Mode
-  /** A line in the history: what is done, to whom. */
+  /** Appends a note to the history. */
   readonly note: (text: string) => void
   readonly sleep: (ms: number) => Promise<void>
-  /** Resolves once so many more messages were acknowledged. */
+  /** Resolves once `count` more messages have been acknowledged. */
   readonly acknowledged: (count: number) => Promise<void>
 }
 
-/** Undoes a fault. What it throws is a failure of the scenario: something that had to hold did not. */
+/** Undoes a fault. An exception fails the scenario. */
 export type Heal = () => Promise<void>
 
 export interface Scenario {
   readonly name: string
   readonly family: Family
-  /** In the README. */
+  /** The number of the failure mode in the README. */
   readonly number: string
   readonly hypothesis: string
-  /** Breaks something; what it throws is a failure, too. */
+  /** Injects the fault. An exception fails the scenario. */
   readonly fault: (scene: Scene) => Promise<Heal>
-  /** What is sent beside plain messages; default: nothing. */
+  /** Feature workloads to run alongside the plain traffic. Default: none. */
   readonly features?: readonly FeatureName[]
-  /** Never has features: clocks are wrong in it, or old messages go, and no promise about them would hold. */
+  /**
+   * Never run feature workloads: the scenario skews clocks or deletes old messages, which would break their invariants.
+   */
   readonly isPlain?: boolean
-  /** In these modes alone, whatever the run asks for. */
+  /** Overrides the mode given on the command line. */
   readonly mode?: Mode
-  /** It takes ten minutes and more: it runs when it is named, or with `--long`. */
+  /** Takes ten minutes or more, so it runs only by name or with `--long`. */
   readonly isLong?: boolean
-  /** How long the fault lasts; 0: `fault` says by itself. */
+  /** How long to hold the fault. 0 if `fault` controls its own duration. */
   readonly holdMs: number
-  /** From the end of `heal` until messages are acknowledged again and every node serves. */
+  /** Time allowed from the end of healing until sends are acknowledged and every node is ready. */
   readonly recoverWithinMs: number
   /**
-   * The longest time without an acknowledgement, or a delivery to our own client, in a round; undefined: not judged, the
-   * fault itself takes that long.
+   * The longest allowed time without an acknowledgement, or without a delivery to our client. Undefined if the fault
+   * itself causes an outage.
    */
   readonly maxGapMs?: number
-  /** No send of our own client fails or stays undecided. */
+  /** Every send of our client must be acknowledged. */
   readonly answersAll?: boolean
-  /** More nodes than three. */
+  /** Default: 3. */
   readonly nodes?: number
-  /** Nodes keep back what was not synced: `kill -9` is a power cut. */
+  /** Nodes hold unsynced writes in memory, so `kill -9` simulates a power failure. */
   readonly discardUnsynced?: boolean
   readonly usesProxies?: boolean
   readonly properties?: (id: string, plans: readonly NodePlan[]) => readonly (readonly [key: string, value: string])[]
-  /** What the process of a node finds in its environment, beside what the suite has. */
+  /** Additional environment variables for a node's process. */
   readonly environment?: (plan: NodePlan) => Readonly<Record<string, string>>
-  /** Replicas are compared by what clients read alone: segments of a log were dropped, or a node is gone. */
+  /** Do not compare the logs on disk, because segments were deleted or a node is gone. */
   readonly skipsLogs?: boolean
-  /** Retention drops what lies in front meanwhile: nobody is asked for it. */
+  /** Retention deletes old messages during the run, so they are not expected in the final read. */
   readonly dropsOld?: boolean
-  /** It runs in network and mount namespaces of its own: what it does to links and mounts ends with it. */
+  /** Run in private network and mount namespaces, so that changes to links and mounts do not outlive the run. */
   readonly ownNamespaces?: boolean
-  /** Why it cannot run here, or undefined. */
+  /** Returns the reason why the scenario cannot run on this machine, or undefined. */
   readonly cannot?: () => string | undefined
 }

@@ -1,6 +1,6 @@
 /**
- * What all recorded runs add up to: `chaos/tally.json`, and the table in `docs/internals/testing.md` that is made of it. Paths are
- * of the checkout that the suite runs in.
+ * Accumulates recorded runs in `chaos/tally.json` and regenerates the table in `docs/internals/testing.md`. Paths are
+ * relative to the checkout.
  */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { isFull } from './busy-share.ts'
@@ -15,10 +15,10 @@ export interface TallyRow {
   lost: number
   failed: number
   skipped: number
-  /** Of sends, as all gaps from machines that had room. */
+  /** Send gaps. Gaps from busy machines are not recorded. */
   gapsMs: number[]
   deliveryGapsMs: number[]
-  /** Of each round, where a mode may lose any. */
+  /** Messages lost per round, in modes that allow loss. */
   lostOfRounds: number[]
 }
 
@@ -28,7 +28,7 @@ const TALLY = 'chaos/tally.json'
 const PAGE = 'docs/internals/testing.md'
 const BEGIN = '<!-- chaos: begin -->'
 const END = '<!-- chaos: end -->'
-/** Gaps that are kept of a scenario; the oldest go. */
+/** Gaps kept per scenario. The oldest are dropped first. */
 const MAX_GAPS = 1_000
 
 export function addToTally(results: readonly Result[]): void {
@@ -42,11 +42,11 @@ export function addToTally(results: readonly Result[]): void {
 }
 
 function readTally(): Tally {
-  // Written by `addToTally` from values of this type.
+  // `addToTally` wrote this file from values of this type.
   return existsSync(TALLY) ? JSON.parse(readFileSync(TALLY, 'utf8')) : {}
 }
 
-/** The tally with these results in it. Pure. */
+/** Returns a copy of the tally with these results added. */
 export function added(before: Tally, results: readonly Result[]): Tally {
   const tally: Tally = structuredClone(before)
   for (const result of results) {

@@ -1,50 +1,49 @@
-/** Clients under which something is broken: sends and a consumer, recorded. The ways are rows of a table. */
+/** The interface of recorded client traffic during a fault. See `workloads.ts` for the implementations. */
 import { GapMeter } from '../src/tools/load/gap.ts'
 import type { HistoryWriter } from '../src/tools/load/history.ts'
 import type { LoadRecord } from '../src/tools/load/load-record.ts'
 
-/** Whose clients: see `workloads.ts`. */
 export type WorkloadName = 'own' | 'java' | 'java-quick-pulls' | 'java-from-follower'
 
 export interface TrafficRequest {
   readonly namesrv: string
   readonly topic: string
-  /** The broker group whose queues the ordered producers keep to, and how many it has. */
+  /** The broker group and queue count that the ordered producers use. */
   readonly brokerName: string
   readonly queues: number
-  /** Of the consumer. */
+  /** The consumer group. */
   readonly group: string
   readonly run: string
   readonly ratePerSecond: number
-  /** Closed by who stops the traffic. */
+  /** The caller closes it. */
   readonly history: HistoryWriter
   readonly record: LoadRecord
   readonly deliveries: Deliveries
 }
 
 export interface Traffic {
-  /** Resolves when producers and consumer run. */
+  /** Resolves when the producers and the consumer are running. */
   start(): Promise<void>
-  /** Sends no more; resolves when what is in flight is decided. The consumer goes on. */
+  /** Stops sending and waits for in-flight sends. The consumer keeps running. */
   stopSends(): Promise<void>
   close(): Promise<void>
 }
 
-/** Under this name the live consumer stands in the history. */
+/** The live consumer's name in the history. */
 export const LIVE_READER = 'the live consumer'
 
-/** What the live consumer was given: places, each counted once, and the longest silence. */
+/** Tracks the distinct queue positions delivered to the live consumer, and the longest gap between deliveries. */
 export class Deliveries {
   readonly #places = new Map<string, Set<number>>()
   readonly #gap = new GapMeter()
   #count = 0
 
-  /** Different places. */
+  /** The number of distinct positions. */
   get count(): number {
     return this.#count
   }
 
-  /** At `atMs` of the clock; times never go back. */
+  /** Records a delivery. `atMs` must not decrease. */
   took(queue: string, queueOffset: number, atMs: number): void {
     this.#gap.mark(atMs)
     const places = this.#places.get(queue) ?? new Set()

@@ -1,4 +1,4 @@
-/** What became of everything, from the history, what was read in the end, and the logs of the nodes. */
+/** Verifies a run from its history, the final read and the nodes' logs. */
 import type { LossStatus } from '../src/client/admin/loss-status.ts'
 import type { ProcessCluster } from '../src/tools/launcher/process-cluster.ts'
 import { checkHistory, type FindingKind, type Report } from '../src/tools/load/checkers.ts'
@@ -9,13 +9,13 @@ import { beyondBound, lossBound, roundLosses, type RoundLoss, type RoundSeen } f
 import type { Mode, Scenario } from './scenario.ts'
 import { LIVE_READER, type WorkloadName } from './traffic.ts'
 
-/** A kill takes what was not synced with it. */
+/** Whether a kill also discards unsynced writes. */
 export const isPowerCut = ({ discardUnsynced = false }: Pick<Scenario, 'discardUnsynced'>): boolean => discardUnsynced
 
 export interface Verdict {
   readonly reasons: readonly string[]
   readonly report: Report | undefined
-  /** Of each round; empty without a report. */
+  /** Per round. Empty if there is no report. */
   readonly losses: readonly RoundLoss[]
 }
 
@@ -28,17 +28,17 @@ export async function judge(deps: {
   readonly cluster: Pick<ProcessCluster, 'nodes'>
   readonly isRead: boolean
   readonly rounds: readonly RoundSeen[]
-  /** What the group says itself. */
+  /** The losses that the group declared. */
   readonly declared: readonly LossStatus[]
 }): Promise<Verdict> {
   const { scenario, workload, mode, historyPath, run, cluster, isRead, rounds, declared } = deps
-  // Without everything that was read nothing can be called lost.
+  // Loss cannot be judged without the final read.
   if (!isRead) return { reasons: [], report: undefined, losses: [] }
   const logs = cluster.nodes
     .filter(({ isRemoved }) => !isRemoved)
     .map((node): ReplicaLog => ({ id: node.id, broker: node.plan.broker, dir: node.plan.dir }))
   const compared = scenario.skipsLogs === true ? [] : logs
-  // What was committed may be lost with the power then, and its place given again.
+  // A power failure may then lose committed messages, and their positions are reused.
   const skipsLive = isPowerCut(scenario) && mode.flush === 'async'
   const report = await checkHistory(everything({ historyPath, logs: compared, run, skipsLive }), {
     isOrdered: wasOrdered,
@@ -52,7 +52,7 @@ export async function judge(deps: {
   const unanswered = report.failed + report.undecided
   const reasons = [
     ...(scenario.answersAll === true && workload === 'own' && unanswered > 0
-      ? [`${unanswered} failed or undecided`]
+      ? [`${unanswered} sends failed or had an unknown outcome`]
       : []),
     ...(bound.ms === 0 ? [] : beyondBound(bound, losses)),
     ...[...new Set(broken.map(({ kind }) => kind))].map((kind) => `${report.counts[kind]} ${kind}`),

@@ -1,6 +1,6 @@
 /**
- * Wall clocks of the nodes' processes, set wrong by libfaketime: all that runs in a process sees the same wrong time, native
- * code too. How wrong it is stands in a file beside the node's store, which the library reads at every look.
+ * Skews the wall clocks of node processes with libfaketime, which also affects native code. The offset is in a file
+ * next to the node's store, which the library reads on every call.
  */
 import { existsSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -18,14 +18,17 @@ function findLibrary(): string | undefined {
 
 const library = findLibrary()
 
-/** Why no clock can be set wrong here, or undefined. */
+/** The reason why clocks cannot be skewed on this machine, or undefined. */
 export function whyNoWrongClocks(): string | undefined {
   return library === undefined ? 'libfaketime is not installed (Debian: apt-get install libfaketime)' : undefined
 }
 
 const fileOf = ({ dir }: NodePlan): string => join(dir, 'wall-clock')
 
-/** For the process of a node; until its clock is set it is right. Monotonic clocks are, always. */
+/**
+ * The environment for a node's process. The clock is correct until `setWallClock` is called; monotonic clocks are never
+ * affected.
+ */
 export function wallClockEnvironment(plan: NodePlan): Readonly<Record<string, string>> {
   return {
     LD_PRELOAD: library ?? '',

@@ -1,4 +1,4 @@
-/** The workloads: whose clients they are, and why one cannot run here. */
+/** The available client workloads. */
 import { AdminConnection } from '../src/client/admin/connection.ts'
 import { GroupSettings } from '../src/client/admin/group-settings.ts'
 import { Admin } from '../src/client/index.ts'
@@ -10,12 +10,12 @@ import { OwnTraffic } from './own-traffic.ts'
 import type { Traffic, TrafficRequest, WorkloadName } from './traffic.ts'
 
 export interface WorkloadKind {
-  /** For people, in tables. */
+  /** The name shown in tables. */
   readonly title: string
   traffic(request: TrafficRequest): Traffic
-  /** What the files of the brokers say. */
+  /** Additional broker settings. */
   readonly properties?: readonly (readonly [key: string, value: string])[]
-  /** Why it cannot run on this machine, or undefined. */
+  /** Returns the reason why the workload cannot run on this machine, or undefined. */
   cannot(): Promise<string | undefined>
 }
 
@@ -42,7 +42,7 @@ export const workloads: Readonly<Record<WorkloadName, WorkloadKind>> = {
   },
 }
 
-/** `traffic` with its consumer told to pull from the first follower, whoever that is (`raftmq group set`). */
+/** Wraps `traffic` so that its consumer pulls from the follower with brokerId 1. */
 function servedByFollower({ namesrv, group }: TrafficRequest, traffic: Traffic): Traffic {
   return {
     async start() {
@@ -67,6 +67,6 @@ async function whyNoJava(): Promise<string | undefined> {
     await javaProgram()
     return undefined
   } catch (error) {
-    return `the stock Java client could not be had: ${errorMessage(error)}`
+    return `the stock Java client is unavailable: ${errorMessage(error)}`
   }
 }

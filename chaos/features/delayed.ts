@@ -1,6 +1,6 @@
 /**
- * Messages that wait, for a level, a delay or a time of their own. Verifies: each is delivered at least once, and not before
- * its time.
+ * Sends messages with a delay level, a delay or a delivery time. Checks that each is delivered at least once and never
+ * early.
  */
 import { type OutgoingMessage, Producer, PushConsumer } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
@@ -16,7 +16,7 @@ const DELAY_MS = { shortest: 200, longest: 2_500 } as const
 
 type Delay = Pick<OutgoingMessage, 'delayLevel' | 'delayMs' | 'deliverAt'>
 
-/** The ways to say how long a message waits. */
+/** The three ways to schedule a message. */
 const delays: readonly ((delayMs: number, nowMs: number) => { readonly delay: Delay; readonly dueMs: number })[] = [
   (_, nowMs) => ({ delay: { delayLevel: LEVEL.delayLevel }, dueMs: nowMs + LEVEL.delayMs }),
   (delayMs, nowMs) => ({ delay: { delayMs }, dueMs: nowMs + delayMs }),
@@ -51,7 +51,7 @@ export class Delayed implements Feature {
   #send(id: string): ReturnType<Producer['send']> {
     const { random } = this.#deps
     const delayMs = random.integer(DELAY_MS.shortest, DELAY_MS.longest)
-    const say = present(delays[random.integer(0, delays.length - 1)], 'a way to say it')
+    const say = present(delays[random.integer(0, delays.length - 1)], 'a delay kind')
     const { delay, dueMs } = say(delayMs, systemClock.nowMs())
     this.#dueTimes.schedule(id, dueMs)
     return this.#producer.send({ topic: this.topic, body: id, ...delay })

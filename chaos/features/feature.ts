@@ -1,26 +1,26 @@
-/** A workload beside the plain one, with promises of its own. A scenario has some of them. */
+/** A feature workload runs alongside the plain traffic and checks its own invariants. */
 import type { Random } from '../../src/lib/prng.ts'
 import type { Sends } from './sends.ts'
 
 export interface FeatureDeps {
   readonly namesrv: string
-  /** The group whose nodes are asked. */
+  /** The broker group under test. */
   readonly brokerName: string
   readonly random: Random
-  /** A line in the history: what was sent, told, delivered. */
+  /** Appends a note to the history. */
   readonly tell: (text: string) => void
   /** Runs a check and records its `Violation`, if any, without interrupting the workload. */
   readonly guard: (check: () => void) => void
 }
 
 export interface Feature {
-  /** What it sends to; it is there before the feature starts. */
+  /** The topic, which is created before the feature starts. */
   readonly topic: string
-  /** Started and stopped by who runs the feature. */
+  /** The send loop. The runner starts and stops it. */
   readonly sends: Sends
-  /** Resolves when its producer and its consumers run. */
+  /** Resolves when the producer and consumers are running. */
   start(): Promise<void>
-  /** Whether consumers are to get the message; all are, where nothing is said. */
+  /** Whether the message should be delivered. Defaults to true. */
   isWanted?(id: string): boolean
   /** Checks the complete history at the end of the run. Throws a `Violation`. */
   check?(): void

@@ -1,4 +1,4 @@
-/** The workloads beside the plain one: which of them a scenario has, it says. */
+/** The feature workloads that a scenario can enable. */
 import type { Mode, Scenario } from '../scenario.ts'
 import { Delayed } from './delayed.ts'
 import type { Feature, FeatureDeps } from './feature.ts'
@@ -7,11 +7,11 @@ import { Retries } from './retries.ts'
 import { Stories } from './stories.ts'
 import { Transactions } from './transactions.ts'
 
-export type FeatureName = 'delayed' | 'transactions' | 'pops' | 'retries' | 'stories'
+export type FeatureName = 'delayed' | 'transactions' | 'pops' | 'retries' | 'ordered'
 
 export interface FeatureKind {
   readonly make: (deps: FeatureDeps) => Feature
-  /** Keys of `broker.properties` that make it quick. */
+  /** Broker settings that shorten the feature's timers. */
   readonly properties?: readonly (readonly [key: string, value: string])[]
 }
 
@@ -22,20 +22,22 @@ export const features: Readonly<Record<FeatureName, FeatureKind>> = {
     properties: [
       ['transactionTimeOut', '300'],
       ['transactionCheckInterval', '300'],
-      // Who answers in a hurry that nobody knows yet is asked again all the same.
+      // The workload often responds `unknown`, so allow many checks.
       ['transactionCheckMax', '1000'],
     ],
   },
   pops: { make: (deps) => new Pops(deps) },
   retries: { make: (deps) => new Retries(deps) },
-  stories: { make: (deps) => new Stories(deps) },
+  ordered: { make: (deps) => new Stories(deps) },
 }
 
 const isFeature = (name: string): name is FeatureName => Object.hasOwn(features, name)
 
 export const everyFeature: readonly FeatureName[] = Object.keys(features).filter(isFeature)
 
-/** The scenario with all that can be sent in it. What may be lost breaks every promise. */
+/**
+ * Enables all features if the scenario and mode allow it. Their invariants do not hold in modes that may lose messages.
+ */
 export function withFeatures(scenario: Scenario, { flush, replication }: Mode): Scenario {
   const mayPromise = scenario.isPlain !== true && flush === 'sync' && replication === 'sync'
   return mayPromise ? { ...scenario, features: everyFeature } : scenario

@@ -1,7 +1,7 @@
 /**
- * Messages taken by POP, at whichever node: acknowledged soon, late or never, or kept for longer first. Verifies: what is
- * popped is in nobody's sight until its invisible time is over; what was acknowledged within it never comes again, once that
- * was answered; what was not comes again until it is.
+ * Pops messages from random nodes and acknowledges them early, late or never, sometimes after extending the invisible
+ * time. Checks that a popped message stays invisible, that a confirmed acknowledgement is final, and that all other
+ * messages are redelivered.
  */
 import { Admin, AdminConnection, Producer } from '../../src/client/index.ts'
 import type { Popped } from '../../src/client/pop/pop-requests.ts'
@@ -29,7 +29,7 @@ export class Pops implements Feature {
   readonly #client: PopClient
   readonly #checker = new PopChecker()
   readonly #working: Promise<void>[] = []
-  /** As the name server told it last. */
+  /** Node addresses from the last route lookup. */
   #addresses: readonly string[] = []
   #isClosed = false
 
@@ -76,7 +76,7 @@ export class Pops implements Feature {
   async #work(): Promise<void> {
     const handling = new Set<Promise<void>>()
     while (!this.#isClosed) {
-      // While nobody says where they are, they are where they were.
+      // Keep the previous addresses if the lookup fails.
       await this.#look().catch(() => undefined)
       const askedMs = systemClock.nowMs()
       const popped = await this.#client.pop()
@@ -113,6 +113,6 @@ export class Pops implements Feature {
   }
 
   #anyAddress(): string {
-    return present(this.#addresses[this.#deps.random.integer(0, this.#addresses.length - 1)], 'a group has nodes')
+    return present(this.#addresses[this.#deps.random.integer(0, this.#addresses.length - 1)], 'a node address')
   }
 }

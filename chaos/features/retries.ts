@@ -1,6 +1,6 @@
 /**
- * Messages whose handlers fail, some of them always. Verifies: what failed comes again, not before its delay is over and not
- * more often than allowed, until it is handled or lies with the dead letters; nothing else does.
+ * Sends messages whose handlers fail once, several times or always. Checks that retries respect their delay and limit,
+ * and that only exhausted messages are dead-lettered.
  */
 import { type MessageContext, Producer, PushConsumer, type ReceivedMessage } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
@@ -16,9 +16,9 @@ const GROUP = 'triers'
 const LANES = 2
 const MAX_RECONSUME_TIMES = 2
 const AGAIN = { delayLevel: 1, delayMs: 1_000 } as const
-/** How often the handler of a message fails: one of these, drawn before it is sent. */
+/** Each message fails a number of times drawn from this list. */
 const failures = [0, 0, 0, 1, MAX_RECONSUME_TIMES, Infinity] as const
-/** How soon a consumer looks for a topic that its first message makes. */
+/** How often the dead letter consumer looks for its topic, which the first dead letter creates. */
 const LOOK_EVERY_MS = 500
 
 export class Retries implements Feature {
@@ -38,7 +38,11 @@ export class Retries implements Feature {
     this.#deps = deps
     this.#producer = new Producer({ namesrv, group: 'clients', log: silentLog })
     this.#consumer = new PushConsumer({ ...options, group: GROUP, maxReconsumeTimes: MAX_RECONSUME_TIMES })
-    this.#undertaker = new PushConsumer({ ...options, group: 'undertakers', rebalanceIntervalMs: LOOK_EVERY_MS })
+    this.#undertaker = new PushConsumer({
+      ...options,
+      group: 'dead_letter_readers',
+      rebalanceIntervalMs: LOOK_EVERY_MS,
+    })
     this.sends = new Sends({ ...deps, letter: 'r', lanes: LANES, send: (id) => this.#send(id) })
   }
 
@@ -54,7 +58,7 @@ export class Retries implements Feature {
 
   #send(id: string): ReturnType<Producer['send']> {
     const drawn = failures[this.#deps.random.integer(0, failures.length - 1)]
-    this.#failures.set(id, present(drawn, 'one of some'))
+    this.#failures.set(id, present(drawn, 'a failure count'))
     return this.#producer.send({ topic: this.topic, body: id })
   }
 
@@ -71,7 +75,7 @@ export class Retries implements Feature {
     if (reconsumeTimes >= (this.#failures.get(id) ?? 0)) return this.sends.ended(id)
     this.#dueTimes.schedule(`${id} retry ${reconsumeTimes + 1}`, nowMs + AGAIN.delayMs)
     context.delayLevel = AGAIN.delayLevel
-    throw new Error('a handler fails')
+    throw new Error('simulated handler failure')
   }
 
   #buried(id: string): void {

@@ -1,15 +1,18 @@
-/** What a feature sends, and what became of each: what it was told, and whether the message had the end that it was sent for. */
+/**
+ * A feature's send loop. Tracks each send's outcome and whether the message is finished (consumed, rolled back or
+ * dead-lettered).
+ */
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { errorCode } from '../../src/lib/errors.ts'
 import type { SentMessage } from '../../testkit/checkers/stored-once.ts'
 import type { FeatureDeps } from './feature.ts'
 
 export interface SendsDeps extends Pick<FeatureDeps, 'random' | 'tell'> {
-  /** Ids begin with it. */
+  /** The prefix of message ids. */
   readonly letter: string
-  /** Each sends one message after the other. */
+  /** The number of concurrent sequential senders. */
   readonly lanes: number
-  /** Resolves with the answer. */
+  /** Resolves when the send is acknowledged. */
   readonly send: (id: string, lane: number) => Promise<Pick<SentMessage, 'mayBeDuplicate'>>
 }
 
@@ -27,22 +30,22 @@ export class Sends {
     this.#deps = deps
   }
 
-  /** Those whose send was decided. */
+  /** All sends that have completed, successfully or not. */
   get all(): ReadonlyMap<string, SentMessage> {
     return this.#all
   }
 
-  /** How many had their end. */
+  /** The number of finished messages. */
   get endedCount(): number {
     return this.#ended.size
   }
 
-  /** What was acknowledged and has no end yet. */
+  /** Acknowledged messages that are not finished yet. */
   get waiting(): readonly string[] {
     return [...this.#all].flatMap(([id, { isLasting }]) => (isLasting && !this.#ended.has(id) ? [id] : []))
   }
 
-  /** Nothing more is sent: what is given back from now on would only keep everybody waiting. */
+  /** True once sending has stopped. Consumers then stop failing messages, so that the run can drain. */
   get isOver(): boolean {
     return this.#isOver
   }
@@ -51,13 +54,13 @@ export class Sends {
     this.#lanes = Array.from({ length: this.#deps.lanes }, (_, lane) => this.#run(lane))
   }
 
-  /** Resolves when the last send was decided. */
+  /** Resolves when the last send has completed. */
   async stop(): Promise<void> {
     this.#isOver = true
     await Promise.all(this.#lanes)
   }
 
-  /** The message had the end that it was sent for: nobody waits for it. */
+  /** Marks a message as finished. */
   ended(id: string): void {
     this.#ended.add(id)
   }
@@ -76,7 +79,7 @@ export class Sends {
     try {
       const { mayBeDuplicate } = await send(id, lane)
       this.#all.set(id, { isLasting: true, mayBeDuplicate })
-      tell(`${id} is acknowledged${mayBeDuplicate ? ', and may lie twice' : ''}`)
+      tell(`${id} is acknowledged${mayBeDuplicate ? ', possibly as a duplicate' : ''}`)
     } catch (error) {
       this.#all.set(id, { isLasting: false, mayBeDuplicate: true })
       tell(`${id} is not acknowledged: ${errorCode(error)}`)

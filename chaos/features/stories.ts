@@ -1,7 +1,6 @@
 /**
- * Steps of many stories, each in its order (a sharding key), handled in order by two members of a group, with handlers that
- * fail. Verifies: within a key no step is handled before all that were acknowledged before it was sent, nor while another one
- * is.
+ * Sends ordered messages for several sharding keys to two ordered consumers whose handlers sometimes fail. Checks that
+ * each key is handled in order and by one handler at a time.
  */
 import { type MessageContext, Producer, PushConsumer, type ReceivedMessage } from '../../src/client/index.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
@@ -15,7 +14,7 @@ const RETRY_PAUSE_MS = 50
 const LONGEST_STEP_MS = 10
 
 export class Stories implements Feature {
-  readonly topic = 'stories'
+  readonly topic = 'ordered'
   readonly sends: Sends
   readonly #deps: FeatureDeps
   readonly #producer: Producer
@@ -24,9 +23,9 @@ export class Stories implements Feature {
 
   constructor(deps: FeatureDeps) {
     const { namesrv } = deps
-    const options = { namesrv, group: 'listeners', from: 'first', ordered: true, log: silentLog } as const
+    const options = { namesrv, group: 'ordered_consumers', from: 'first', ordered: true, log: silentLog } as const
     this.#deps = deps
-    this.#producer = new Producer({ namesrv, group: 'narrators', log: silentLog })
+    this.#producer = new Producer({ namesrv, group: 'ordered_producers', log: silentLog })
     this.#consumers = [0, 1].map(() => new PushConsumer(options).subscribe(this.topic))
     this.sends = new Sends({ ...deps, letter: 's', lanes: KEYS, send: (id, lane) => this.#send(id, `key ${lane}`) })
   }
@@ -58,7 +57,7 @@ export class Stories implements Feature {
     this.#order.handlerEnded(id)
     if (isFailing) {
       context.retryPauseMs = RETRY_PAUSE_MS
-      throw new Error('a handler fails')
+      throw new Error('simulated handler failure')
     }
     this.#order.consumed(id)
     this.sends.ended(id)

@@ -1,7 +1,7 @@
 /**
- * Transactions that are committed, rolled back, or left to the broker's checks, some of which learn nothing yet. Verifies:
- * nothing is delivered before somebody said that it is committed; what is committed lies in its topic once, and what is
- * rolled back never; checks go on until each has its end.
+ * Sends transactions that are committed, rolled back or resolved by check-back. Checks that nothing is delivered before
+ * its commit, that a committed message is stored exactly once and a rolled back one never, and that every transaction
+ * is resolved.
  */
 import {
   PushConsumer,

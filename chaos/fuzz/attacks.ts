@@ -23,18 +23,18 @@ export interface Scene {
 
 export interface Attack {
   readonly name: string
-  /** Its part of the total time, relative to the others. */
+  /** The attack's relative share of the total time. */
   readonly weight: number
-  /** Only a secured cluster can withstand it: anybody may delete the topics of an open one. */
+  /** Skipped on an unsecured cluster, where any client may delete topics. */
   readonly needsSecurity?: boolean
-  /** Made with an administrator's credentials, so elections and memory use are not held against the cluster. */
+  /** Uses admin credentials, so elections and memory use are not checked. */
   readonly isAuthenticated?: boolean
   /** Resolves with the number of connections made. */
   readonly run: (scene: Scene) => Promise<number>
 }
 
 const FRAMES_PER_CONNECTION = 20
-/** For the server to handle what it was sent, before the connection is closed. */
+/** Time for the server to process the input before the connection is closed. */
 const LINGER_MS = 30
 
 const clientPorts = ({ nodes }: ProcessCluster): number[] => nodes.map(({ plan }) => plan.ports.client)
@@ -51,7 +51,7 @@ function open(port: number, usesTls: boolean): Socket {
   return socket.on('error', () => undefined)
 }
 
-/** Lane `n` sends the same bytes for the same seed; only how far it gets, and how lanes interleave, depends on timing. */
+/** Each lane's bytes depend only on the seed. Progress and interleaving depend on timing. */
 async function fuzz(
   { seed, signal }: Scene,
   lanes: readonly (readonly [port: number, next: (random: Random) => Buffer])[],
@@ -90,7 +90,7 @@ function flood(name: string, { connections, bytes, mode, reads }: Flood): Attack
       made++
       const socket = open(port, usesTls)
       sockets.add(socket)
-      // A turn between writes: a socket that takes everything at once would starve this process.
+      // Yield between writes: a socket that accepts everything immediately would starve this process.
       const write = (): void => void socket.write(payload, (error) => mode === 'again' && !error && setImmediate(write))
       write()
       if (reads) socket.resume()

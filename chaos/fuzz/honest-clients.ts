@@ -1,4 +1,7 @@
-/** Well-behaved clients beside the attack: a steady producer, and a check that everything acknowledged can be consumed. */
+/**
+ * Well-behaved clients that run during the attack: a steady producer, and a check that every acknowledged message can
+ * be consumed.
+ */
 import { Admin, Producer, PushConsumer } from '../../src/client/index.ts'
 import { sleep, systemClock } from '../../src/lib/clock.ts'
 import { errorMessage } from '../../src/lib/errors.ts'
@@ -11,7 +14,7 @@ import { FUZZ_NAME } from './requests.ts'
 import { admin } from './target.ts'
 
 const TOPIC = 'checked'
-/** Only hangs take this long, however slow the machine. */
+/** Long enough that only a hang exceeds it. */
 const PATIENCE_MS = 90_000
 
 export class HonestClients {
@@ -71,7 +74,7 @@ export class HonestClients {
       const client = new RemotingClient({ clock: systemClock, log: silentLog })
       try {
         const { code, remark } = await client.invoke(address, request, PATIENCE_MS)
-        if (code !== ResponseCode.SUCCESS) throw new Error(`a 4 MB send was answered ${code}: ${remark}`)
+        if (code !== ResponseCode.SUCCESS) throw new Error(`a 4 MB send failed with code ${code}: ${remark}`)
       } finally {
         client.close()
       }

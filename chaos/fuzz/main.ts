@@ -71,7 +71,7 @@ async function withstand(attack: Attack, scene: Omit<Scene, 'signal'>, clients: 
   const durationMs = (seconds * 1_000 * attack.weight) / chosen.reduce((sum, { weight }) => sum + weight, 0)
   const end = new AbortController()
   const attacking = attack.run({ ...scene, signal: end.signal })
-  // The attack goes on until honest clients have been served in the middle of it.
+  // The attack continues until the honest clients have been served during it.
   const served = sleep(systemClock, Math.min(durationMs / 4, 500)).then(async () => {
     const leader = target.nodes.find(({ status }) => status?.role === 'leader') ?? target.nodes[0]
     const attempts = await clients.sendLarge(`${HOST}:${leader?.plan.ports.client}`)

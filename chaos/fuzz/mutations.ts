@@ -4,7 +4,7 @@ import type { Random } from '../../src/lib/prng.ts'
 
 export function pick<Item>(random: Random, items: readonly Item[]): Item {
   const item = items[random.integer(0, items.length - 1)]
-  assert(item !== undefined, 'a list to pick from is not empty')
+  assert(item !== undefined, 'cannot pick from an empty list')
   return item
 }
 

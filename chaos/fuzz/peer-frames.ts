@@ -1,4 +1,4 @@
-/** What a stranger might send to the peer port: a greeting in a member's name, then Raft messages and forwarded requests. */
+/** Hostile peer traffic: a handshake in a member's name, then Raft messages and forwarded requests. */
 import {
   COMMAND_VERSION,
   encodePeerFrame,

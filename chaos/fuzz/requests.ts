@@ -16,7 +16,10 @@ export const FUZZ_NAME = 'fuzz'
 
 const codesByName = Object.entries({ ...RequestCode, ...RaftmqCode })
 const allCodes: readonly number[] = codesByName.map(([, code]) => code)
-/** Those by which an administrator may legitimately change leadership, members, users or settings, or delete messages. */
+/**
+ * Requests with which an administrator may legitimately change leadership, members, users or settings, or delete
+ * messages.
+ */
 const destructive =
   /^(AUTH_(CREATE|UPDATE|DELETE)|TRANSFER_|ACCEPT_DOUBT|CHANGE_MEMBERS|JOIN_MASTER|UPDATE_BROKER_CONFIG|DELETE_EXPIRED|TRIGGER_DELETE|CLEAN_)|ACL_CONFIG|WHITE_ADDRS/
 export const harmlessCodes: readonly number[] = codesByName
@@ -124,7 +127,7 @@ export class RequestFuzzer {
     this.#golden = golden
   }
 
-  /** Reads every header table there is, so that a new one is fuzzed without being listed here. */
+  /** Loads all header tables, so that a new one is fuzzed automatically. */
   static async load(): Promise<RequestFuzzer> {
     const headers = new URL('../../src/remoting/headers/', import.meta.url)
     const fields = new Map<string, Field>()
@@ -214,7 +217,7 @@ export function frameOf(random: Random, { code, header = {}, body }: Request): B
   return encodeFrame(head, { header, body })
 }
 
-/** A frame with `json` as its header, whatever that is. */
+/** A frame with `json` as its header, valid or not. */
 export function frameWithHeader(json: string): Buffer {
   const frame = Buffer.concat([Buffer.alloc(8), Buffer.from(json)])
   frame.writeUInt32BE(frame.length - 4)

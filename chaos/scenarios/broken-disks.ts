@@ -1,11 +1,11 @@
-/** Disks that fail, fill or slow down. */
+/** Scenarios with failing, full and slow disks. */
 import { present } from '../../src/lib/assert.ts'
 import type { NodeProcess } from '../../src/tools/launcher/node-process.ts'
 import type { DiskFault } from '../../src/tools/faults/faulty-disk.ts'
 import { electing } from '../elections.ts'
 import type { Heal, Scenario, Scene } from '../scenario.ts'
 
-/** A fault of the disk for as long as it is held. */
+/** Injects disk faults into one node until they are healed. */
 async function breakDisk(scene: Scene, node: NodeProcess, faults: readonly DiskFault[]): Promise<Heal> {
   scene.note(`${node.id}: ${JSON.stringify(faults)}`)
   await node.setFaults(faults)
@@ -15,7 +15,7 @@ async function breakDisk(scene: Scene, node: NodeProcess, faults: readonly DiskF
   }
 }
 
-/** `slowDiskWindowMs` by default, and 1 s. */
+/** The default `slowDiskWindowMs` plus one second. */
 const SLOW_LEADER_GONE_WITHIN_MS = 3_000
 
 const follower = (scene: Scene): NodeProcess => present(scene.cluster.followers[0], 'a follower')
@@ -25,7 +25,7 @@ export const diskScenarios: readonly Scenario[] = [
     name: 'fsync-fails-on-leader',
     family: 'disk',
     number: '8',
-    hypothesis: 'A leader whose fsync fails once ends, acknowledges nothing by it, and another one leads.',
+    hypothesis: 'A leader exits after a failed fsync without acknowledging the write, and another node takes over.',
     fault: async (scene) => {
       const leader = await scene.cluster.waitForLeader()
       await breakDisk(scene, leader, [{ on: 'sync', path: 'commitlog', code: 'EIO', times: 1 }])
@@ -43,7 +43,7 @@ export const diskScenarios: readonly Scenario[] = [
     name: 'slow-disk-on-follower',
     family: 'disk',
     number: '24',
-    hypothesis: 'A follower whose fsync takes 2 s is not noticed.',
+    hypothesis: 'A follower whose fsync takes 2 s does not affect clients.',
     fault: (scene) => breakDisk(scene, follower(scene), [{ on: 'sync', delayMs: 2_000 }]),
     holdMs: 4_000,
     recoverWithinMs: 30_000,
@@ -53,12 +53,13 @@ export const diskScenarios: readonly Scenario[] = [
     name: 'slow-disk-on-leader',
     family: 'disk',
     number: '24',
-    hypothesis: 'A leader whose fsync takes 2 s has handed leadership over within 3 s.',
+    hypothesis: 'A leader whose fsync takes 2 s transfers leadership within 3 s.',
     fault: async (scene) => {
       const leader = await scene.cluster.waitForLeader()
       const heal = await breakDisk(scene, leader, [{ on: 'sync', delayMs: 2_000 }])
       for (let waitedMs = 0; scene.cluster.leader === leader || scene.cluster.leader === undefined; waitedMs += 50) {
-        if (waitedMs > SLOW_LEADER_GONE_WITHIN_MS) throw new Error(`${leader.id} leads on, ${waitedMs} ms later`)
+        if (waitedMs > SLOW_LEADER_GONE_WITHIN_MS)
+          throw new Error(`${leader.id} is still the leader after ${waitedMs} ms`)
         await scene.sleep(50)
       }
       await scene.acknowledged(200)
@@ -72,8 +73,7 @@ export const diskScenarios: readonly Scenario[] = [
     name: 'slow-disk-on-all',
     family: 'disk',
     number: '24',
-    hypothesis:
-      'Where every fsync takes 0.7 s on all nodes, leadership moves once at most, and everything goes on, slowly.',
+    hypothesis: 'If fsync takes 0.7 s on all nodes, leadership moves at most once and traffic continues.',
     fault: electing(1, async (scene) => {
       const heals: Heal[] = []
       for (const node of scene.cluster.nodes) {
@@ -91,7 +91,7 @@ export const diskScenarios: readonly Scenario[] = [
     name: 'full-disk-on-follower',
     family: 'disk',
     number: '23',
-    hypothesis: 'A follower whose disk is full takes no writes and is not noticed; it goes on when there is room.',
+    hypothesis: 'A follower with a full disk does not affect clients, and catches up when space is freed.',
     fault: (scene) => breakDisk(scene, follower(scene), [{ on: 'write', path: 'commitlog', code: 'ENOSPC' }]),
     holdMs: 3_000,
     recoverWithinMs: 30_000,
@@ -101,7 +101,7 @@ export const diskScenarios: readonly Scenario[] = [
     name: 'full-disk-on-leader',
     family: 'disk',
     number: '23',
-    hypothesis: 'A leader whose disk is full hands leadership over and goes on as a follower when there is room.',
+    hypothesis: 'A leader with a full disk transfers leadership, and follows when space is freed.',
     fault: async (scene) =>
       breakDisk(scene, await scene.cluster.waitForLeader(), [{ on: 'write', path: 'commitlog', code: 'ENOSPC' }]),
     holdMs: 3_000,
@@ -112,7 +112,7 @@ export const diskScenarios: readonly Scenario[] = [
     name: 'two-full-disks',
     family: 'disk',
     number: '23',
-    hypothesis: 'A group of which two disks of three are full loses nothing, and goes on by itself when there is room.',
+    hypothesis: 'A group with two full disks loses nothing, and recovers automatically when space is freed.',
     fault: async (scene) => {
       const nodes = [await scene.cluster.waitForLeader(), follower(scene)]
       const heals = nodes.map((node) => breakDisk(scene, node, [{ on: 'write', path: 'commitlog', code: 'ENOSPC' }]))
@@ -128,7 +128,7 @@ export const diskScenarios: readonly Scenario[] = [
     name: 'read-only-leader',
     family: 'disk',
     number: '25',
-    hypothesis: 'A leader whose file system became read-only acknowledges nothing any more, and another one leads.',
+    hypothesis: 'A leader whose file system becomes read-only stops acknowledging, and another node takes over.',
     fault: async (scene) =>
       breakDisk(scene, await scene.cluster.waitForLeader(), [
         { on: 'write', code: 'EROFS' },

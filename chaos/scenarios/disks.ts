@@ -1,4 +1,4 @@
-/** Disks that hold something else than was written, or nothing. */
+/** Scenarios with corrupt and wiped disks. */
 import {
   closeSync,
   openSync,
@@ -18,7 +18,7 @@ import { frameFault, frameLength } from '../../src/message/entry-frame.ts'
 import type { NodeProcess } from '../../src/tools/launcher/node-process.ts'
 import type { Heal, Scenario, Scene } from '../scenario.ts'
 
-/** Kills a node, does something to its folder, and starts it again when healed. */
+/** Kills the nodes and modifies their data directories. Healing restarts them. */
 async function tamper(
   scene: Scene,
   nodes: readonly NodeProcess[],
@@ -46,7 +46,7 @@ function segments(store: string): readonly string[] {
     .map((name) => join(folder, name))
 }
 
-/** Where the last sound frame of a segment lies. Padding may follow it. */
+/** The position of the last valid frame in a segment. Padding may follow it. */
 function lastFrameIn(bytes: Buffer): { readonly at: number; readonly end: number } {
   let [at, end] = [0, 0]
   while (end < bytes.length && frameFault(bytes, end, bytes.length) === undefined) {
@@ -56,7 +56,7 @@ function lastFrameIn(bytes: Buffer): { readonly at: number; readonly end: number
   return { at, end }
 }
 
-/** Turns one bit round in the middle of the entries of the first segment. */
+/** Flips one bit in the middle of the first segment's entries. */
 function flipBit(store: string): void {
   const path = present(segments(store)[0], 'a segment')
   const bytes = readFileSync(path)
@@ -66,17 +66,17 @@ function flipBit(store: string): void {
   closeSync(file)
 }
 
-/** Cuts the last entry of the log in two. */
+/** Truncates the log in the middle of its last entry. */
 function tearTail(store: string): void {
   const path = present(segments(store).at(-1), 'a segment')
   const { at, end } = lastFrameIn(readFileSync(path))
   truncateSync(path, Math.floor((at + end) / 2))
 }
 
-/** What is made of the log, and can be made of it again. */
+/** Files that can be rebuilt from the log. */
 const DERIVED = /^(?:derived|tables|timers)\//
 
-/** Spoils the beginning of every file that is derived from the log. */
+/** Overwrites the start of every file that is derived from the log. */
 function spoil(store: string): void {
   for (const name of readdirSync(store, { recursive: true }).map(String)) {
     const path = join(store, name)
@@ -87,7 +87,7 @@ function spoil(store: string): void {
   }
 }
 
-/** Segments that roll every second or so. */
+/** Segments that roll over about once a second. */
 const smallLog = [['mappedFileSizeCommitLog', '1048576']] as const
 
 const droppedAtOnce = [
@@ -95,7 +95,7 @@ const droppedAtOnce = [
   ['deleteWhen', Array.from({ length: 24 }, (_, hour) => hour).join(';')],
 ] as const
 
-/** Term and vote lie in two copies (`slot-file.ts`): one alone would be read from the other. */
+/** Term and vote are stored twice, so both copies must be corrupted. */
 function spoilVote(store: string): void {
   const path = join(store, 'hard-state')
   writeFileSync(path, Buffer.alloc(statSync(path).size, 0x5a))
@@ -106,7 +106,7 @@ export const damageScenarios: readonly Scenario[] = [
     name: 'wiped-follower',
     family: 'damage',
     number: '26',
-    hypothesis: 'A node whose disk was wiped comes back under its id, has no vote until it is filled, and is filled.',
+    hypothesis: 'A wiped node rejoins under its id and has no effective vote until its initial sync completes.',
     fault: (scene) =>
       tamper(scene, [follower(scene)], 'its disk is wiped', (store) => rmSync(store, { recursive: true })),
     holdMs: 300,
@@ -118,14 +118,14 @@ export const damageScenarios: readonly Scenario[] = [
     family: 'damage',
     number: '27',
     hypothesis:
-      'With two of three disks wiped nobody leads: the group does not begin anew without what it acknowledged.',
+      'With two of three disks wiped, no leader is elected: the group never restarts without its acknowledged data.',
     fault: async (scene) => {
       const nodes = scene.cluster.followers
       const heal = await tamper(scene, nodes, 'their disks are wiped', (store) => renameSync(store, `${store}-aside`))
       await heal()
       await scene.sleep(4_000)
       const { leader } = scene.cluster
-      if (leader !== undefined) throw new Error(`${leader.id} leads over empty disks`)
+      if (leader !== undefined) throw new Error(`${leader.id} became the leader with two empty disks`)
       await Promise.all(nodes.map((node) => node.kill()))
       return () => {
         for (const node of nodes) {
@@ -144,8 +144,8 @@ export const damageScenarios: readonly Scenario[] = [
     name: 'flipped-bit',
     family: 'damage',
     number: '9',
-    hypothesis: 'A bit that turned in the log of a node is found, never served, and repaired from a peer.',
-    fault: (scene) => tamper(scene, [follower(scene)], 'a bit turns in its log', flipBit),
+    hypothesis: "A flipped bit in a node's log is detected, never served, and repaired from a peer.",
+    fault: (scene) => tamper(scene, [follower(scene)], 'a bit flips in its log', flipBit),
     holdMs: 200,
     recoverWithinMs: 30_000,
     maxGapMs: 1_500,
@@ -154,18 +154,19 @@ export const damageScenarios: readonly Scenario[] = [
     name: 'flipped-bit-on-next-leader',
     family: 'damage',
     number: '9',
-    hypothesis: 'A node in whose log a bit turned serves no damaged message when it leads next.',
+    hypothesis: 'A node with a flipped bit serves no corrupt message when it becomes the leader.',
     fault: async (scene) => {
       const next = follower(scene)
-      const heal = await tamper(scene, [next], 'a bit turns in its log', flipBit)
+      const heal = await tamper(scene, [next], 'a bit flips in its log', flipBit)
       await heal()
       await scene.cluster.waitUntilServing()
       const admin = new Admin({ namesrv: scene.cluster.namesrv })
       scene.note(`leadership moves to ${next.id}`)
       try {
-        // One that has just come back may be too slow for the first.
+        // A node that has just restarted may be too slow for the first transfer.
         for (let asked = 0; (await scene.cluster.waitForLeader()) !== next; asked++) {
-          if (asked === MOST_HAND_OVERS) throw new Error(`${next.id} was asked ${asked} times and does not lead`)
+          if (asked === MOST_HAND_OVERS)
+            throw new Error(`${next.id} is not the leader after ${asked} transfer attempts`)
           await admin.transferLeader({ broker: next.plan.broker, to: next.id }).catch(() => scene.sleep(500))
         }
       } finally {
@@ -181,19 +182,18 @@ export const damageScenarios: readonly Scenario[] = [
     name: 'torn-tail',
     family: 'damage',
     number: '10',
-    hypothesis: 'Of a last entry that was torn nothing is used; the rest of the log is, and the entry comes again.',
+    hypothesis: 'A torn last entry is discarded and replicated again; the rest of the log is kept.',
     fault: (scene) => tamper(scene, [follower(scene)], 'its last entry is torn', tearTail),
     holdMs: 200,
     recoverWithinMs: 30_000,
     maxGapMs: 1_500,
   },
   {
-    name: 'spoilt-derived-files',
+    name: 'corrupt-derived-files',
     family: 'damage',
     number: '11',
-    hypothesis:
-      'Damaged queues, indexes and snapshots are made again from the log; the log is never given up for them.',
-    fault: (scene) => tamper(scene, [follower(scene)], 'what is derived from its log is spoilt', spoil),
+    hypothesis: 'Corrupt queues, indexes and snapshots are rebuilt from the log, which is never discarded for them.',
+    fault: (scene) => tamper(scene, [follower(scene)], 'its derived files are corrupted', spoil),
     holdMs: 200,
     recoverWithinMs: 60_000,
     maxGapMs: 1_500,
@@ -202,11 +202,10 @@ export const damageScenarios: readonly Scenario[] = [
     name: 'damaged-vote',
     family: 'damage',
     number: '11',
-    hypothesis:
-      'A node that cannot read whom it voted for does not start, and votes for nobody; with an empty folder it is filled.',
+    hypothesis: 'A node that cannot read its vote refuses to start; with an empty directory it resynchronizes.',
     fault: async (scene) => {
       const node = follower(scene)
-      const heal = await tamper(scene, [node], 'both copies of its vote are spoilt', spoilVote)
+      const heal = await tamper(scene, [node], 'both copies of its vote are corrupted', spoilVote)
       await heal()
       await node.ended
       return () => {
@@ -223,15 +222,14 @@ export const damageScenarios: readonly Scenario[] = [
     name: 'behind-retention',
     family: 'damage',
     number: '28',
-    hypothesis:
-      'A follower that needs entries which retention has dropped is filled from where the log begins now, queues included.',
+    hypothesis: 'A follower that needs entries deleted by retention catches up from a snapshot, queues included.',
     properties: () => [...smallLog, ...droppedAtOnce],
     dropsOld: true,
     isPlain: true,
     fault: async (scene) => {
       const behind = follower(scene)
       const start = `${behind.plan.dir}/store/commitlog`
-      scene.note(`kill -9 ${behind.id}, and write until what it needs is dropped`)
+      scene.note(`kill -9 ${behind.id}, then write until retention deletes the entries it needs`)
       await behind.kill()
       const had = segments(`${behind.plan.dir}/store`).length
       const leader = await scene.cluster.waitForLeader()
@@ -252,11 +250,11 @@ export const damageScenarios: readonly Scenario[] = [
     maxGapMs: 1_500,
   },
   {
-    name: 'kill-while-filling',
+    name: 'kill-during-initial-sync',
     family: 'damage',
     number: '29',
     hypothesis:
-      'A node that dies again and again while its disk is filled, and while segments roll, is filled in the end.',
+      'A node that is killed repeatedly during its initial sync, while segments roll over, eventually catches up.',
     properties: () => smallLog,
     fault: async (scene) => {
       const node = follower(scene)

@@ -1,12 +1,12 @@
 /**
- * Leaders that die while messages wait, end, are popped, come again, or follow one another. How long clients wait is judged
- * where plain messages are alone.
+ * Leader kills during scheduled, transactional, POP, retry and ordered workloads. Client stalls are checked by the
+ * scenarios with plain traffic.
  */
 import { everyFeature } from '../features/index.ts'
 import type { Scenario } from '../scenario.ts'
 import { killLeader, killTwoLeaders } from './processes.ts'
 
-/** Nothing that was acknowledged may be lost, or a promise about it says nothing. */
+/** The features' invariants require a mode without loss. */
 const mode = { flush: 'sync', replication: 'sync' } as const
 
 export const featureScenarios: readonly Scenario[] = [
@@ -15,7 +15,7 @@ export const featureScenarios: readonly Scenario[] = [
     family: 'features',
     number: '36',
     hypothesis:
-      'Transactions whose leader is killed are delivered once if they were committed and never if not; checks go on.',
+      'After a leader kill, committed transactions are delivered once, others never, and check-backs continue.',
     features: ['transactions'],
     mode,
     fault: killLeader,
@@ -26,8 +26,7 @@ export const featureScenarios: readonly Scenario[] = [
     name: 'kill-leader-of-timers',
     family: 'features',
     number: '37',
-    hypothesis:
-      'Messages that wait for a time, or for another try, while their leader is killed come, and none too early.',
+    hypothesis: 'Scheduled messages and retries survive a leader kill and are never delivered early.',
     features: ['delayed', 'retries'],
     mode,
     fault: killLeader,
@@ -38,8 +37,7 @@ export const featureScenarios: readonly Scenario[] = [
     name: 'kill-leader-of-pops',
     family: 'features',
     number: '38',
-    hypothesis:
-      'Though its leader is killed, what was popped comes again after its time unless it was acknowledged, and then never.',
+    hypothesis: 'After a leader kill, unacknowledged popped messages are redelivered and acknowledged ones are not.',
     features: ['pops'],
     mode,
     fault: killLeader,
@@ -50,8 +48,7 @@ export const featureScenarios: readonly Scenario[] = [
     name: 'kill-two-leaders-of-everything',
     family: 'features',
     number: '36, 37, 38',
-    hypothesis:
-      'All of these at once, and stories told in order, survive a leader that is killed and one that dies right after it.',
+    hypothesis: 'All features, including ordered messages, survive two leader kills in quick succession.',
     features: everyFeature,
     mode,
     fault: killTwoLeaders,

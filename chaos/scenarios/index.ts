@@ -18,7 +18,7 @@ export const scenarios: readonly Scenario[] = [
   ...resourceScenarios,
 ]
 
-/** One of each family, the quickest that says most: what every change is held to. */
+/** The smoke run of CI: one quick scenario per family. */
 export const smoke: readonly string[] = [
   'kill-leader',
   'pause-leader-5s',

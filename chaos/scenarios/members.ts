@@ -1,4 +1,4 @@
-/** Members that come, go and are replaced while nodes die. */
+/** Membership changes, with and without node failures. */
 import { Admin } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import type { GroupChange } from '../../src/client/index.ts'
@@ -30,7 +30,7 @@ async function shrink(scene: Scene, node: NodeProcess): Promise<void> {
   await node.ended
 }
 
-/** Kills the leader a moment after `work` began, and starts it again. */
+/** Kills and restarts the leader shortly after `work` begins. */
 async function whileLeaderDies(scene: Scene, work: () => Promise<unknown>): Promise<void> {
   const leader = await scene.cluster.waitForLeader()
   const done = work()
@@ -48,7 +48,8 @@ export const memberScenarios: readonly Scenario[] = [
     name: 'members-grow-and-shrink',
     family: 'members',
     number: '31',
-    hypothesis: 'Three nodes become five and three again, the leader among those that leave, without a failed request.',
+    hypothesis:
+      'A group grows from three nodes to five and shrinks back, removing the leader, without a failed request.',
     fault: async (scene) => {
       await grow(scene)
       await grow(scene)
@@ -65,7 +66,7 @@ export const memberScenarios: readonly Scenario[] = [
     name: 'members-replace-dead',
     family: 'members',
     number: '31',
-    hypothesis: 'A dead node is replaced under load; its id, started again with its old disk, is told and ends.',
+    hypothesis: 'A dead node is replaced under load; restarted with its old disk, it learns of its removal and exits.',
     fault: async (scene) => {
       const dead = present(scene.cluster.followers[0], 'a follower')
       scene.note(`kill -9 ${dead.id}`)
@@ -87,7 +88,7 @@ export const memberScenarios: readonly Scenario[] = [
     family: 'members',
     number: '31, 34',
     hypothesis:
-      'A leader that is killed at each step of a change leaves a group that finishes or drops it, and loses nothing.',
+      'If the leader is killed at each step of a membership change, the group completes or aborts it and loses nothing.',
     fault: async (scene) => {
       const node = await scene.cluster.add()
       const peerAddress = `127.0.0.1:${node.plan.ports.peer}`

@@ -1,4 +1,4 @@
-/** Links that are cut, slow, narrow or one-way, through Toxiproxy. */
+/** Partitions, latency, limited bandwidth and one-way links, injected through Toxiproxy. */
 import { Admin } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import { systemClock } from '../../src/lib/clock.ts'
@@ -11,7 +11,7 @@ type Base = Omit<Scenario, 'fault' | 'name' | 'number' | 'hypothesis'>
 
 const base: Base = { family: 'network', usesProxies: true, holdMs: 5_000, recoverWithinMs: 30_000 }
 
-/** A leader whose disk is slow, as on a busy machine, hands over: no link did that. */
+/** Disables slow-disk leadership transfers, which a busy machine could trigger independently of the fault. */
 const anyDisk: Base = { ...base, properties: () => [['slowDiskLimitMs', '60000']] }
 
 const proxiesOf = (scene: Scene): Proxies => present(scene.proxies, 'proxies')
@@ -34,23 +34,26 @@ async function poisonAll(scene: Scene, toxic: Toxic): Promise<Heal> {
   return heal(scene)
 }
 
-/** A leader that took messages nobody else has, and its links whole again: it is about to cut them off its log. */
+/**
+ * Partitions the leader until it has an uncommitted tail and a successor, then heals the links. It is about to truncate
+ * its log.
+ */
 async function leadAlone(scene: Scene): Promise<NodeProcess> {
   const old = await scene.cluster.waitForLeader()
-  scene.note(`cut off ${old.id}`)
+  scene.note(`isolate ${old.id}`)
   await cutOff(scene, old.id)
   await nextAfter(scene, old, leads)
   await proxiesOf(scene).heal()
   return old
 }
 
-/** The first node other than `old` of which `isNext` is true. */
+/** Waits for a node other than `old` that satisfies `isNext`. */
 async function nextAfter(scene: Scene, old: NodeProcess, isNext: (node: NodeProcess) => boolean): Promise<NodeProcess> {
   const endMs = systemClock.monotonicMs() + 10_000
   for (;;) {
     const next = scene.cluster.nodes.find((node) => node !== old && isNext(node))
     if (next !== undefined) return next
-    if (systemClock.monotonicMs() > endMs) throw new Error('nobody else was elected within 10 s')
+    if (systemClock.monotonicMs() > endMs) throw new Error('no other leader was elected within 10 s')
     await scene.sleep(5)
   }
 }
@@ -63,11 +66,11 @@ const isolated = (
 ): Pick<Scenario, 'name' | 'number' | 'hypothesis' | 'fault' | 'holdMs'> => ({
   name,
   number: '15',
-  hypothesis: `A follower that was cut off for ${holdMs / 1_000} s comes back without an election.`,
+  hypothesis: `A follower that was partitioned for ${holdMs / 1_000} s rejoins without causing an election.`,
   holdMs,
   fault: electing(0, async (scene) => {
     const follower = present(scene.cluster.followers[0], 'a follower')
-    scene.note(`cut off ${follower.id}`)
+    scene.note(`isolate ${follower.id}`)
     await cutOff(scene, follower.id)
     return heal(scene)
   }),
@@ -79,13 +82,13 @@ const flapping = (
 ): Pick<Scenario, 'name' | 'number' | 'hypothesis' | 'fault' | 'holdMs'> => ({
   name,
   number: '16',
-  hypothesis: `A link to the leader that comes and goes for ${forMs / 1_000} s loses nothing.`,
+  hypothesis: `A link to the leader that flaps for ${forMs / 1_000} s causes no loss.`,
   holdMs: 0,
   fault: async (scene) => {
     for (let goneMs = 0; goneMs < forMs; ) {
       const leader = await scene.cluster.waitForLeader()
       const other = present(scene.cluster.followers[0], 'a follower')
-      scene.note(`cut ${leader.id} from ${other.id}`)
+      scene.note(`disconnect ${leader.id} from ${other.id}`)
       await proxiesOf(scene).cut(leader.id, other.id)
       const [cutMs, wholeMs] = [scene.random.integer(300, 1_200), scene.random.integer(300, 1_200)]
       await scene.sleep(cutMs)
@@ -107,7 +110,7 @@ interface Ending {
 
 const inAnswers: Ending = { type: 'limit_data', attribute: 'bytes', range: [1_000, 50_000] }
 
-/** How connections of clients end: in the middle of what is answered, by a reset, and so that one side learns it late. */
+/** Ways to break client connections: in the middle of a response, by a reset, and with a delayed close. */
 const endings: readonly (readonly Ending[])[] = [
   [inAnswers],
   [{ type: 'reset_peer', attribute: 'timeout', range: [0, 100] }],
@@ -118,7 +121,7 @@ const latency = (ms: number): Scenario => ({
   ...anyDisk,
   name: `latency-${ms}ms`,
   number: '18',
-  hypothesis: `With ${ms} ms each way between nodes, and half of it as jitter, nobody is elected and nothing is lost.`,
+  hypothesis: `${ms} ms of one-way latency with 50% jitter causes no election and no loss.`,
   fault: electing(0, (scene) => poisonAll(scene, { type: 'latency', attributes: { latency: ms, jitter: ms / 2 } })),
   maxGapMs: 3_000,
 })
@@ -128,10 +131,11 @@ export const networkScenarios: readonly Scenario[] = [
     ...base,
     name: 'partition-leader',
     number: '7',
-    hypothesis: 'A leader cut off from its group, with clients on its side, acknowledges nothing; the others elect.',
+    hypothesis:
+      'A partitioned leader that clients can still reach acknowledges nothing, and the majority elects a new one.',
     fault: async (scene) => {
       const leader = await scene.cluster.waitForLeader()
-      scene.note(`cut off ${leader.id}`)
+      scene.note(`isolate ${leader.id}`)
       await cutOff(scene, leader.id)
       return heal(scene)
     },
@@ -139,21 +143,21 @@ export const networkScenarios: readonly Scenario[] = [
   },
   {
     ...base,
-    name: 'short-reigns',
+    name: 'short-terms',
     number: '3',
     hypothesis:
-      'Leaders that are cut off a moment after their election, each with a tail that nobody else has, commit nothing that a later one takes back (figure 8 of Raft’s paper).',
+      'Leaders that are partitioned right after their election commit nothing that a later leader overwrites (figure 8 of the Raft paper).',
     fault: async (scene) => {
       const proxies = proxiesOf(scene)
       let old = await scene.cluster.waitForLeader()
-      let { term } = present(old.status, 'a leader says its term')
+      let { term } = present(old.status, "the leader's status")
       await cutOff(scene, old.id)
       for (let reigns = 0; reigns < 8; reigns++) {
-        // Who was cut off takes itself for the leader of its term a while longer.
+        // The partitioned node still reports itself as the leader of its old term for a while.
         const next = await nextAfter(scene, old, ({ status }) => status?.role === 'leader' && status.term > term)
-        term = present(next.status, 'a leader says its term').term
+        term = present(next.status, "the leader's status").term
         await scene.sleep(scene.random.integer(0, 150))
-        scene.note(`cut off ${next.id}, and ${old.id} is back`)
+        scene.note(`isolate ${next.id}, reconnect ${old.id}`)
         await cutOff(scene, next.id)
         for (const { id } of scene.cluster.nodes) if (id !== old.id && id !== next.id) await proxies.join(old.id, id)
         old = next
@@ -169,11 +173,11 @@ export const networkScenarios: readonly Scenario[] = [
     name: 'pause-while-truncating',
     number: '6',
     hypothesis:
-      'A deposed leader that stands still while it cuts off what nobody else has, and wakes in a later term, spoils nothing.',
+      'A deposed leader that is paused while truncating its log and resumes in a later term corrupts nothing.',
     fault: async (scene) => {
       const old = await leadAlone(scene)
       await scene.sleep(scene.random.integer(0, 60))
-      const pid = present(old.pid, 'a node that runs')
+      const pid = present(old.pid, 'a running node')
       scene.note(`SIGSTOP ${old.id}`)
       process.kill(pid, 'SIGSTOP')
       await scene.acknowledged(200)
@@ -183,7 +187,7 @@ export const networkScenarios: readonly Scenario[] = [
         'a third node',
       )
       const admin = new Admin({ namesrv: scene.cluster.namesrv })
-      scene.note(`leadership moves to ${next.id}, and ${old.id} wakes`)
+      scene.note(`leadership moves to ${next.id}, and ${old.id} resumes`)
       await admin.transferLeader({ broker: next.plan.broker, to: next.id }).catch(() => undefined)
       admin.close()
       process.kill(pid, 'SIGCONT')
@@ -196,7 +200,7 @@ export const networkScenarios: readonly Scenario[] = [
     ...base,
     name: 'kill-while-truncating',
     number: '29',
-    hypothesis: 'A deposed leader that dies while it cuts off what nobody else has comes back whole.',
+    hypothesis: 'A deposed leader that is killed while truncating its log recovers completely.',
     fault: async (scene) => {
       const old = await leadAlone(scene)
       await scene.sleep(scene.random.integer(0, 60))
@@ -214,13 +218,13 @@ export const networkScenarios: readonly Scenario[] = [
     ...anyDisk,
     name: 'one-way',
     number: '13',
-    hypothesis: 'A follower that hears nobody and is heard by all does not raise the term.',
+    hypothesis: 'A follower that can send but not receive does not raise the term.',
     fault: electing(0, async (scene) => {
       const follower = present(scene.cluster.followers[0], 'a follower')
       scene.note(`nothing reaches ${follower.id}`)
       for (const other of scene.cluster.nodes) {
         if (other.id === follower.id) continue
-        // What others dialled carries their messages to it; what it dialled carries its own.
+        // Each node sends on the connections that it dialled, so block only the incoming ones.
         const toxic = { type: 'timeout', attributes: { timeout: 0 }, stream: 'upstream' } as const
         await proxiesOf(scene).poison(other.id, follower.id, toxic)
       }
@@ -232,11 +236,11 @@ export const networkScenarios: readonly Scenario[] = [
     ...anyDisk,
     name: 'bridge',
     number: '14',
-    hypothesis: 'Two nodes that see only the third have one leader with it, and no flapping.',
+    hypothesis: 'Two nodes that can reach only the third keep one stable leader.',
     fault: electing(0, async (scene) => {
       const [one, , three] = scene.cluster.nodes
       const [first, last] = [present(one, 'a node').id, present(three, 'a node').id]
-      scene.note(`cut ${first} from ${last}`)
+      scene.note(`disconnect ${first} from ${last}`)
       await proxiesOf(scene).cut(first, last)
       return heal(scene)
     }),
@@ -251,7 +255,7 @@ export const networkScenarios: readonly Scenario[] = [
     ...base,
     name: 'narrow-follower',
     number: '19',
-    hypothesis: 'A follower behind 10 KB/s, sliced, holds nobody up.',
+    hypothesis: 'A follower limited to 10 KB/s with fragmented packets does not slow down the group.',
     fault: async (scene) => {
       const leader = await scene.cluster.waitForLeader()
       const follower = present(scene.cluster.followers[0], 'a follower')
@@ -274,10 +278,10 @@ export const networkScenarios: readonly Scenario[] = [
     ...base,
     name: 'half-open',
     number: '19',
-    hypothesis: 'Connections to the leader that pass nothing and do not end are noticed, and another one leads.',
+    hypothesis: 'Half-open connections to the leader are detected, and another node takes over.',
     fault: async (scene) => {
       const leader = await scene.cluster.waitForLeader()
-      scene.note(`links of ${leader.id} pass nothing`)
+      scene.note(`the links of ${leader.id} drop all data`)
       for (const other of scene.cluster.nodes) {
         if (other.id === leader.id) continue
         const toxic = { type: 'timeout', attributes: { timeout: 0 } } as const
@@ -292,8 +296,7 @@ export const networkScenarios: readonly Scenario[] = [
     ...base,
     name: 'clients-cut-from-leader',
     number: '7, 35',
-    hypothesis:
-      'Clients that do not reach the leader lose nothing: what was undecided is the only thing that lies twice.',
+    hypothesis: 'Clients that cannot reach the leader lose nothing; only sends with an unknown outcome are duplicated.',
     fault: async (scene) => {
       const leader = await scene.cluster.waitForLeader()
       scene.note(`clients do not reach ${leader.id}`)
@@ -306,7 +309,7 @@ export const networkScenarios: readonly Scenario[] = [
     ...base,
     name: 'clients-reset-by-peer',
     number: '35',
-    hypothesis: 'Connections of clients that are reset in the middle of answers leave sends undecided, never wrong.',
+    hypothesis: 'Resetting client connections in the middle of a response causes unknown outcomes, never wrong ones.',
     fault: async (scene) => {
       const leader = await scene.cluster.waitForLeader()
       for (let times = 0; times < 6; times++) {

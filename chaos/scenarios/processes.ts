@@ -1,4 +1,4 @@
-/** Processes that die, stand still, restart, or lose their power. */
+/** Scenarios that kill, pause and restart processes, or simulate power failures. */
 import { Admin } from '../../src/client/index.ts'
 import { present } from '../../src/lib/assert.ts'
 import type { NodeProcess } from '../../src/tools/launcher/node-process.ts'
@@ -21,7 +21,7 @@ async function kill(scene: Scene, nodes: readonly NodeProcess[]): Promise<Heal> 
 
 export const killLeader = async (scene: Scene): Promise<Heal> => kill(scene, [await scene.cluster.waitForLeader()])
 
-/** The next one dies within 300 ms of its election, while the first is on its way back. */
+/** Kills the leader, then its successor within 300 ms of the election, while the first is restarting. */
 export async function killTwoLeaders(scene: Scene): Promise<Heal> {
   const first = await scene.cluster.waitForLeader()
   await kill(scene, [first])
@@ -32,7 +32,7 @@ export async function killTwoLeaders(scene: Scene): Promise<Heal> {
 }
 
 async function pause(scene: Scene, node: NodeProcess, ms: number): Promise<Heal> {
-  const pid = present(node.pid, 'a node that runs')
+  const pid = present(node.pid, 'a running node')
   scene.note(`SIGSTOP ${node.id} for ${ms} ms`)
   process.kill(pid, 'SIGSTOP')
   await scene.sleep(ms)
@@ -41,7 +41,7 @@ async function pause(scene: Scene, node: NodeProcess, ms: number): Promise<Heal>
 }
 
 const pick = <T>(scene: Scene, from: readonly T[]): T =>
-  present(from[scene.random.integer(0, from.length - 1)], 'one of some')
+  present(from[scene.random.integer(0, from.length - 1)], 'a list element')
 
 const HOUR_SECONDS = 3_600
 
@@ -49,7 +49,7 @@ const paused = (ms: number): Scenario => ({
   name: `pause-leader-${ms / 1000}s`,
   family: 'pause',
   number: '20',
-  hypothesis: `A leader that stood still for ${ms / 1000} s acknowledges nothing that the group does not hold, and steps down when it wakes.`,
+  hypothesis: `A leader paused for ${ms / 1000} s acknowledges nothing uncommitted and steps down when it resumes.`,
   fault: async (scene) => pause(scene, await scene.cluster.waitForLeader(), ms),
   holdMs: 0,
   recoverWithinMs: 20_000,
@@ -61,7 +61,8 @@ export const processScenarios: readonly Scenario[] = [
     name: 'kill-leader',
     family: 'kill',
     number: '5, 12',
-    hypothesis: 'A killed leader loses nothing acknowledged, no topic and no offset; clients wait less than 2 s.',
+    hypothesis:
+      'Killing the leader loses no acknowledged message, topic or offset, and clients stall for less than 2 s.',
     fault: killLeader,
     holdMs: 1_000,
     recoverWithinMs: 20_000,
@@ -71,7 +72,7 @@ export const processScenarios: readonly Scenario[] = [
     name: 'kill-follower',
     family: 'kill',
     number: '5',
-    hypothesis: 'A killed follower is not noticed by clients.',
+    hypothesis: 'Killing a follower does not affect clients.',
     fault: (scene) => kill(scene, [pick(scene, scene.cluster.followers)]),
     holdMs: 1_000,
     recoverWithinMs: 20_000,
@@ -81,7 +82,7 @@ export const processScenarios: readonly Scenario[] = [
     name: 'kill-majority',
     family: 'kill',
     number: '5',
-    hypothesis: 'With the majority killed nothing is acknowledged; once it is back everything acknowledged is there.',
+    hypothesis: 'Without a majority nothing is acknowledged; when it returns, no acknowledged message is missing.',
     fault: async (scene) => kill(scene, [await scene.cluster.waitForLeader(), pick(scene, scene.cluster.followers)]),
     holdMs: 1_500,
     recoverWithinMs: 30_000,
@@ -90,7 +91,7 @@ export const processScenarios: readonly Scenario[] = [
     name: 'kill-all',
     family: 'kill',
     number: '5',
-    hypothesis: 'All processes killed at once lose nothing acknowledged, in every mode of flush.',
+    hypothesis: 'Killing all processes at the same time loses no acknowledged message in any flush mode.',
     fault: (scene) => kill(scene, scene.cluster.nodes),
     holdMs: 500,
     recoverWithinMs: 30_000,
@@ -99,7 +100,7 @@ export const processScenarios: readonly Scenario[] = [
     name: 'kill-soon-after-election',
     family: 'kill',
     number: '5, 32',
-    hypothesis: 'A leader that dies right after it was elected leaves a group that elects again and loses nothing.',
+    hypothesis: 'Killing a leader right after its election leads to another election and no loss.',
     fault: killTwoLeaders,
     holdMs: 500,
     recoverWithinMs: 30_000,
@@ -112,7 +113,7 @@ export const processScenarios: readonly Scenario[] = [
     name: 'pause-follower-5s',
     family: 'pause',
     number: '21',
-    hypothesis: 'A follower that stands still for 5 s is not noticed, and catches up.',
+    hypothesis: 'A follower paused for 5 s does not affect clients, and catches up.',
     fault: (scene) => pause(scene, pick(scene, scene.cluster.followers), 5_000),
     holdMs: 0,
     recoverWithinMs: 20_000,
@@ -122,7 +123,7 @@ export const processScenarios: readonly Scenario[] = [
     name: 'rolling-restart',
     family: 'restart',
     number: '33',
-    hypothesis: 'All nodes restarted cleanly, one after the other, fail no request.',
+    hypothesis: 'A rolling restart fails no request.',
     fault: async (scene) => {
       for (const node of scene.cluster.nodes) {
         scene.note(`stop ${node.id}`)
@@ -141,7 +142,7 @@ export const processScenarios: readonly Scenario[] = [
     name: 'restart-any-order',
     family: 'restart',
     number: '33',
-    hypothesis: 'A group that was stopped comes back whole, in whatever order its nodes start.',
+    hypothesis: 'A stopped group recovers completely, whatever the start order of its nodes.',
     fault: async (scene) => {
       scene.note('stop all')
       await Promise.all(scene.cluster.nodes.map((node) => node.stop()))
@@ -161,7 +162,7 @@ export const processScenarios: readonly Scenario[] = [
     name: 'transfer-race',
     family: 'restart',
     number: '32',
-    hypothesis: 'A hand-over whose target dies ends within an election timeout, and loses nothing.',
+    hypothesis: 'A leadership transfer whose target dies is aborted within an election timeout and loses nothing.',
     fault: async (scene) => {
       const target = pick(scene, scene.cluster.followers)
       const admin = new Admin({ namesrv: scene.cluster.namesrv })
@@ -181,7 +182,7 @@ export const processScenarios: readonly Scenario[] = [
     name: 'power-all',
     family: 'power',
     number: '1, 4',
-    hypothesis: 'With sync flush a power cut of all nodes under load loses nothing acknowledged.',
+    hypothesis: 'With sync flush, a power failure of all nodes under load loses no acknowledged message.',
     discardUnsynced: true,
     fault: (scene) => kill(scene, scene.cluster.nodes),
     holdMs: 300,
@@ -191,16 +192,15 @@ export const processScenarios: readonly Scenario[] = [
     name: 'power-one-then-pause',
     family: 'power',
     number: '2',
-    hypothesis:
-      'A node that lost its power and comes back into the next quorum loses nothing acknowledged (NATS 7567).',
+    hypothesis: 'A node that joins the next quorum after a power failure causes no loss (NATS issue 7567).',
     discardUnsynced: true,
     fault: async (scene) => {
       const [first, second] = scene.cluster.followers
       const leader = await scene.cluster.waitForLeader()
       if (first === undefined || second === undefined) return kill(scene, [leader])
-      // The quorum that decided lately is not the one that decides next.
-      scene.note(`SIGSTOP ${second.id}; ${first.id} and then the leader ${leader.id} lose their power`)
-      const pid = present(second.pid, 'a node that runs')
+      // Make the next quorum differ from the one that committed the latest entries.
+      scene.note(`SIGSTOP ${second.id}; power failure of ${first.id}, then of the leader ${leader.id}`)
+      const pid = present(second.pid, 'a running node')
       process.kill(pid, 'SIGSTOP')
       await scene.acknowledged(100)
       await kill(scene, [first])
@@ -216,8 +216,7 @@ export const processScenarios: readonly Scenario[] = [
     name: 'power-in-flush-window',
     family: 'power',
     number: '39',
-    hypothesis:
-      'A power cut of all nodes in async flush loses at most what the declared window allows, and the group says so.',
+    hypothesis: 'With async flush, a power failure of all nodes stays within the loss bound, and the loss is reported.',
     mode: { flush: 'async', replication: 'sync' },
     discardUnsynced: true,
     fault: (scene) => kill(scene, scene.cluster.nodes),
@@ -229,7 +228,7 @@ export const processScenarios: readonly Scenario[] = [
     family: 'kill',
     number: '39',
     hypothesis:
-      'A leader that dies in async replication with followers 200 ms behind loses at most the declared bound, and the group says so.',
+      'With async replication and 200 ms of follower lag, a leader kill stays within the loss bound, and the loss is reported.',
     mode: { flush: 'sync', replication: 'async' },
     usesProxies: true,
     fault: async (scene) => {
@@ -240,7 +239,7 @@ export const processScenarios: readonly Scenario[] = [
         await proxies.poison(leader.id, id, { type: 'latency', attributes: { latency: 200, jitter: 20 } })
       }
       await scene.acknowledged(300)
-      // What is on its way would arrive after its death.
+      // Drop the data in transit, which would otherwise arrive after the kill.
       for (const { id } of scene.cluster.followers) await proxies.cut(leader.id, id)
       const heal = await kill(scene, [leader])
       return async () => {
@@ -256,8 +255,7 @@ export const processScenarios: readonly Scenario[] = [
     name: 'clock-jumps',
     family: 'pause',
     number: '22',
-    hypothesis:
-      'Wall clocks that jump by up to an hour, either way, again and again, cause no election and lose nothing.',
+    hypothesis: 'Repeated wall clock jumps of up to an hour in either direction cause no election and no loss.',
     cannot: whyNoWrongClocks,
     environment: wallClockEnvironment,
     isPlain: true,
@@ -265,7 +263,7 @@ export const processScenarios: readonly Scenario[] = [
       for (let times = 0; times < 12; times++) {
         const node = pick(scene, scene.cluster.nodes)
         const wrongBySeconds = scene.random.integer(-HOUR_SECONDS, HOUR_SECONDS)
-        scene.note(`the clock of ${node.id} is wrong by ${wrongBySeconds} s`)
+        scene.note(`the clock of ${node.id} is offset by ${wrongBySeconds} s`)
         setWallClock(node.plan, wrongBySeconds)
         await scene.sleep(scene.random.integer(20, 400))
       }

@@ -1,4 +1,4 @@
-/** What the machine gives: files, room, links of the kernel. */
+/** Scenarios that exhaust operating system resources or use the kernel's network emulation. */
 import { execFileSync } from 'node:child_process'
 import { mkdirSync } from 'node:fs'
 import { connect, type Socket } from 'node:net'
@@ -10,16 +10,16 @@ function run(command: string, args: readonly string[]): void {
   execFileSync(command, args, { stdio: 'pipe' })
 }
 
-/** Why this machine gives nobody namespaces of his own, or undefined. */
+/** Returns a check that `attempt` works in private namespaces. The check returns the reason if it does not. */
 function sealed(attempt: string): () => string | undefined {
   return () => {
-    if (process.platform !== 'linux') return 'it needs Linux'
-    if (process.getuid?.() !== 0) return 'it needs root'
+    if (process.platform !== 'linux') return 'requires Linux'
+    if (process.getuid?.() !== 0) return 'requires root'
     try {
       run('unshare', ['-n', '-m', 'sh', '-c', `ip link set lo up && ${attempt}`])
       return undefined
     } catch {
-      return `this machine does not let it: in namespaces of its own, ${attempt}`
+      return `this command fails in a private namespace: ${attempt}`
     }
   }
 }
@@ -29,7 +29,7 @@ interface Lossy {
   readonly end: string
 }
 
-/** How the kernel loses packets of the loopback device, the better way first: not every kernel has netem. */
+/** Ways to drop loopback packets, in order of preference. Not every kernel has netem. */
 const ways: readonly Lossy[] = [
   {
     begin: 'tc qdisc add dev lo root netem loss 5% delay 10ms reorder 25% 50%',
@@ -44,7 +44,7 @@ const ways: readonly Lossy[] = [
 ]
 
 const WHY_LOSSLESS =
-  'it needs root on Linux, and a kernel with netem or the command nft (Debian: apt-get install nftables)'
+  'requires root on Linux, and a kernel with netem or the nft command (Debian: apt-get install nftables)'
 
 const loses = (): Lossy | undefined => ways.find(({ begin }) => sealed(begin)() === undefined)
 
@@ -53,7 +53,7 @@ export const resourceScenarios: readonly Scenario[] = [
     name: 'full-tmpfs',
     family: 'resources',
     number: '23',
-    hypothesis: 'A node on a small file system of its own that really fills up goes on as soon as there is room.',
+    hypothesis: 'A node whose real file system fills up recovers as soon as space is freed.',
     cannot: sealed('mount -t tmpfs tmpfs /mnt'),
     ownNamespaces: true,
     fault: async (scene) => {
@@ -67,7 +67,7 @@ export const resourceScenarios: readonly Scenario[] = [
       run('cp', ['-a', `${store}/.`, aside])
       run('mount', ['--bind', aside, store])
       node.start()
-      // A node that finds its disk full when it starts ends, and says so: this is about one that runs.
+      // Fill the disk only after the node has started: this scenario is about a running node.
       await scene.cluster.waitUntilServing(30_000)
       await scene.acknowledged(200)
       run('sh', ['-c', `head -c 60m /dev/zero > '${aside}/ballast' 2>/dev/null || true`])
@@ -90,13 +90,13 @@ export const resourceScenarios: readonly Scenario[] = [
     name: 'many-connections',
     family: 'resources',
     number: '30',
-    hypothesis: 'A leader whose file descriptors are used up by idle connections goes on serving those it has.',
-    cannot: () => (process.platform === 'linux' ? undefined : 'it needs prlimit'),
+    hypothesis: 'A leader whose file descriptors are exhausted by idle connections keeps serving existing clients.',
+    cannot: () => (process.platform === 'linux' ? undefined : 'requires prlimit'),
     fault: async (scene) => {
       const leader = await scene.cluster.waitForLeader()
-      const pid = present(leader.pid, 'a node that runs')
+      const pid = present(leader.pid, 'a running node')
       run('prlimit', ['--pid', String(pid), '--nofile=200:'])
-      scene.note(`${leader.id} may have 200 files, and gets 400 connections`)
+      scene.note(`limit ${leader.id} to 200 open files and open 400 connections`)
       const sockets: Socket[] = []
       for (let at = 0; at < 400; at++) {
         const socket = connect({ host: '127.0.0.1', port: leader.plan.ports.client })
@@ -118,11 +118,11 @@ export const resourceScenarios: readonly Scenario[] = [
     name: 'packet-loss',
     family: 'network',
     number: '17',
-    hypothesis: 'With 5 % of all packets lost on every link, clients included, nothing acknowledged is lost.',
+    hypothesis: '5% packet loss on every link, including those of clients, loses no acknowledged message.',
     cannot: () => (loses() === undefined ? WHY_LOSSLESS : undefined),
     ownNamespaces: true,
     fault: async (scene) => {
-      const way = present(loses(), 'a way to lose packets')
+      const way = present(loses(), 'a packet loss method')
       scene.note(way.begin)
       run('sh', ['-c', way.begin])
       return () => {

@@ -3,7 +3,7 @@ import { parseJavaEvent } from '../../chaos/java-events.ts'
 
 const parse = (line: string) => parseJavaEvent(line, 'T')
 
-test('a line of the Java load is the event that our own load would have recorded', () => {
+test("parses the Java load's lines into history events", () => {
   const named = { atMs: 12.345, producer: 101, sequence: 7 }
   expect(parse('12345 sent 101 7')).toEqual({ type: 'sent', ...named })
   expect(parse('12345 failed 101 7 NO_ROUTE')).toEqual({ type: 'failed', code: 'NO_ROUTE', ...named })
@@ -25,11 +25,11 @@ test('a line of the Java load is the event that our own load would have recorded
   })
 })
 
-test('a message that left the Java client more than once may lie twice', () => {
+test('marks a message with several attempts as a possible duplicate', () => {
   expect(parse('12345 acknowledged 101 7 broker-a 3 42 2')).toMatchObject({ mayBeTwice: true })
 })
 
-test('what a library prints beside the events is none of them', () => {
+test('ignores library output', () => {
   expect(parse('RocketMQLog:WARN No appenders could be found')).toBeUndefined()
   expect(parse('')).toBeUndefined()
   expect(parse('12345 ready')).toEqual({ type: 'ready', atMs: 12.345 })

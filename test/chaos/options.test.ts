@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
 import { readOptions } from '../../chaos/options.ts'
 
-test('--help is help, whatever else is asked for', () => {
+test('--help takes precedence over other options', () => {
   expect(readOptions(['--help', '--rounds', 'abc'])).toBe('help')
 })
 
-test('with nothing said every scenario runs once, in the strict mode, with the own client', () => {
+test('by default every scenario runs once in sync mode with the RaftMQ client', () => {
   expect(readOptions([])).toMatchObject({
     scenarios: [],
     families: [],
@@ -19,14 +19,14 @@ test('with nothing said every scenario runs once, in the strict mode, with the o
 test.each([
   [['--nope'], "Unknown option '--nope'"],
   [['nope'], "Unexpected argument 'nope'"],
-  [['--scenario', 'nope'], 'there is no scenario nope; --list names them'],
-  [['--family', 'nope'], '--family is one of kill, pause,'],
-  [['--rounds', 'abc'], '--rounds is a whole number from 1, not abc'],
-  [['--rounds', '0'], '--rounds is a whole number from 1, not 0'],
-  [['--minutes', '0'], '--minutes is a number above 0, not 0'],
-  [['--flush', 'never'], '--flush is one of sync, async, not never'],
-  [['--workload', 'nope'], '--workload is one of own, java, java-quick-pulls, java-from-follower, not nope'],
-])('%j is refused in one line', (args, line) => {
+  [['--scenario', 'nope'], 'unknown scenario nope; use --list to see all'],
+  [['--family', 'nope'], '--family must be one of kill, pause,'],
+  [['--rounds', 'abc'], '--rounds must be an integer of at least 1, got abc'],
+  [['--rounds', '0'], '--rounds must be an integer of at least 1, got 0'],
+  [['--minutes', '0'], '--minutes must be positive, got 0'],
+  [['--flush', 'never'], '--flush must be one of sync, async, got never'],
+  [['--workload', 'nope'], '--workload must be one of own, java, java-quick-pulls, java-from-follower, got nope'],
+])('rejects %j with a one-line error', (args, line) => {
   const refused = (): unknown => readOptions(args)
   expect(refused).toThrow(line)
   expect(refused).not.toThrow('\n')

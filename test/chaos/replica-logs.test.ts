@@ -16,7 +16,7 @@ beforeEach(() => {
   dir = temporaryFolder()
 })
 
-/** The log of a node with one entry for each of `sequences`, all in queue 0, over two segments. */
+/** Writes a two-segment log with one entry per sequence number, all in queue 0. */
 function writeLog(id: string, sequences: readonly number[]): ReplicaLog {
   const folder = join(dir, id, 'store', 'commitlog')
   mkdirSync(folder, { recursive: true })
@@ -54,7 +54,7 @@ const acknowledged = (sequence: number, queueOffset: number): readonly HistoryEv
 const history = [7, 8, 9].flatMap((sequence, at) => acknowledged(sequence, at))
 const complete = { isOrdered: () => false, isComplete: true }
 
-test('a log on disk is read to its end, segment by segment, as what a reader received', async () => {
+test('reads all segments of a log as received events', async () => {
   const events = receivedBy(writeLog('n0', [7, 8, 9]), RUN)
   expect(
     events.map((event) => (event.type === 'received' ? [event.reader, event.sequence, event.queueOffset] : [])),
@@ -66,14 +66,14 @@ test('a log on disk is read to its end, segment by segment, as what a reader rec
   expect((await checkHistory([...history, ...events], complete)).findings).toEqual([])
 })
 
-test('an acknowledged message that one log lacks is found lost', async () => {
+test('reports an acknowledged message that is missing from one log', async () => {
   const logs = [writeLog('n0', [7, 8, 9]), writeLog('n1', [7, 8])]
   const report = await checkHistory([...history, ...logs.flatMap((log) => receivedBy(log, RUN))], complete)
   expect(report.counts.lost).toBe(1)
   expect(differences(logs)).toEqual([])
 })
 
-test('logs with other bytes under the same index are found to differ', () => {
+test('reports logs with different contents at the same index', () => {
   const logs = [writeLog('n0', [7, 8, 9]), writeLog('n1', [7, 8, 9]), writeLog('n2', [7, 5, 9])]
   expect(differences(logs.slice(0, 2))).toEqual([])
   expect(differences(logs)).toEqual(['n0 and n2 differ in 2 entries, first 2'])

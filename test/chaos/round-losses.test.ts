@@ -18,7 +18,7 @@ const sent = (sequence: number, atMs: number) => ({ type: 'sent', atMs, producer
 
 const named = (...sequences: readonly number[]) => sequences.map((sequence) => ({ producer: 1, sequence }))
 
-/** The old leader of an election came back, and this is what it had to set aside. */
+/** A loss report from a former leader that returned and counted its truncated messages. */
 const found = (term: number, messages: number): LossStatus => ({
   term,
   maxBytes: 1_000_000,
@@ -32,8 +32,8 @@ const rounds: readonly RoundSeen[] = [
 ]
 const bound = lossBound({ flush: 'sync', replication: 'async' }, false)
 
-describe('where replication is asynchronous', () => {
-  test('a round may lose what was acknowledged within the bound, however many messages that were, and the group said so', async () => {
+describe('with async replication', () => {
+  test('a declared loss within the time bound is allowed, whatever its message count', async () => {
     const events = Array.from({ length: 5_000 }, (_, at) => acknowledged(at, 3_000 + at / 10))
     const lost = named(...events.map(({ sequence }) => sequence))
     const losses = await roundLosses({ events, lost, rounds, declared: [found(2, 5_000)] })
@@ -44,14 +44,14 @@ describe('where replication is asynchronous', () => {
     expect(beyondBound(bound, losses)).toEqual([])
   })
 
-  test('a round that lost more than the bound fails, though the others lost nothing', async () => {
+  test('one round above the bound fails, even if the others lose nothing', async () => {
     const many = Array.from({ length: 20 }, (_, at) => ({ startMs: at * 10_000, lastTerm: at + 1 }))
     const events = [acknowledged(1, 3_000), acknowledged(2, 4_001)]
     const losses = await roundLosses({ events, lost: named(1, 2), rounds: many, declared: [found(1, 2)] })
-    expect(beyondBound(bound, losses)).toEqual(['round 1 lost what was acknowledged in 1001 ms, more than 1000'])
+    expect(beyondBound(bound, losses)).toEqual(['round 1 lost 1001 ms of acknowledgements, more than 1000'])
   })
 
-  test('an answer that arrives late makes no loss longer: what counts is when the last message was sent', async () => {
+  test('the loss window ends at the last send, not at its late response', async () => {
     const late = [acknowledged(1, 3_000), sent(2, 3_990), acknowledged(2, 4_200)]
     const deps = { lost: named(1, 2), rounds, declared: [found(2, 2)] }
     expect((await roundLosses({ ...deps, events: late }))[0]?.lostMs).toBe(990)
@@ -59,20 +59,20 @@ describe('where replication is asynchronous', () => {
     expect(beyondBound(bound, await roundLosses({ ...deps, events: beyond }))).toHaveLength(1)
   })
 
-  test('a round that lost more bytes at once than the bound fails, however quickly', async () => {
+  test('a loss above the byte bound fails', async () => {
     const events = [acknowledged(1, 3_000), acknowledged(2, 3_001)]
     const losses = await roundLosses({ events, lost: named(1, 2), rounds, declared: [found(2, 2)] })
     expect(beyondBound({ ms: 1_000, bytes: 2 * BODY_BYTES }, losses)).toEqual([])
     expect(beyondBound({ ms: 1_000, bytes: 200 }, losses)).toEqual(['round 1 lost 256 bytes at once, more than 200'])
   })
 
-  test('a loss that the group does not declare in its round fails, whatever it declared in others', async () => {
+  test('a loss must be declared in its own round', async () => {
     const events = [acknowledged(1, 3_000), acknowledged(3, 5_000), acknowledged(4, 13_000)]
     const losses = await roundLosses({ events, lost: named(1, 4), rounds, declared: [found(2, 500)] })
     expect(beyondBound(bound, losses)).toEqual(['round 2 lost 1, and the group declared 0'])
   })
 
-  test('each leader that dies in a round may lose as much: its places are given again by the next', async () => {
+  test('the bound applies separately to each leader that dies in a round', async () => {
     const events = [
       acknowledged(1, 3_000, 7),
       acknowledged(2, 3_900, 8),
@@ -81,22 +81,22 @@ describe('where replication is asynchronous', () => {
     ]
     const deps = { events, rounds, declared: [found(2, 4)] }
     expect((await roundLosses({ ...deps, lost: named(1, 2, 3, 4) }))[0]).toMatchObject({ lost: 4, lostMs: 900 })
-    // The same leader all the while: no place is given again.
+    // A single leader: no position is reused.
     const ofOne = events.map((event) => ({ ...event, queueOffset: event.sequence }))
     expect((await roundLosses({ ...deps, events: ofOne, lost: named(1, 2, 3, 4) }))[0]?.lostMs).toBe(2_800)
   })
 
-  test('a leader that acknowledges on while another leads loses all of that at once', async () => {
+  test('a deposed leader that keeps acknowledging loses a single long tail', async () => {
     const lost = Array.from({ length: 50 }, (_, at) => acknowledged(at, 3_000 + at * 100))
     const kept = Array.from({ length: 50 }, (_, at) => acknowledged(100 + at, 4_050 + at * 100, at))
     const events = [...lost, ...kept].sort((a, b) => a.atMs - b.atMs)
     const deps = { events, lost: named(...lost.map(({ sequence }) => sequence)), rounds, declared: [found(2, 50)] }
     expect(beyondBound(bound, await roundLosses(deps))).toEqual([
-      'round 1 lost what was acknowledged in 4900 ms, more than 1000',
+      'round 1 lost 4900 ms of acknowledgements, more than 1000',
     ])
   })
 
-  test('a tail that began before a round counts in the round in which it broke off', async () => {
+  test('a tail counts in the round in which it ends', async () => {
     const events = [acknowledged(1, 9_900), acknowledged(2, 10_100)]
     const losses = await roundLosses({ events, lost: named(1, 2), rounds, declared: [found(3, 2)] })
     expect(losses.map(({ lost, declared }) => [lost, declared])).toEqual([
@@ -106,13 +106,13 @@ describe('where replication is asynchronous', () => {
   })
 })
 
-test('what logs in doubt may have lost is declared as a bound, whatever was found beside it', async () => {
+test('a loss after a power failure is declared by its bound', async () => {
   const inDoubt = { ...found(2, 1), inDoubt: true, maxBytes: 10 * BODY_BYTES }
   const [first] = await roundLosses({ events: [], lost: [], rounds, declared: [inDoubt] })
   expect(first?.declared).toBe(10)
 })
 
-test('a mode may lose what it does not wait for: replicas always, the disk where the power is cut', () => {
+test('async replication always allows loss, and async flush only after a power failure', () => {
   const whens = ['sync', 'async'] as const
   const modes = whens.flatMap((replication) => whens.map((flush) => ({ flush, replication })))
   const msOf = (isPowerCut: boolean) => modes.map((mode) => lossBound(mode, isPowerCut).ms)

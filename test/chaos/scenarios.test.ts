@@ -9,27 +9,27 @@ test('scenario names are unique', () => {
   expect(new Set(names).size).toBe(names.length)
 })
 
-test('every number of the list that real processes can meet has a scenario', () => {
+test('every failure mode that applies to real processes has a scenario', () => {
   const numbers = new Set(scenarios.flatMap(({ number }) => number.split(', ').map(Number)))
   const wanted = [...Array.from({ length: 32 }, (_, at) => at + 1), 34, 35, 36, 37, 38, 39]
   expect(wanted.filter((number) => !numbers.has(number))).toEqual([])
 })
 
-test('every scenario has run five times on real processes, and that is recorded', () => {
+test('every scenario has at least five recorded rounds', () => {
   const tally: Tally = JSON.parse(readFileSync(new URL('../../chaos/tally.json', import.meta.url), 'utf8'))
   const rounds = (name: string): number =>
     Object.entries(tally).reduce((sum, [key, row]) => sum + (key.startsWith(`${name} (`) ? row.rounds : 0), 0)
   expect(scenarios.filter(({ name }) => rounds(name) < 5).map(({ name }) => name)).toEqual([])
 })
 
-test('the smoke run has one of every family', () => {
+test('the smoke run has one scenario per family', () => {
   const families = new Set(scenarios.map(({ family }) => family))
   const run = scenarios.filter(({ name }) => smoke.includes(name)).map(({ family }) => family)
   expect(new Set(run)).toEqual(families)
   expect(run).toHaveLength(smoke.length)
 })
 
-test('every feature is sent in every scenario but those that cannot keep promises about them', () => {
+test('all features run in every scenario that can satisfy their invariants', () => {
   const sync = { flush: 'sync', replication: 'sync' } as const
   const without = scenarios.filter(
     (scenario) => withFeatures(scenario, scenario.mode ?? sync).features !== everyFeature,
@@ -44,7 +44,7 @@ test('every feature is sent in every scenario but those that cannot keep promise
 
 const round = (gapMs: number, deliveryGapMs = 0) => ({ gapMs, deliveryGapMs, recoveryMs: 0, lost: 0, lostMs: 0 })
 
-test('what was run adds up by scenario, mode and workload, without gaps of a machine that was full', () => {
+test('the tally sums by scenario, mode and workload, and omits gaps from busy machines', () => {
   const none = { timeline: [], notes: [], reasons: [], seconds: 1, failed: 0, undecided: 0, seed: 1, family: 'kill' }
   const mode = { flush: 'sync', replication: 'sync' } as const
   const own = { ...none, busyBefore: 0.1, workload: 'own', mode, mayLoseMs: 0 } as const

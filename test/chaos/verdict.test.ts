@@ -14,7 +14,7 @@ const received = (sequence: number, queueOffset: number): HistoryEvent => {
 }
 const undecided: HistoryEvent = { type: 'undecided', atMs: 9, producer: 1, sequence: 9, code: 'CLIENT_X' }
 
-/** The second and third were lost, and their places given to the fourth and fifth. */
+/** Messages 2 and 3 were lost, and their positions were reused by 4 and 5. */
 const withLoss = [acknowledged(1, 0), acknowledged(2, 1), acknowledged(3, 2), acknowledged(4, 1), acknowledged(5, 2)]
 const kept = [received(1, 0), received(4, 1), received(5, 2)]
 
@@ -47,29 +47,31 @@ async function reasons(
   return (await judge({ ...usual, historyPath, ...other })).reasons
 }
 
-describe('where replication is asynchronous', () => {
-  test('a loss that the group declared is allowed, and so is what stands in its places', async () => {
+describe('with async replication', () => {
+  test('a declared loss and the reuse of its positions are allowed', async () => {
     expect(await reasons(withLoss, kept)).toEqual([])
   })
 
-  test('a loss that it did not declare is not', async () => {
+  test('an undeclared loss fails', async () => {
     expect(await reasons(withLoss, kept, { declared: [] })).toEqual(['round 1 lost 2, and the group declared 0'])
   })
 
-  test('messages that lie in another order than they were sent are told beside an allowed loss', async () => {
+  test('reordering is reported alongside an allowed loss', async () => {
     const swapped = [acknowledged(6, 4), acknowledged(7, 3)]
     const found = await reasons([...withLoss, ...swapped], [...kept, received(7, 3), received(6, 4)])
     expect(found).toEqual(['1 disordered', expect.stringContaining('sequence 7 of producer 100 at 3')])
   })
 })
 
-test('where replication waits nothing may be lost, declared or not', async () => {
+test('sync replication allows no loss, declared or not', async () => {
   const found = await reasons(withLoss, kept, { mode: { flush: 'async', replication: 'sync' } })
   expect(found[0]).toBe('2 lost')
 })
 
-test('where all sends are to be answered one that is undecided fails', async () => {
+test('an unknown outcome fails a scenario that requires every send to be acknowledged', async () => {
   const events = [acknowledged(1, 0), undecided]
   expect(await reasons(events, [received(1, 0)])).toEqual([])
-  expect(await reasons(events, [received(1, 0)], { scenario: { answersAll: true } })).toEqual(['1 failed or undecided'])
+  expect(await reasons(events, [received(1, 0)], { scenario: { answersAll: true } })).toEqual([
+    '1 sends failed or had an unknown outcome',
+  ])
 })
