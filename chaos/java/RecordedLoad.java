@@ -29,10 +29,10 @@ import org.apache.rocketmq.remoting.protocol.RemotingCommand;
 import org.apache.rocketmq.remoting.protocol.header.SendMessageRequestHeaderV2;
 
 /**
- * The recorded load of {@code src/load/recorded-load.ts} with the stock Java client: what became of each send, and each
- * delivery, a line each on standard output as {@code chaos/java-events.ts} reads them. Arguments: NAMESRV TOPIC RUN GROUP
- * RATE, and how long a pull that failed waits until it is tried again, in ms (the client's default where it is left out).
- * The line "stop" on standard input ends the sends; its end ends the program.
+ * The recorded workload of {@code src/tools/load} for the stock Java client. Prints each send outcome and each
+ * delivery as one line in the format of {@code chaos/java-events.ts}. Arguments: NAMESRV TOPIC RUN GROUP
+ * RATE [PULL_RETRY_MS].
+ * The line "stop" on standard input stops the sends; closing standard input ends the program.
  */
 public final class RecordedLoad {
     private static final PrintStream OUT = new PrintStream(new FileOutputStream(FileDescriptor.out), false);
@@ -46,7 +46,7 @@ public final class RecordedLoad {
     private final String topic;
     private final String run;
     private final int rate;
-    /** By key: how often a message left. More than once: it may be stored twice. */
+    /** Send attempts by message key. A message with several attempts may be duplicated. */
     private final Map<String, Integer> attempts = new ConcurrentHashMap<>();
     private final List<DefaultMQProducer> producers = new ArrayList<>();
     private final Semaphore[] free = new Semaphore[PRODUCERS];
@@ -61,7 +61,7 @@ public final class RecordedLoad {
     public static void main(String[] args) throws Exception {
         System.setOut(System.err);
         DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(args[3]);
-        // The consumer copied the option when it was made.
+        // The consumer copied the option when it was constructed.
         if (args.length > 5) consumer.getDefaultMQPushConsumerImpl().setPullTimeDelayMillsWhenException(Long.parseLong(args[5]));
         new RecordedLoad(args[1], args[2], Integer.parseInt(args[4])).run(args[0], consumer);
         System.exit(0);
@@ -133,7 +133,7 @@ public final class RecordedLoad {
         void send(long sequence) throws InterruptedException;
     }
 
-    /** Sends at fixed times; what is late is sent at once. */
+    /** Sends at a fixed rate. Overdue sends start immediately. */
     private void paced(int perSecond, Send send) {
         long first = System.nanoTime();
         try {
@@ -198,7 +198,7 @@ public final class RecordedLoad {
         say("acknowledged", who, sequence, queue.getBrokerName(), queue.getQueueId(), result.getQueueOffset(), times);
     }
 
-    /** The error is that of the last attempt: only what never left is certainly not stored. */
+    /** The error describes only the last attempt, so a send has definitely failed only if it never left the client. */
     private void refused(int who, long sequence, Message message, Throwable e) {
         boolean neverLeft = attempts.remove(message.getKeys()) == 0;
         say(neverLeft ? "failed" : "undecided", who, sequence, codeOf(e));
@@ -210,7 +210,7 @@ public final class RecordedLoad {
         return e.getClass().getSimpleName();
     }
 
-    /** The time is taken under the lock: lines are in the order of their times. */
+    /** Reads the time under the lock, so that the lines are in time order. */
     private static void say(String kind, Object... values) {
         synchronized (OUT) {
             StringBuilder line = new StringBuilder().append(System.nanoTime() / 1_000).append(' ').append(kind);

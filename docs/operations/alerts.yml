@@ -23,13 +23,13 @@ groups:
           summary: "{{ $labels.instance }} is down"
           description: Restart or replace the node (docs/operations/membership.md). A group of three tolerates only one failure.
       - alert: RaftmqFollowerUnreachable
-        expr: raftmq_follower_silence_ms > 10000
+        expr: raftmq_follower_last_contact_seconds > 10
         for: 1m
         annotations:
           summary: "The leader of {{ $labels.node_id }} has no contact with {{ $labels.follower }}"
           description: If the node is running, check the network between them and its log for rejected peer connections.
       - alert: RaftmqFollowerLagging
-        expr: raftmq_follower_lag_bytes > 256e6 or raftmq_filled == 0 or raftmq_trusted == 0
+        expr: raftmq_follower_lag_bytes > 256e6 or raftmq_initial_sync_complete == 0 or raftmq_log_trusted == 0
         for: 10m
         annotations:
           summary: A member of {{ $labels.node_id }} has an incomplete log, so the group has less redundancy
@@ -52,7 +52,7 @@ groups:
           summary: A failover of {{ $labels.node_id }} may have lost acknowledged messages
           description: Run "raftmq status" for the amount and "raftmq lost resend" to resend saved messages (docs/concepts/durability.md).
       - alert: RaftmqLogCorrupt
-        expr: raftmq_bad_ranges > 0 or raftmq_rotten_messages_total > 0
+        expr: raftmq_corrupt_ranges > 0 or raftmq_corrupt_messages_total > 0
         for: 10m
         annotations:
           summary: The log of {{ $labels.node_id }} {{ $labels.node }} has corruption that has not been repaired

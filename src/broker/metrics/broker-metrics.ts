@@ -1,7 +1,7 @@
 /**
- * The figures of a node for Prometheus: RocketMQ's where there are any (BrokerMetricsConstant, DefaultStoreMetricsConstant),
- * and those of its Raft group. Each is counted where it happens, so that sums over the nodes of a group hold: sends, deliveries
- * and lags by the leader, connections by the node that has them.
+ * A node's Prometheus metrics: RocketMQ's (BrokerMetricsConstant, DefaultStoreMetricsConstant) and those of its Raft
+ * group. Each value is reported by one node only, so sums over a group are correct: the leader reports sends,
+ * deliveries and lag, and each node its own connections.
  */
 import { languageName } from '../../lib/client-versions.ts'
 import { nextTurn } from '../../lib/clock.ts'
@@ -35,7 +35,7 @@ export interface BrokerMetricsDeps extends ConsumerLagDeps {
 interface Seen {
   readonly deps: BrokerMetricsDeps
   readonly runtime: NodeRuntime
-  /** None on a node that does not lead. */
+  /** Empty on followers. */
   readonly lags: readonly ConsumerLag[]
 }
 
@@ -45,15 +45,15 @@ interface Family extends Omit<Metric, 'samples'> {
 
 const STORAGE = { storage_type: 'local', storage_medium: 'disk' }
 
-/** All of them, in the order of their page (docs/reference/metrics.md). */
+/** All metric families, in the order of docs/reference/metrics.md. */
 export const families: readonly Family[] = [
   counter('rocketmq_messages_in_total', 'Messages stored', (seen) => ofTopics(seen, 'TOPIC_PUT_NUMS')),
   counter('rocketmq_throughput_in_total', 'Bytes of messages stored', (seen) => ofTopics(seen, 'TOPIC_PUT_SIZE')),
-  counter('rocketmq_messages_out_total', 'Messages given to consumers', (seen) => ofGroups(seen, 'GROUP_GET_NUMS')),
-  counter('rocketmq_throughput_out_total', 'Bytes of messages given to consumers', (seen) =>
+  counter('rocketmq_messages_out_total', 'Messages delivered to consumers', (seen) => ofGroups(seen, 'GROUP_GET_NUMS')),
+  counter('rocketmq_throughput_out_total', 'Bytes of messages delivered to consumers', (seen) =>
     ofGroups(seen, 'GROUP_GET_SIZE'),
   ),
-  counter('rocketmq_send_to_dlq_messages_total', 'Messages that a group failed at too often', ({ deps }) =>
+  counter('rocketmq_send_to_dlq_messages_total', 'Messages sent to a dead letter queue', ({ deps }) =>
     deps.stats
       .sums('TOPIC_PUT_NUMS')
       .filter(([topic]) => isDlqTopic(topic))
@@ -61,10 +61,10 @@ export const families: readonly Family[] = [
   ),
   gauge(
     'rocketmq_consumer_lag_messages',
-    'Messages stored and not consumed: not committed, or popped and not acknowledged',
+    'Messages not yet consumed: uncommitted, or popped and unacknowledged',
     ({ lags }) => lags.map((lag) => ({ labels: placeOf(lag), value: lag.messages })),
   ),
-  gauge('rocketmq_consumer_lag_latency', 'Age of the oldest of them in milliseconds', ({ lags, runtime }) =>
+  gauge('rocketmq_consumer_lag_latency', 'Age of the oldest unconsumed message in milliseconds', ({ lags, runtime }) =>
     lags.map((lag) => ({
       labels: placeOf(lag),
       value: lag.sinceMs === undefined ? 0 : Math.max(0, runtime.nowMs - lag.sinceMs),
@@ -82,61 +82,72 @@ export const families: readonly Family[] = [
   ),
   gauge('rocketmq_topic_number', 'Topics', ({ deps }) => one(count(deps.topics.all()))),
   gauge('rocketmq_consumer_group_number', 'Consumer groups', ({ deps }) => one(count(deps.groups.all()))),
-  gauge('rocketmq_broker_permission', 'What clients may do: 4 read, 2 write', ({ deps }) =>
+  gauge('rocketmq_broker_permission', 'Broker permission bits: 4 read, 2 write', ({ deps }) =>
     one(deps.options.brokerPermission),
   ),
   gauge('rocketmq_storage_size', 'Bytes of the CommitLog', ({ runtime }) =>
     stored(runtime.commitLogMaxOffset - runtime.commitLogMinOffset),
   ),
-  gauge('rocketmq_storage_flush_behind_bytes', 'Bytes of the CommitLog that are not on disk', ({ runtime }) =>
-    stored(runtime.commitLogMaxOffset - runtime.flushedOffset),
+  gauge(
+    'rocketmq_storage_flush_behind_bytes',
+    'Bytes of the CommitLog that are not yet flushed to disk',
+    ({ runtime }) => stored(runtime.commitLogMaxOffset - runtime.flushedOffset),
   ),
-  gauge('rocketmq_storage_dispatch_behind_bytes', 'Bytes of the CommitLog that no queue has yet', ({ runtime }) =>
-    stored(runtime.commitLogMaxOffset - runtime.dispatchedOffset),
+  gauge(
+    'rocketmq_storage_dispatch_behind_bytes',
+    'Bytes of the CommitLog that are not yet dispatched to consume queues',
+    ({ runtime }) => stored(runtime.commitLogMaxOffset - runtime.dispatchedOffset),
   ),
   gauge('rocketmq_storage_message_reserve_time', 'Age of the oldest message in milliseconds', ({ runtime }) =>
     stored(runtime.earliestMessageTimestampMs < 0 ? 0 : runtime.nowMs - runtime.earliestMessageTimestampMs),
   ),
-  counter('raftmq_authentication_failures_total', 'Requests refused for missing or wrong credentials', ({ deps }) =>
+  counter('raftmq_authentication_failures_total', 'Requests rejected for missing or wrong credentials', ({ deps }) =>
     one(deps.authRefusals.failed),
   ),
-  counter('raftmq_authentication_throttled_total', 'Requests refused unverified after too many failures', ({ deps }) =>
-    one(deps.authRefusals.throttled),
+  counter(
+    'raftmq_authentication_throttled_total',
+    'Requests rejected without verification after too many failures',
+    ({ deps }) => one(deps.authRefusals.throttled),
   ),
-  counter('raftmq_authorization_denials_total', 'Requests refused for lack of a permission', ({ deps }) =>
+  counter('raftmq_authorization_denials_total', 'Requests rejected for lack of a permission', ({ deps }) =>
     one(deps.authRefusals.denied),
   ),
-  gauge('raftmq_disk_used_ratio', 'How much of the disk is used, from 0 to 1', ({ runtime: { disks } }) =>
+  gauge('raftmq_disk_used_ratio', 'Used fraction of the disk, from 0 to 1', ({ runtime: { disks } }) =>
     Object.entries(disks).map(([disk, space]) => ({ labels: { disk }, value: usedRatio(space) })),
   ),
-  gauge('raftmq_is_leader', 'Whether this node leads and takes traffic', ({ deps }) =>
+  gauge('raftmq_is_leader', 'Whether this node is the leader and ready for traffic', ({ deps }) =>
     one(Number(deps.leadership.isReady)),
   ),
   raft('term', 'Raft term'),
-  raft('lastIndex', 'Last entry of the log'),
-  raft('commitIndex', 'Last entry that is known to be committed'),
-  raft('appliedIndex', 'Last entry that is applied'),
-  raft('inFlightBytes', 'Bytes that wait for their commit'),
+  raft('lastIndex', 'Raft index of the last log entry'),
+  raft('commitIndex', 'Raft commit index'),
+  raft('appliedIndex', 'Raft index of the last applied entry'),
+  raft('inFlightBytes', 'Bytes proposed but not yet committed'),
   raft('unreplicatedBytes', 'Bytes acknowledged before their commit (async replication)'),
-  raft('badRanges', 'Damaged places of the log that no peer has replaced yet'),
-  counter(
-    'raftmq_rotten_messages_total',
-    'Messages that have rotted and that no other node has: they come to nobody',
-    (seen) => seen.deps.stats.sums('CORRUPT_NUMS').map(([topic, value]) => ({ labels: { topic }, value })),
+  raft('badRanges', 'Corrupt ranges of the log that have not been repaired from a peer yet', 'corrupt_ranges'),
+  counter('raftmq_corrupt_messages_total', 'Corrupt messages skipped because no replica has a valid copy', (seen) =>
+    seen.deps.stats.sums('CORRUPT_NUMS').map(([topic, value]) => ({ labels: { topic }, value })),
   ),
   raft('namesrvsRejecting', 'Name servers that are reachable and reject the registration of this node'),
-  raft('diskFull', 'Whether the disk is full, and this node takes no writes'),
-  gauge('raftmq_follower_lag_bytes', 'Bytes of the log that another member lacks, by its leader', ({ runtime }) =>
+  raft('diskFull', 'Whether this node rejects writes because its disk is full'),
+  gauge('raftmq_follower_lag_bytes', 'Replication lag of a follower in bytes, reported by the leader', ({ runtime }) =>
     runtime.followers.map(({ id, lagBytes }) => ({ labels: { follower: id }, value: lagBytes })),
   ),
-  gauge('raftmq_follower_silence_ms', 'Milliseconds since the leader heard another member', ({ runtime }) =>
-    runtime.followers.map(({ id, lastContactMs }) => ({ labels: { follower: id }, value: lastContactMs })),
+  gauge(
+    'raftmq_follower_last_contact_seconds',
+    'Seconds since the leader last received a message from a follower',
+    ({ runtime }) =>
+      runtime.followers.map(({ id, lastContactMs }) => ({ labels: { follower: id }, value: lastContactMs / 1_000 })),
   ),
-  raft('filled', 'Whether this node was filled: its vote completes no quorum while it is not'),
-  raft('trusted', 'The same where its log may lack what it acknowledged, after a loss of power in async flush'),
+  raft(
+    'filled',
+    'Whether this node has completed its initial sync. Until then its vote cannot complete a quorum',
+    'initial_sync_complete',
+  ),
+  raft('trusted', '0 if the log may lack acknowledged entries after a power failure with async flush', 'log_trusted'),
   gauge(
     'raftmq_loss_term',
-    'Raft term of the last election that may have lost acknowledged messages (`raftmq status`); 0: none did',
+    'Raft term of the last election that may have lost acknowledged messages (see `raftmq status`), or 0',
     ({ runtime }) => one(runtime.lossTerm),
   ),
 ]
@@ -147,7 +158,7 @@ const consumeModes: ReadonlyMap<string, string> = new Map([
   ['CONSUME_POP', 'pop'],
 ])
 
-/** All figures as Prometheus reads them. */
+/** Renders all metrics in the Prometheus text format, yielding to the event loop between chunks. */
 export async function metricsText(deps: BrokerMetricsDeps): Promise<string> {
   const runtime = await deps.nodeRuntime()
   const lags = deps.leadership.isReady ? await consumerLags(deps) : []
@@ -157,12 +168,12 @@ export async function metricsText(deps: BrokerMetricsDeps): Promise<string> {
     ...Object.fromEntries(metricsLabel),
     cluster: brokerClusterName,
     node_type: 'broker',
-    // RocketMQ's is the name of the group, which its nodes share here.
+    // RocketMQ uses the broker name here, which all nodes of a group share.
     node_id: brokerName,
     node: nodeId,
   })
   let text = ''
-  for (const piece of pieces) {
+  for await (const piece of pieces) {
     text += piece
     await nextTurn(deps.clock)
   }
@@ -181,9 +192,13 @@ function gauge(name: string, help: string, samples: Family['samples']): Family {
   return { name, type: 'gauge', help, samples }
 }
 
-/** One of the rows `raftmq.*` that the node tells of itself: `commitIndex` is `raftmq_commit_index`. */
-function raft(key: string, help: string): Family {
-  const name = `raftmq_${key.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`)}`
+/** A gauge for one `raftmq.*` runtime info key. By default `commitIndex` becomes `raftmq_commit_index`. */
+function raft(
+  key: string,
+  help: string,
+  suffix = key.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`),
+): Family {
+  const name = `raftmq_${suffix}`
   return gauge(name, help, ({ runtime }) => {
     const text = runtime.more[`raftmq.${key}`]
     return text === undefined ? [] : one(text === 'true' ? 1 : text === 'false' ? 0 : Number(text))
@@ -217,7 +232,7 @@ function placeOf({ topic, group }: Pick<ConsumerLag, 'topic' | 'group'>): Record
   }
 }
 
-/** Of this node, by language: what others report to a leader is their own to tell. */
+/** Counts this node's connections by language. Connections that other nodes report to the leader are excluded. */
 function connections(members: Iterable<Member>, labels: Readonly<Record<string, string>> = {}): readonly Sample[] {
   const counts = new Map<number, number>()
   for (const { place, language } of members) {

@@ -1,4 +1,4 @@
-/** How far groups are behind in each topic they committed offsets for (RocketMQ ConsumerLagCalculator). */
+/** Consumer lag per group and topic (RocketMQ ConsumerLagCalculator). */
 import { type Clock, nextTurn } from '../../lib/clock.ts'
 import type { MessageStore } from '../../store/message-store.ts'
 import type { OffsetCommits } from '../consume/offset-commits.ts'
@@ -9,7 +9,7 @@ export interface ConsumerLagDeps {
   readonly commits: Pick<OffsetCommits, 'pending'>
   readonly store: Pick<MessageStore, 'queueBounds' | 'timeOfQueueOffset'>
   readonly offsets: Pick<ConsumerOffsets, 'all'>
-  /** A pop moves its group's offset before anything is consumed. */
+  /** Needed because a POP advances the group's offset before the messages are consumed. */
   readonly checkpoints: Pick<PopCheckpoints, 'inFlight' | 'firstInFlight'>
   readonly clock: Pick<Clock, 'endOfTurn'>
 }
@@ -17,13 +17,13 @@ export interface ConsumerLagDeps {
 export interface ConsumerLag {
   readonly topic: string
   readonly group: string
-  /** Messages stored and not consumed: not committed, or popped and not acknowledged. */
+  /** Messages not yet consumed: uncommitted, or popped and unacknowledged. */
   readonly messages: number
-  /** Store time of the oldest of them; undefined without any. */
+  /** Store time of the oldest unconsumed message, if any. */
   readonly sinceMs: number | undefined
 }
 
-/** Looked at in one turn of the event loop: there may be thousands, and everybody else waits meanwhile. */
+/** Limits the work per event loop iteration. */
 const ROWS_PER_TURN = 100
 
 export async function consumerLags(deps: ConsumerLagDeps): Promise<readonly ConsumerLag[]> {

@@ -1,7 +1,10 @@
-/** Figures as Prometheus reads them: its text format, 0.0.4. Pure. */
+/** Renders metrics in the Prometheus text format with prom-client, which is loaded on the first scrape. */
+import type { Registry } from 'prom-client'
+
+type Labels = Readonly<Record<string, string>>
 
 export interface Sample {
-  readonly labels?: Readonly<Record<string, string>>
+  readonly labels?: Labels
   readonly value: number
 }
 
@@ -14,35 +17,35 @@ export interface Metric {
 
 export const CONTENT_TYPE = 'text/plain; version=0.0.4; charset=utf-8'
 
-/** Of one piece. With thousands of topics there are tens of thousands, and everybody else waits while one is put together. */
-const LINES_MAX = 500
+/** prom-client renders a metric synchronously, so thousands of topics would block the event loop. */
+const SAMPLES_PER_CHUNK = 500
 
-/** The text, piece by piece. Every sample has the labels of `common`, too. Metrics without samples are left out. */
-export function* exposition(
-  metrics: Iterable<Metric>,
-  common: Readonly<Record<string, string>>,
-): Generator<string, void, void> {
-  const shared = labelText(common)
-  let lines: string[] = []
+/** Shared by all nodes in the process: the collectors cannot be stopped. */
+let processMetrics: Registry | undefined
+
+/**
+ * Yields the text in chunks, followed by the standard `process_*` and `nodejs_*` metrics. `common` labels are added to
+ * every sample unless it has a label of the same name. Metrics without samples are omitted.
+ */
+export async function* exposition(metrics: Iterable<Metric>, common: Labels): AsyncGenerator<string, void, void> {
+  const client = await import('prom-client')
   for (const { name, type, help, samples } of metrics) {
-    if (samples.length === 0) continue
-    lines.push(`# HELP ${name} ${help}`, `# TYPE ${name} ${type}`)
-    for (const { labels = {}, value } of samples) {
-      // Prometheus takes nothing at all where a name stands twice: that of a sample counts.
-      const isTwice = Object.keys(labels).some((label) => Object.hasOwn(common, label))
-      const parts = isTwice ? [labelText({ ...common, ...labels })] : [shared, labelText(labels)]
-      const all = parts.filter((text) => text !== '').join(',')
-      lines.push(`${name}${all === '' ? '' : `{${all}}`} ${value}`)
-      if (lines.length < LINES_MAX) continue
-      yield `${lines.join('\n')}\n`
-      lines = []
+    for (let start = 0; start < samples.length; start += SAMPLES_PER_CHUNK) {
+      const chunk = samples.slice(start, start + SAMPLES_PER_CHUNK)
+      const registry = new client.Registry()
+      const labelNames = Object.keys(Object.assign({}, common, ...chunk.map(({ labels }) => labels)))
+      const config = { name, help, labelNames, registers: [registry] }
+      const metric = type === 'counter' ? new client.Counter(config) : new client.Gauge(config)
+      for (const { labels, value } of chunk) metric.inc({ ...common, ...labels }, value)
+      const text = await registry.metrics()
+      yield start === 0 ? text : text.replace(/^# HELP .*\n# TYPE .*\n/, '')
     }
   }
-  if (lines.length > 0) yield `${lines.join('\n')}\n`
-}
-
-function labelText(labels: Readonly<Record<string, string>>): string {
-  return Object.entries(labels)
-    .map(([name, value]) => `${name}="${value.replace(/["\\\n]/g, (sign) => (sign === '\n' ? '\\n' : `\\${sign}`))}"`)
-    .join(',')
+  if (processMetrics === undefined) {
+    processMetrics = new client.Registry()
+    client.collectDefaultMetrics({ register: processMetrics })
+  }
+  const labelled = client.Registry.merge([processMetrics])
+  labelled.setDefaultLabels(common)
+  yield await labelled.metrics()
 }

@@ -1,6 +1,6 @@
 /**
- * Answers Prometheus: `GET /metrics` (RocketMQ's PrometheusHttpServer answers there, too); and whoever restarts nodes one after
- * the other: `GET /ready`. Whether that is by TLS is decided by the sockets that it is given.
+ * Serves `GET /metrics` for Prometheus, like RocketMQ's PrometheusHttpServer, and `GET /ready` for rolling restarts.
+ * The injected sockets determine whether TLS is used.
  */
 import type { IncomingMessage, Server } from 'node:http'
 import { getBuiltinModule } from 'node:process'
@@ -13,7 +13,7 @@ import { CONTENT_TYPE } from './exposition.ts'
 
 export interface MetricsServerDeps {
   readonly host: string
-  /** Listened on where `host` is no address of this machine; undefined: nowhere else. */
+  /** The fallback listen address if `host` is not a local address. */
   readonly otherwise?: string | undefined
   readonly port: number
   readonly sockets: Sockets
@@ -21,50 +21,50 @@ export interface MetricsServerDeps {
   readonly log: Log
 }
 
-/** What a node that is open answers. */
+/** The data sources of a running node. */
 export interface Told {
-  /** For Prometheus. */
+  /** The metrics in the Prometheus text format. */
   readonly figures: () => Promise<string>
-  /** Why the next node of the group should not be restarted yet; undefined: it may be. */
+  /** The reason why the node is not ready, or undefined if the next node may be restarted. */
   readonly lack: () => Promise<string | undefined>
 }
 
-/** Prometheus asks over one; whoever else does is not to cost the broker its descriptors. */
+/** Prometheus needs one connection. The limit protects the broker's file descriptors. */
 const CONNECTIONS_MAX = 16
-/** To ask, to read the answer, or to ask again. */
+/** Idle timeout for sending a request and reading a response. */
 const TIMEOUT_MS = 10_000
-/** What clients are told may be the address of a proxy, or a name that nobody resolves before the node is up. */
+/** The advertised address may belong to a proxy, or be a name that resolves only once the node is up. */
 const ELSEWHERE: ReadonlySet<string | undefined> = new Set(['EADDRNOTAVAIL', 'ENOTFOUND', 'EAI_AGAIN'])
 
 export class MetricsServer {
   readonly #deps: MetricsServerDeps
-  /** It listens nowhere: connections are handed to it. */
+  /** Never listens itself; accepted connections are handed to it. */
   readonly #server: Server
-  /** With the end of its patience, unless an answer is being put together. */
+  /** Each connection's idle timer, which is cancelled while a response is being built. */
   readonly #connections = new Map<StreamSocket, Timer>()
   readonly #answering = new WeakSet<object>()
   readonly #crowd = new ConnectionLimiter()
   #listener: Listener | undefined
   #told: Told | undefined
-  /** Being put together for everybody who asks meanwhile. */
+  /** The scrape in progress, shared by concurrent requests. */
   #underWay: Promise<string> | undefined
   #isClosed = false
 
   constructor(deps: MetricsServerDeps) {
     this.#deps = deps
-    // Its own timeouts count from when it listens.
-    // An import reads all that the module exports. For its WebSocket Node.js 26 then loads undici: 6 MB of every node.
+    // The server's built-in timeouts start only when it listens, so they do not apply. Use getBuiltinModule because an
+    // import reads all exports, which makes Node.js 26 load undici (6 MB per node).
     const { createServer } = getBuiltinModule('node:http')
     this.#server = createServer({ keepAliveTimeout: 0 }, (request, response) => {
       const { socket } = request
-      // Scrapers do not pipeline. One chunk holds thousands of requests, each of which would be answered with all metrics.
+      // Scrapers do not pipeline. One chunk could hold thousands of requests, each costing a full scrape.
       if (this.#answering.has(socket) || socket.destroyed) {
         socket.destroy()
         return
       }
       this.#answering.add(socket)
       response.once('finish', () => this.#answering.delete(socket))
-      // No request has a body, and reading one would cost time for as long as it lasts.
+      // Close the connection instead of spending time on an unexpected body.
       const { 'content-length': length = '0', 'transfer-encoding': encoding } = request.headers
       if (length !== '0' || encoding !== undefined) response.setHeader('connection', 'close')
       this.#connections.get(socket)?.cancel()
@@ -76,7 +76,7 @@ export class MetricsServer {
     })
   }
 
-  /** Resolves when it listens, or cannot: a broker does not stay away for that. */
+  /** Starts listening. A failure is logged and does not stop the broker. */
   async listen(): Promise<void> {
     const { host, otherwise, port, log } = this.#deps
     try {
@@ -84,14 +84,14 @@ export class MetricsServer {
         if (otherwise === undefined || !ELSEWHERE.has(errorCode(error))) throw error
         return this.#open(otherwise)
       })
-      // Closed meanwhile: whoever closed did not know of it.
+      // `close` was called while the listener was opening.
       if (this.#isClosed) await this.#listener.close()
     } catch (error) {
-      log.error({ host, port, reason: errorMessage(error) }, 'there are no metrics: nobody can listen there')
+      log.error({ host, port, reason: errorMessage(error) }, 'metrics are disabled: cannot listen on the metrics port')
     }
   }
 
-  /** From now on there is something to tell. */
+  /** Starts serving from these sources. Until then, requests get status 503. */
   serve(told: Told): void {
     this.#told = told
   }
@@ -121,7 +121,7 @@ export class MetricsServer {
         })
         this.#server.emit('connection', socket)
       },
-      failed: (error) => log.error({ port, reason: errorMessage(error) }, 'nobody is told metrics any more'),
+      failed: (error) => log.error({ port, reason: errorMessage(error) }, 'the metrics listener failed'),
     })
   }
 
@@ -144,9 +144,9 @@ export class MetricsServer {
     const [path] = url.split('?')
     const asksReady = path === '/ready'
     if (path !== '/' && path !== '/metrics' && !asksReady) return { status: 404, text: 'see /metrics and /ready\n' }
-    if (method !== 'GET' && method !== 'HEAD') return { status: 405, text: 'it is to be read\n' }
+    if (method !== 'GET' && method !== 'HEAD') return { status: 405, text: 'use GET or HEAD\n' }
     const told = this.#told
-    if (told === undefined) return { status: 503, text: 'the node is not open yet\n' }
+    if (told === undefined) return { status: 503, text: 'the node is starting\n' }
     try {
       if (asksReady) {
         const lack = await told.lack()
@@ -155,8 +155,8 @@ export class MetricsServer {
       this.#underWay ??= told.figures().finally(() => (this.#underWay = undefined))
       return { status: 200, text: await this.#underWay }
     } catch (error) {
-      this.#deps.log.warn({ reason: errorMessage(error) }, 'the metrics could not be put together')
-      return { status: 500, text: 'see the log of the node\n' }
+      this.#deps.log.warn({ reason: errorMessage(error) }, 'failed to collect metrics')
+      return { status: 500, text: "internal error; see the node's log\n" }
     }
   }
 }

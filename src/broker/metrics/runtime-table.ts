@@ -1,6 +1,6 @@
 /**
- * What a node tells of itself, under RocketMQ's keys (AdminBrokerProcessor.prepareRuntimeInfo, StoreStatsService,
- * ScheduleMessageService.buildRunningStats). Tools parse most of the values as numbers: all are always there.
+ * A node's runtime info under RocketMQ's keys (AdminBrokerProcessor.prepareRuntimeInfo, StoreStatsService,
+ * ScheduleMessageService.buildRunningStats). Every key is always present, because tools parse most values as numbers.
  */
 import { PROTOCOL_VERSION } from '../../lib/client-versions.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
@@ -18,24 +18,24 @@ export interface FollowerRuntime {
   readonly lastContactMs: number
 }
 
-/** What the processors do not know themselves. */
+/** Node state supplied by the server. */
 export interface NodeRuntime {
   readonly bootTimestampMs: number
   readonly nowMs: number
   readonly commitLogMinOffset: number
   readonly commitLogMaxOffset: number
   readonly flushedOffset: number
-  /** How far the queues are derived. */
+  /** The offset up to which the CommitLog has been dispatched to consume queues. */
   readonly dispatchedOffset: number
   /** Store time of the oldest message; -1 when there is none. */
   readonly earliestMessageTimestampMs: number
-  /** Where the CommitLog lies, and where all else does. */
+  /** The disk of the CommitLog and the disk of all other data. */
   readonly disks: { readonly log: DiskSpace; readonly data: DiskSpace }
-  /** What a leader knows of every other member; of any other node empty. */
+  /** The leader's view of the other members. Empty on followers. */
   readonly followers: readonly FollowerRuntime[]
-  /** Term of the last election that may have lost what was acknowledged; 0: none did. */
+  /** Term of the last election that may have lost acknowledged messages, or 0. */
   readonly lossTerm: number
-  /** Added as they are: `raftmq.*`. */
+  /** Additional `raftmq.*` entries, copied unchanged. */
   readonly more: Readonly<Record<string, string>>
 }
 
@@ -56,7 +56,7 @@ export function runtimeTable(deps: RuntimeTableDeps, node: NodeRuntime): Map<str
   const rows: Record<string, string | number> = {
     brokerActive: 'true',
     brokerVersionDesc: VERSION,
-    // Not told by 5.4 and later, but RocketMQ's exporter for Prometheus has no figures of a broker without it.
+    // RocketMQ 5.4 dropped this key, but its Prometheus exporter ignores brokers without it.
     brokerVersion: PROTOCOL_VERSION,
     bootTimestamp: node.bootTimestampMs,
     runtime: duration(node.nowMs - node.bootTimestampMs),
@@ -117,7 +117,7 @@ export function runtimeTable(deps: RuntimeTableDeps, node: NodeRuntime): Map<str
   return new Map([...Object.entries(rows), ...Object.entries(node.more)].map(([key, value]) => [key, String(value)]))
 }
 
-/** Per second over 10 s, 60 s and 600 s, separated by spaces. 4.x tools read a key that is spelled otherwise. */
+/** Rates per second over 10 s, 60 s and 600 s, separated by spaces. 4.x tools read a differently spelled key. */
 function rates(stats: BrokerStats): Record<string, string> {
   const text = (...names: CounterName[]): string => {
     const sums = names

@@ -2,7 +2,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { BrokerStats } from '../../../src/broker/stats/broker-stats.ts'
 
-test('what is deleted takes its figures with it, and leaves room for those of others', () => {
+test('deleting a topic or group frees its statistics slots', () => {
   const stats = new BrokerStats({ clock: new ManualClock(), clusterName: 'c', maxItems: 6 })
   onTestFinished(() => stats.close())
   stats.put({ topic: 'T', messages: 1, bytes: 10 })

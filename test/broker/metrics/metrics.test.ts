@@ -34,10 +34,10 @@ const runtime = {
   lossTerm: 0,
   more: {},
 }
-/** Nobody pops. */
+/** No popped messages. */
 const checkpoints = { inFlight: () => 0, firstInFlight: () => undefined }
 
-/** A node that nobody uses. */
+/** An idle node. */
 const idle: BrokerMetricsDeps = {
   authRefusals: { failed: 0, throttled: 0, denied: 0 },
   stats: { sums: () => [] },
@@ -59,6 +59,12 @@ const idle: BrokerMetricsDeps = {
   options: { brokerPermission: 6, brokerClusterName: 'c', brokerName: 'b', nodeId: 'n0', metricsLabel: new Map() },
 }
 
+async function render(...args: Parameters<typeof exposition>): Promise<string[]> {
+  const chunks: string[] = []
+  for await (const chunk of exposition(...args)) chunks.push(chunk)
+  return chunks
+}
+
 async function serverOf(deps: Partial<MetricsServerDeps>): Promise<MetricsServer & { readonly port: number }> {
   const [port = 0] = deps.port === undefined ? await unusedPorts(1, systemRandom) : [deps.port]
   const world = { sockets: nodeSockets, clock: systemClock, log: silentLog }
@@ -68,7 +74,7 @@ async function serverOf(deps: Partial<MetricsServerDeps>): Promise<MetricsServer
   return Object.assign(server, { port })
 }
 
-/** What is answered by TLS. */
+/** The HTTP status of a scrape over TLS. */
 function statusByTls(port: number): Promise<number | undefined> {
   return new Promise((resolve, reject) => {
     const asked = get({ host, port, path: '/metrics', ca: pem('authority.pem'), agent: false }, (response) => {
@@ -79,7 +85,7 @@ function statusByTls(port: number): Promise<number | undefined> {
   })
 }
 
-/** What a node that is permissive answers by TLS, and in the clear. */
+/** Scrapes a node in permissive TLS mode, first over TLS and then in plaintext. */
 async function answersOf(own: Readonly<Record<string, string>>): Promise<readonly unknown[]> {
   const [port = 0] = await unusedPorts(1, systemRandom)
   const metrics = { metricsExporterType: 'PROM', metricsPromExporterPort: String(port), ...own }
@@ -90,13 +96,13 @@ async function answersOf(own: Readonly<Record<string, string>>): Promise<readonl
   const plain = fetch(`http://${host}:${port}/metrics`).then(({ status }) => status)
   const answers = await Promise.allSettled([statusByTls(port), plain])
   await cluster.close()
-  return answers.map((answer) => (answer.status === 'fulfilled' ? answer.value : 'cut off'))
+  return answers.map((answer) => (answer.status === 'fulfilled' ? answer.value : 'disconnected'))
 }
 
-describe('figures for Prometheus', () => {
-  test('are written with common labels first, and signs that its format needs for itself escaped', () => {
+describe('Prometheus metrics', () => {
+  test('put common labels first and escape special characters', async () => {
     const help = 'Messages stored'
-    const pieces = exposition(
+    const pieces = await render(
       [
         {
           name: 'in_total',
@@ -108,20 +114,20 @@ describe('figures for Prometheus', () => {
       ],
       { cluster: 'c' },
     )
-    expect([...pieces]).toEqual([
+    expect(pieces.slice(0, -1)).toEqual([
       '# HELP in_total Messages stored\n# TYPE in_total counter\n' +
         'in_total{cluster="c",topic="a\\"b\\\\c\\nd"} 3\nin_total{cluster="c"} 0.5\n',
     ])
   })
 
-  test('have a label once, though an operator gave all of them one of that name', () => {
+  test('let a sample label override a common label of the same name', async () => {
     const samples = [{ labels: { disk: 'log' }, value: 1 }]
     const metric = { name: 'used', type: 'gauge', help: 'Used', samples } as const
-    const [text] = exposition([metric], { disk: 'ssd', node: 'n0' })
+    const [text] = await render([metric], { disk: 'ssd', node: 'n0' })
     expect(text).toContain('\nused{disk="log",node="n0"} 1\n')
   })
 
-  test('say how far a group is behind by what it committed, of what is still there', async () => {
+  test('compute lag from committed offsets and retained messages', async () => {
     const lags = await consumerLags({
       offsets: {
         all: () => [
@@ -139,7 +145,7 @@ describe('figures for Prometheus', () => {
       checkpoints,
       commits: { pending: (_topic, _group, queueId) => (queueId === 0 ? 7 : undefined) },
       store: {
-        // The log let go of queue 2 up to 8.
+        // Retention has deleted queue 2 up to queueOffset 8.
         queueBounds: (topic, queueId) => (topic === 'gone' ? undefined : { min: queueId === 2 ? 8 : 0, max: 10 }),
         timeOfQueueOffset: (_topic, queueId, queueOffset) => Promise.resolve(1_000 * queueId + queueOffset),
       },
@@ -151,7 +157,7 @@ describe('figures for Prometheus', () => {
     ])
   })
 
-  test('count as not consumed what was popped and is not acknowledged, though the group’s offset is behind it', async () => {
+  test('count popped but unacknowledged messages as lag', async () => {
     const lags = await consumerLags({
       offsets: {
         all: () => [
@@ -178,7 +184,7 @@ describe('figures for Prometheus', () => {
     expect(lags).toEqual([{ topic: 't', group: 'g', messages: 3 + 2, sinceMs: 1_004 }])
   })
 
-  test('say who lacks what, and for how long nobody heard of it: of every member, by its leader', async () => {
+  test("report each follower's lag and last contact", async () => {
     const followers = [
       { id: 'n1', lagBytes: 0, lastContactMs: 12 },
       { id: 'n2', lagBytes: 5_000, lastContactMs: 60_000 },
@@ -188,30 +194,30 @@ describe('figures for Prometheus', () => {
     expect(told.map((line) => line.replace(/\{.*follower="(n\d)"\}/, ' of $1'))).toEqual([
       'raftmq_follower_lag_bytes of n1 0',
       'raftmq_follower_lag_bytes of n2 5000',
-      'raftmq_follower_silence_ms of n1 12',
-      'raftmq_follower_silence_ms of n2 60000',
+      'raftmq_follower_last_contact_seconds of n1 0.012',
+      'raftmq_follower_last_contact_seconds of n2 60',
     ])
   })
 
-  test('are asked for with labels of one’s own, and nothing that is none', () => {
+  test('accept valid custom labels only', () => {
     const option = metricsOptions.metricsLabel
     const labels = option.parse('zone:a, rack:7')
     expect(labels && option.format(labels)).toBe('zone:a,rack:7')
     for (const text of ['zone', 'zo ne:a', 'a:b:c', 'a:']) expect(option.parse(text)).toBeUndefined()
   })
 
-  test('are there also where clients are told an address that is not of this machine', async () => {
-    // Of a net that nobody has (RFC 5737).
+  test('fall back to the bind address if the advertised address is not local', async () => {
+    // A documentation address (RFC 5737).
     const { port } = await serverOf({ host: '192.0.2.1', otherwise: host })
     expect((await fetch(`http://${host}:${port}/metrics`)).status).toBe(503)
   })
 
-  test('keep no node from its work where their port is taken, and end with it', async () => {
+  test('log an error if their port is in use, and stop with the node', async () => {
     const first = await serverOf({})
     const { port } = first
     const said: string[] = []
     await serverOf({ port, log: { ...silentLog, error: (_, text) => void said.push(text) } })
-    expect(said).toEqual(['there are no metrics: nobody can listen there'])
+    expect(said).toEqual(['metrics are disabled: cannot listen on the metrics port'])
     const status = async (path: string): Promise<number> => (await fetch(`http://${host}:${port}${path}`)).status
     expect(await status('/metrics')).toBe(503)
     first.serve({ figures: () => Promise.resolve('a 1\n'), lack })
@@ -220,25 +226,25 @@ describe('figures for Prometheus', () => {
     await expect(status('/metrics')).rejects.toThrow('fetch failed')
   })
 
-  test('are beside the word that the next node may be restarted, or why not', async () => {
+  test('are served next to the readiness endpoint', async () => {
     const server = await serverOf({})
     const told = async (): Promise<readonly unknown[]> => {
       const response = await fetch(`http://${host}:${server.port}/ready`)
       return [response.status, await response.text()]
     }
-    expect(await told()).toEqual([503, 'the node is not open yet\n'])
+    expect(await told()).toEqual([503, 'the node is starting\n'])
     const lacks = ['no leader', undefined]
     server.serve({ figures: () => Promise.resolve(''), lack: () => Promise.resolve(lacks.shift()) })
     expect(await told()).toEqual([503, 'no leader\n'])
     expect(await told()).toEqual([200, 'ready\n'])
   })
 
-  test('are there for Prometheus however many connect and ask nothing', async () => {
+  test('limit connections and close idle ones', async () => {
     const clock = new StandingClock()
     const { port } = await serverOf({ clock })
     const begin = (): Socket => connect(port, host).on('error', () => undefined)
     const ends = Array.from({ length: 17 }, () => once(begin().resume(), 'close'))
-    // One is too many.
+    // The seventeenth connection exceeds the limit.
     await Promise.race(ends)
     const asked = (): Promise<number> => fetch(`http://${host}:${port}/metrics`).then(({ status }) => status)
     await expect(asked()).rejects.toThrow('fetch failed')
@@ -247,13 +253,13 @@ describe('figures for Prometheus', () => {
     expect(await asked()).toBe(503)
   })
 
-  test('are told by TLS where the node speaks it, and to others only where its file says so', async () => {
+  test('use TLS according to metricsPromExporterTls', async () => {
     expect(await answersOf({})).toEqual([200, 200])
-    expect(await answersOf({ metricsPromExporterTls: 'enforcing' })).toEqual([200, 'cut off'])
-    expect(await answersOf({ metricsPromExporterTls: 'disabled' })).toEqual(['cut off', 200])
+    expect(await answersOf({ metricsPromExporterTls: 'enforcing' })).toEqual([200, 'disconnected'])
+    expect(await answersOf({ metricsPromExporterTls: 'disabled' })).toEqual(['disconnected', 200])
   })
 
-  test('are told once in a group: lags by who leads, a connection by the node that has it', async () => {
+  test('report lag on the leader only, and each connection on its own node', async () => {
     const member = { clientId: 'c', language: 0, version: 0, address: '', lastHeartbeatMs: 0, lastHeartbeatAtMs: 0 }
     const places = [
       { node: undefined, connectionId: 1 },
@@ -278,7 +284,7 @@ describe('figures for Prometheus', () => {
     expect(await told(false)).toEqual(['rocketmq_producer_connections 1'])
   })
 
-  test('of thousands of topics are put together piece by piece: everybody else has a turn between', async () => {
+  test('yield to the event loop while rendering thousands of topics', async () => {
     const topics = Array.from({ length: 2_000 }, (_, at) => [`t${at}`, 1] as const)
     let turns = 0
     const endOfTurn = (run: () => void): void => {
@@ -288,10 +294,11 @@ describe('figures for Prometheus', () => {
     const sums = (name: string): typeof topics => (name === 'TOPIC_PUT_NUMS' ? topics : [])
     const text = await metricsText({ ...idle, stats: { sums }, clock: { endOfTurn } })
     expect(text.match(/^rocketmq_messages_in_total\{/gm)).toHaveLength(2_000)
+    expect(text.match(/^# TYPE rocketmq_messages_in_total /gm)).toHaveLength(1)
     expect(turns).toBeGreaterThanOrEqual(4)
   })
 
-  test('tell what a group stored and delivered, who is connected, and who is behind', async () => {
+  test('report stored and delivered messages, connections and lag', async () => {
     const [port = 0] = await unusedPorts(1, systemRandom)
     const cluster = await startCluster({
       nodes: 1,
@@ -309,8 +316,8 @@ describe('figures for Prometheus', () => {
     const common = 'zone="a",cluster="DefaultCluster",node_type="broker",node_id="broker-a",node="n0"'
     const place = 'consumer_group="readers",topic="demo",is_retry="false",is_system="false"'
     const lag = `rocketmq_consumer_lag_messages{${common},${place}} 0\n`
-    // What a consumer committed is in the log soon after.
-    const text = await until('the place of the group', async () => {
+    // The consumer's commit reaches the log asynchronously.
+    const text = await until('the committed offset', async () => {
       const found = await (await fetch(`http://${host}:${port}/metrics`)).text()
       return found.includes(lag) && found
     })
@@ -318,8 +325,9 @@ describe('figures for Prometheus', () => {
     expect(text).toContain(`rocketmq_messages_out_total{${common},${place}} 3\n`)
     expect(text).toContain(`rocketmq_producer_connections{${common},language="other",protocol_type="remoting"} 1\n`)
     expect(text).toContain(`raftmq_is_leader{${common}} 1\n`)
+    expect(text).toContain(`process_resident_memory_bytes{${common}} `)
     // Every sample has a name, labels and a number.
     const samples = text.split('\n').filter((line) => line !== '' && !line.startsWith('#'))
-    expect(samples.filter((line) => !/^[a-z_]+\{[^{}]+\} -?\d+(\.\d+)?(e-?\d+)?$/.test(line))).toEqual([])
+    expect(samples.filter((line) => !/^\w+\{[^{}]+\} (-?\d+(\.\d+)?(e-?\d+)?|Nan)$/.test(line))).toEqual([])
   })
 })
