@@ -15,7 +15,7 @@ await main(() => {
     return 0
   }
   // The files are named because actionlint finds them by itself only in a Git checkout.
-  const files = readdirSync(join(root, DIRECTORY)).map((name) => join(FOLDER, name))
+  const files = readdirSync(join(root, DIRECTORY)).map((name) => join(DIRECTORY, name))
   const failed = spawnSync(actionlint, files, { cwd: root, stdio: 'inherit' }).status === 0 ? 0 : 1
   console.log(summary({ passed: 1 - failed, failed, skipped: 0 }))
   return failed
