@@ -3,9 +3,7 @@
  * node has caught up with a leader (docs/concepts/durability.md).
  */
 import type { Log } from '../lib/log.ts'
-import type { HardStateFile } from '../store/directory/hard-state.ts'
-import type { TailDamage } from '../store/recovery/tail-damage.ts'
-import type { LastStop, TrustFile } from '../store/directory/trust-file.ts'
+import type { HardStateFile, LastStop, TailDamage, TrustFile } from '../store/index.ts'
 
 export interface LogTrustDeps {
   readonly trust: Pick<TrustFile, 'isInDoubt' | 'isSameBoot' | 'endUnsynced'>

@@ -7,7 +7,7 @@ import { invalidOptions } from '../lib/options.ts'
 import { controlsAccess } from '../broker/config/options-access.ts'
 import { dialsByTls, type BrokerConfiguration, type BrokerOptions } from '../broker/config/options.ts'
 import type { BrokerParts, RunningBroker } from './running-broker.ts'
-import { nodeFileSystem } from '../store/fs/node-file-system.ts'
+import { nodeFileSystem } from '../store/index.ts'
 
 /**
  * Starts a broker node. Resolves once its log is open and it participates in its group; leadership and readiness are

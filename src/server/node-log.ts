@@ -1,8 +1,11 @@
 /** Opens a node's CommitLog and records any data loss that the last shutdown may have caused. */
-import type { CommitLog } from '../store/commitlog/commit-log.ts'
-import { storeErrors } from '../store/common/errors.ts'
-import type { DataFolder } from '../store/directory/data-directory.ts'
-import { DEFAULT_COMMIT_LOG_OPTIONS, openCommitLog } from '../store/recovery/open-log.ts'
+import {
+  type CommitLog,
+  type DataFolder,
+  DEFAULT_COMMIT_LOG_OPTIONS,
+  openCommitLog,
+  storeErrors,
+} from '../store/index.ts'
 import type { SlowDisk } from '../broker/cluster/slow-disk.ts'
 import { LogTrust } from './log-trust.ts'
 import type { NodeStateDeps, StateFiles } from './node-state.ts'

@@ -6,29 +6,33 @@ import { type HardState, emptyHardState } from '../raft/protocol/types.ts'
 import type { ResetMeta, ResetSource, StableStore } from '../raft/protocol/ports.ts'
 import { errorCode } from '../lib/errors.ts'
 import { restrictDirectory } from '../lib/private-files.ts'
-import { installReset } from '../store/snapshot/install-snapshot.ts'
-import { SpaceReserve } from '../store/fs/space-reserve.ts'
-import { renewedDatabase } from '../store/metadata/recoverable-database.ts'
-import { TableStore } from '../store/metadata/table-store.ts'
-import { TimerIndex } from '../store/indexes/timer-index.ts'
+import {
+  type BadRange,
+  type CommitLog,
+  DataFolder,
+  EarlyAckFile,
+  type FileSystem,
+  type HardStateFields,
+  HardStateFile,
+  installReset,
+  type LogSource,
+  LostMessages,
+  MessageStore,
+  nodeBootId,
+  nodeFileSystem,
+  openLevelDatabase,
+  renewedDatabase,
+  SpaceReserve,
+  TableStore,
+  TimerIndex,
+  TrustFile,
+  UnrecoverableEntries,
+} from '../store/index.ts'
 import { openNodeLog } from './node-log.ts'
 import { StateSnapshots } from './state-snapshots.ts'
 import { setAsideCommitted } from './save-uncommitted.ts'
-import type { BadRange } from '../store/segment/corrupt-ranges.ts'
-import type { CommitLog } from '../store/commitlog/commit-log.ts'
-import type { FileSystem } from '../store/fs/file-system.ts'
-import { DataFolder } from '../store/directory/data-directory.ts'
 import { SlowDisk } from '../broker/cluster/slow-disk.ts'
 import { FlushSwitch } from '../broker/replication/flush-switch.ts'
-import { EarlyAckFile } from '../store/directory/early-ack-file.ts'
-import { UnrecoverableEntries } from '../store/recovery/unrecoverable-entries.ts'
-import { LostMessages } from '../store/recovery/lost-messages.ts'
-import { TrustFile } from '../store/directory/trust-file.ts'
-import { HardStateFile, type HardStateFields } from '../store/directory/hard-state.ts'
-import { openLevelDatabase } from '../store/metadata/level-database.ts'
-import type { LogSource } from '../store/consumequeue/log-source.ts'
-import { MessageStore } from '../store/message-store.ts'
-import { nodeFileSystem, nodeBootId } from '../store/fs/node-file-system.ts'
 import type { BrokerOptions } from '../broker/config/options.ts'
 import type { BrokerParts } from './running-broker.ts'
 import type { NodeTables } from './node-tables.ts'

@@ -5,10 +5,7 @@
 import { errorCode } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 import { frameOffset } from '../message/entry-frame.ts'
-import type { CommitLog } from '../store/commitlog/commit-log.ts'
-import type { EarlyAckFile } from '../store/directory/early-ack-file.ts'
-import { soundFrames } from '../store/segment/frame-parser.ts'
-import type { LostMessages } from '../store/recovery/lost-messages.ts'
+import { type CommitLog, type EarlyAckFile, type LostMessages, soundFrames } from '../store/index.ts'
 
 export interface SetAsideDeps {
   readonly log: Pick<CommitLog, 'state' | 'read' | 'badRanges'>

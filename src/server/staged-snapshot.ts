@@ -4,9 +4,7 @@
  */
 import { errorCode, errorMessage } from '../lib/errors.ts'
 import { raftErrors } from '../raft/protocol/errors.ts'
-import type { FileSystem } from '../store/fs/file-system.ts'
-import { LACK_OF_ROOM } from '../store/fs/resource-retry.ts'
-import { stageResetState, type ResetStart } from '../store/snapshot/snapshot-format.ts'
+import { type FileSystem, LACK_OF_ROOM, type ResetStart, stageResetState } from '../store/index.ts'
 
 export interface StagedResetDeps {
   readonly fileSystem: FileSystem

@@ -1,5 +1,4 @@
-import { DataFolder } from '../store/directory/data-directory.ts'
-import { nodeFileSystem } from '../store/fs/node-file-system.ts'
+import { DataFolder, nodeFileSystem } from '../store/index.ts'
 
 /** The group that the data directory at `path` belongs to; undefined if it is new. Takes no lock. */
 export async function storedGroup(path: string): Promise<string | undefined> {

@@ -4,7 +4,7 @@
  */
 import { decodeOffsetMessageId } from '../../message/message-id.ts'
 import type { Member } from '../sessions/clients.ts'
-import type { MessageStore } from '../../store/message-store.ts'
+import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import { toConsume } from '../api/permissions.ts'
 import type { ClientInfo } from '../api/shapes.ts'

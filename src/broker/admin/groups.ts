@@ -1,7 +1,7 @@
 /** Subscription group administration and consumer progress (RocketMQ AdminBrokerProcessor). */
 import { type Clock, nextTurn } from '../../lib/clock.ts'
 import { groupFault, topicFault } from '../../message/topic-name.ts'
-import type { MessageStore } from '../../store/message-store.ts'
+import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import type { GroupProgress } from '../api/shapes.ts'
 import { refusal } from '../common/errors.ts'

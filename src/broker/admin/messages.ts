@@ -1,6 +1,6 @@
 /** Looks up stored messages and queue entries (RocketMQ QueryMessageProcessor, AdminBrokerProcessor.queryConsumeQueue). */
 import { withStoreHost } from '../../message/record-writer.ts'
-import type { MessageStore } from '../../store/message-store.ts'
+import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import { onTopic } from '../api/permissions.ts'
 import { type Authorizer, originalTopic } from '../auth/authorizer.ts'

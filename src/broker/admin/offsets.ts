@@ -1,7 +1,7 @@
 /** Resets, copies and inspects consumer offsets (RocketMQ AdminBrokerProcessor, Broker2Client.resetOffset). */
 import type { Clock } from '../../lib/clock.ts'
 import { errorCode } from '../../lib/errors.ts'
-import type { MessageStore } from '../../store/message-store.ts'
+import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import type { RequestOf } from '../api/operations.ts'
 import { refusal } from '../common/errors.ts'

@@ -1,6 +1,6 @@
 /** Topic administration (RocketMQ AdminBrokerProcessor). */
 import { SystemTopic, topicFault, isSystemTopic, replyTopic } from '../../message/topic-name.ts'
-import type { MessageStore } from '../../store/message-store.ts'
+import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import { refusal } from '../common/errors.ts'
 import type { BrokerIdentity } from '../common/identity.ts'

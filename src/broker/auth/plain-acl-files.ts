@@ -6,7 +6,7 @@ import type { Log } from '../../lib/log.ts'
 import { invalidOptions } from '../../lib/options.ts'
 import { RETRY_TOPIC_PREFIX } from '../../message/topic-name.ts'
 import { type Credentials, SigningKey } from '../../net/signing-key.ts'
-import { type FileSystem, readFile } from '../../store/fs/file-system.ts'
+import { type FileSystem, readFile } from '../../store/index.ts'
 import { type AddressPattern, parseAddressPattern } from './address-patterns.ts'
 import { type PlainAccount, PlainAcl, PlainPermission } from './plain-acl.ts'
 

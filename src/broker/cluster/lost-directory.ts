@@ -1,8 +1,5 @@
 /** Opens a node's quarantined messages from its data directory, for CLI commands that run on the node's host. */
-import { storeErrors } from '../../store/common/errors.ts'
-import { DataFolder } from '../../store/directory/data-directory.ts'
-import { LostMessages } from '../../store/recovery/lost-messages.ts'
-import { nodeFileSystem } from '../../store/fs/node-file-system.ts'
+import { DataFolder, LostMessages, nodeFileSystem, storeErrors } from '../../store/index.ts'
 
 /**
  * `dataDirectory` is the node's storePathRootDir. Works even if the identity file is corrupt or missing. Throws

@@ -2,7 +2,7 @@
  * Consumer offsets and queue positions (RocketMQ ConsumerManageProcessor, AdminBrokerProcessor). Reads are linearizable and
  * cover committed messages only, so a consumer can safely start at any offset that they return.
  */
-import type { MessageStore } from '../../store/message-store.ts'
+import type { MessageStore } from '../../store/index.ts'
 import { fail, DEFERRED, type Handlers } from '../api/broker-api.ts'
 import { refusal } from '../common/errors.ts'
 import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'

@@ -7,12 +7,12 @@ import type { Clock } from '../../lib/clock.ts'
 import { Perm } from '../../lib/topic-flags.ts'
 import { recordOffset } from '../../message/record.ts'
 import {
+  emptyResult,
+  type MessageStore,
   type PullRequest as StorePull,
   type PullResult as StoreResult,
   type PullStatus,
-  emptyResult,
-} from '../../store/consumequeue/consume-queue-pull.ts'
-import type { MessageStore } from '../../store/message-store.ts'
+} from '../../store/index.ts'
 import { type Callback, type Handlers, fail, DEFERRED } from '../api/broker-api.ts'
 import { type RequestContext, pollDeadline } from '../api/context.ts'
 import type { PullRequest, PullResult } from '../api/shapes.ts'

@@ -5,7 +5,7 @@
  * The leader notifies them when it applies the deletion. It may fail before that, so a new leader also sends
  * notifications for the deletions of earlier terms that it applies before it is ready.
  */
-import type { MessageStore } from '../../store/message-store.ts'
+import type { MessageStore } from '../../store/index.ts'
 import type { TopicConfig, Topics } from '../metadata/topics.ts'
 import type { Clients } from '../sessions/clients.ts'
 import { pullsElsewhere, type PullingGroupsDeps } from './pulling-groups.ts'

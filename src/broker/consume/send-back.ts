@@ -9,7 +9,7 @@ import { findProperty, PropertyName, removeProperty, replaceProperty } from '../
 import { draftFrom } from '../../message/real-destination.ts'
 import { oneMoreTime } from '../../message/reconsume-times.ts'
 import { decodeRecord, type StoredMessage, type RecordDraft } from '../../message/record.ts'
-import type { MessageStore } from '../../store/message-store.ts'
+import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import type { RequestOf } from '../api/operations.ts'
 import { toConsume } from '../api/permissions.ts'

@@ -7,8 +7,7 @@ import type { Clock } from '../../lib/clock.ts'
 import { errorCode, errorMessage } from '../../lib/errors.ts'
 import { forgetOldest } from '../../lib/evict-oldest.ts'
 import type { Log } from '../../lib/log.ts'
-import { emptyResult, type PullRequest, type PullResult } from '../../store/consumequeue/consume-queue-pull.ts'
-import type { MessageStore } from '../../store/message-store.ts'
+import { emptyResult, type MessageStore, type PullRequest, type PullResult } from '../../store/index.ts'
 import type { BrokerStats } from '../stats/broker-stats.ts'
 
 export interface CorruptMessagesDeps {

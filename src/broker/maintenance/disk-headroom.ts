@@ -3,8 +3,7 @@
  * to the end of the log, which needs up to one segment of space. On completely full disks, the group could neither
  * delete segments nor elect a leader.
  */
-import type { DiskSpace } from '../../store/fs/file-system.ts'
-import type { RetentionOptions } from '../../store/commitlog/retention.ts'
+import type { DiskSpace, RetentionOptions } from '../../store/index.ts'
 
 /** The minimum headroom, for the entries that delete segments and elect a leader. */
 const KEPT_BYTES_MIN = 8 << 20

@@ -6,7 +6,7 @@
 import { isCount, isNumber, struct } from '../../lib/guards.ts'
 import { hasQuorum, quorumValue } from '../../raft/membership/quorum.ts'
 import type { ReplicaStatus } from '../../raft/core/status.ts'
-import { type DiskSpace, usedRatio } from '../../store/fs/file-system.ts'
+import { type DiskSpace, usedRatio } from '../../store/index.ts'
 
 /** Disk usage reported by a node. The log and the other data may be on different disks. */
 export interface NodeDisks {

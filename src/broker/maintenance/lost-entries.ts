@@ -9,9 +9,7 @@ import { errorCode, errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import { membersOf } from '../../raft/membership/memberships.ts'
 import type { ReplicaStatus } from '../../raft/core/status.ts'
-import type { BadRange } from '../../store/segment/corrupt-ranges.ts'
-import type { CommitLog } from '../../store/commitlog/commit-log.ts'
-import type { MessageStore } from '../../store/message-store.ts'
+import type { BadRange, CommitLog, MessageStore } from '../../store/index.ts'
 
 export interface LostEntriesDeps {
   readonly log: Pick<CommitLog, 'badRanges' | 'readAgain' | 'giveUp'>

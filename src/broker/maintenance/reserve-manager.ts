@@ -5,10 +5,7 @@
  */
 import { errorCode, toError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
-import type { CommitLog } from '../../store/commitlog/commit-log.ts'
-import type { DataFolder } from '../../store/directory/data-directory.ts'
-import { LACK_OF_ROOM } from '../../store/fs/resource-retry.ts'
-import type { SpaceReserve } from '../../store/fs/space-reserve.ts'
+import { type CommitLog, type DataFolder, LACK_OF_ROOM, type SpaceReserve } from '../../store/index.ts'
 import type { LogStartMover } from './log-start-mover.ts'
 
 export interface ReserveManagerDeps {

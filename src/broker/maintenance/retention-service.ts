@@ -7,19 +7,19 @@ import type { Clock, Timer } from '../../lib/clock.ts'
 import { errorMessage } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { ReplicaStatus } from '../../raft/core/status.ts'
-import type { CommitLog } from '../../store/commitlog/commit-log.ts'
 import {
+  type CommitLog,
+  type DataFolder,
   datedSegments,
   isUrgent,
+  type MessageStore,
   RetentionClock,
   type RetentionInput,
   retentionOffset,
   type RetentionOptions,
   SeenSegments,
-} from '../../store/commitlog/retention.ts'
-import type { DataFolder } from '../../store/directory/data-directory.ts'
-import type { SpaceReserve } from '../../store/fs/space-reserve.ts'
-import type { MessageStore } from '../../store/message-store.ts'
+  type SpaceReserve,
+} from '../../store/index.ts'
 import type { Proposals } from '../common/ports.ts'
 import { logStartCommands, type LogStartTable } from '../metadata/log-start-table.ts'
 import { fromPeer } from '../peers/peer-wire.ts'

@@ -1,7 +1,7 @@
 /** Determines whether this node has the only copy of the corrupt entries in its log. */
 import { isOnlyVoter } from '../../raft/membership/memberships.ts'
 import type { ReplicaStatus } from '../../raft/core/status.ts'
-import type { BadRange } from '../../store/segment/corrupt-ranges.ts'
+import type { BadRange } from '../../store/index.ts'
 
 /** A member out of contact for longer may have anything in its log. */
 const HEARD_MS = 10_000

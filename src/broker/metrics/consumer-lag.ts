@@ -1,6 +1,6 @@
 /** Consumer lag per group and topic (RocketMQ ConsumerLagCalculator). */
 import { type Clock, nextTurn } from '../../lib/clock.ts'
-import type { MessageStore } from '../../store/message-store.ts'
+import type { MessageStore } from '../../store/index.ts'
 import type { OffsetCommits } from '../consume/offset-commits.ts'
 import type { ConsumerOffsets } from '../metadata/consumer-offsets.ts'
 import type { PopCheckpoints } from '../pop/checkpoints.ts'

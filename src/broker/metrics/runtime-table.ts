@@ -4,8 +4,7 @@
  */
 import { PROTOCOL_VERSION } from '../../lib/client-versions.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
-import { type DiskSpace, usedRatio } from '../../store/fs/file-system.ts'
-import type { MessageStore } from '../../store/message-store.ts'
+import { type DiskSpace, type MessageStore, usedRatio } from '../../store/index.ts'
 import type { PullHold } from '../consume/pull-hold.ts'
 import type { Admission } from '../replication/admission.ts'
 import { delayQueueId } from '../schedule/delay-levels.ts'

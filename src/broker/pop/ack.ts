@@ -4,7 +4,7 @@
  * confirmed that it is still the leader.
  */
 import type { Clock } from '../../lib/clock.ts'
-import type { MessageStore } from '../../store/message-store.ts'
+import type { MessageStore } from '../../store/index.ts'
 import type { Handlers } from '../api/broker-api.ts'
 import type { RequestOf } from '../api/operations.ts'
 import type { Receipt } from '../api/shapes.ts'

@@ -2,7 +2,7 @@
 import type { Clock } from '../../lib/clock.ts'
 import { Perm } from '../../lib/topic-flags.ts'
 import { popRetryTopics } from '../../message/pop-retries.ts'
-import type { MessageStore } from '../../store/message-store.ts'
+import type { MessageStore } from '../../store/index.ts'
 import { type Callback, DEFERRED, type Handlers, fail } from '../api/broker-api.ts'
 import { type ClientSession, pollDeadline } from '../api/context.ts'
 import type { PopResult, PopRequest } from '../api/shapes.ts'

@@ -5,8 +5,7 @@
  */
 import type { Clock } from '../../lib/clock.ts'
 import { recordOffset } from '../../message/record.ts'
-import type { PullRequest } from '../../store/consumequeue/consume-queue-pull.ts'
-import type { MessageStore } from '../../store/message-store.ts'
+import type { MessageStore, PullRequest } from '../../store/index.ts'
 import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
 import type { PopCheckpoints } from './checkpoints.ts'
 import { type PopQueue, queueKey } from './pop-queue.ts'

@@ -2,7 +2,7 @@
 import type { Clock } from '../../lib/clock.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Random } from '../../lib/prng.ts'
-import type { MessageStore } from '../../store/message-store.ts'
+import type { MessageStore } from '../../store/index.ts'
 import type { Proposals } from '../common/ports.ts'
 import type { BrokerOptions } from '../config/options.ts'
 import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'

@@ -7,7 +7,7 @@
  * (`LossReport`); otherwise that loss would never be reported.
  */
 import { toError } from '../../lib/errors.ts'
-import type { Early } from '../../store/directory/early-ack-file.ts'
+import type { Early } from '../../store/index.ts'
 
 export interface EarlyGateDeps {
   readonly file: { readonly value: Early; save(value: Early): Promise<void> }

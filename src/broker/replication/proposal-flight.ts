@@ -3,7 +3,7 @@ import { assert } from '../../lib/assert.ts'
 import type { MessagesDraft } from '../../message/batch-draft.ts'
 import type { EntryDraft } from '../../message/entry-frame.ts'
 import type { EntryId } from '../../raft/protocol/types.ts'
-import type { Appended } from '../../store/commitlog/commit-log.ts'
+import type { Appended } from '../../store/index.ts'
 import type { AckWhen, Command, Stored } from '../common/ports.ts'
 
 /** The argument of `Replica.propose`. The log adapter sets `placed` when it encodes the entry. */

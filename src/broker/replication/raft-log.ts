@@ -7,7 +7,7 @@ import { withoutEmpty } from '../../raft/membership/memberships.ts'
 import type { LogState, LogStore, ResetMeta, ResetSource } from '../../raft/protocol/ports.ts'
 import { withIds } from '../../raft/membership/removed-ids.ts'
 import type { Membership, MembershipEntry, RemovedIds } from '../../raft/protocol/types.ts'
-import type { CommitLog } from '../../store/commitlog/commit-log.ts'
+import type { CommitLog } from '../../store/index.ts'
 import type { Draft } from './proposal-flight.ts'
 
 /** Operations beyond the CommitLog itself, such as sending and installing snapshots. */

@@ -17,8 +17,7 @@ import {
   frameTimestampMs,
 } from '../../message/entry-frame.ts'
 import type { EntryId } from '../../raft/protocol/types.ts'
-import type { EntryBytes } from '../../store/commitlog/log-reader.ts'
-import type { UnrecoverableEntries } from '../../store/recovery/unrecoverable-entries.ts'
+import type { EntryBytes, UnrecoverableEntries } from '../../store/index.ts'
 import { refusal } from '../common/errors.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 import { decodeCommand } from '../metadata/command-codec.ts'

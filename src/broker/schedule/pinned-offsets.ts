@@ -4,7 +4,7 @@
  */
 import { recordOffset } from '../../message/record.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
-import type { MessageStore } from '../../store/message-store.ts'
+import type { MessageStore } from '../../store/index.ts'
 import { delayQueueId, type DelayLevels, highestLevel } from './delay-levels.ts'
 import type { DelayOffsets } from './delay-offsets.ts'
 import type { PendingHalfMessages } from '../transaction/pending-half-messages.ts'

@@ -7,8 +7,7 @@
  * | `remove` | list of `[dueMs, offset, keyHash]` | the records at these offsets are no longer pending |
  */
 import { assert } from '../../lib/assert.ts'
-import type { TimerIndex } from '../../store/indexes/timer-index.ts'
-import type { PendingTimer } from '../../store/metadata/timer-rows.ts'
+import type { PendingTimer, TimerIndex } from '../../store/index.ts'
 import type { Command, ReplicatedTable } from '../common/ports.ts'
 
 const TABLE = 'timers'

@@ -11,10 +11,14 @@ import { findProperty, PropertyName } from '../../message/properties.ts'
 import { recordLength } from '../../message/record-writer.ts'
 import { decodeRecord, type RecordDraft, type StoredMessage } from '../../message/record.ts'
 import { SystemTopic } from '../../message/topic-name.ts'
-import { isRot } from '../../store/common/errors.ts'
-import type { RemovalWatch, TimerIndex } from '../../store/indexes/timer-index.ts'
-import type { MessageStore } from '../../store/message-store.ts'
-import { type PendingTimer, timerKeyHash } from '../../store/metadata/timer-rows.ts'
+import {
+  isRot,
+  type MessageStore,
+  type PendingTimer,
+  type RemovalWatch,
+  type TimerIndex,
+  timerKeyHash,
+} from '../../store/index.ts'
 import { refusal } from '../common/errors.ts'
 import type { Proposals } from '../common/ports.ts'
 import type { CorruptMessages } from '../maintenance/corrupt-messages.ts'
